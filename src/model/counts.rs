@@ -67,7 +67,7 @@ impl SeenCounts {
             return value;
         }
         let seen = self.encode();
-        let length = u32::try_from(seen.len()).expect("the codec encodes at most 64 MiB");
+        let length = u32::try_from(seen.len()).expect("an entity is far smaller than 4 GiB");
         [&[COUNTED_FORMAT], &length.to_be_bytes()[..], &seen, &value].concat()
     }
 

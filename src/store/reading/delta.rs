@@ -3,6 +3,9 @@
 //! Each page comes from one snapshot, but the next page may come from a later one. The result is still exact:
 //! the reader of the pages advances its vector only after a whole pass over snapshots with the same content
 //! (the same stamp). Otherwise it makes another pass from the vector of the first one (`docs/protocol.md`).
+//!
+//! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot of each replica.
+//! Otherwise a large entity would be sent once for each of its writes.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -28,8 +31,8 @@ pub struct DeltaBudget {
 /// Returns one page of the cells of `partition` that `base` does not cover, after `cursor`. `state` must come
 /// from the same snapshot as `rows`.
 ///
-/// Cost: proportional to the size of the page and to the number of replicas with stored cells. It does not
-/// depend on the size of the partition.
+/// Cost: proportional to the size of the entities in this part of the log, and to the number of replicas with stored
+/// cells.
 pub fn read_delta<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
@@ -85,17 +88,17 @@ fn read_with<R: Rows + ?Sized>(
         frontier: None,
     };
     let mut sent = BTreeSet::new();
+    let mut sent_before = BTreeSet::new();
     let mut bytes = 0;
     let mut position = cursor.map(|Cursor(dot)| dot);
     while let Some((dot, id)) = next_uncovered(rows, partition, base, position)? {
-        if page.entities.len() >= budget.entities || bytes >= budget.bytes {
-            page.next = position.map(Cursor);
-            return Ok(page);
-        }
-        let before = position;
-        position = Some(dot);
-        if sent.contains(&id) {
+        let before = position.replace(dot);
+        if sent.contains(&id) || sent_before.contains(&(dot.replica, id.clone())) {
             continue;
+        }
+        if page.entities.len() >= budget.entities || bytes >= budget.bytes {
+            page.next = before.map(Cursor);
+            return Ok(page);
         }
         let key = layout::entity_key(partition, &id);
         let Some(row) = rows.get(Table::Entities, &key)? else {
@@ -110,6 +113,11 @@ fn read_with<R: Rows + ?Sized>(
             continue;
         };
         let cells = stored.entity.delta(base);
+        let mut dots = cells.iter().map(|held| held.cell.dot);
+        if dots.any(|other| other.replica == dot.replica && other.seq < dot.seq) {
+            sent_before.insert((dot.replica, id));
+            continue;
+        }
         bytes += row.len();
         page.entities.push(EntityCells {
             id: id.clone(),

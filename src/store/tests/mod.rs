@@ -12,6 +12,7 @@ mod group;
 mod history;
 mod incarnations;
 mod kernel;
+mod large_entities;
 mod model;
 mod offline;
 mod packs;

@@ -44,20 +44,24 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
     Ok(())
 }
 
-/// The entities that have an uncovered dot in this part of the log, each with all its uncovered cells.
+/// The entities whose first uncovered dot of some replica is in this part of the log, each with all its uncovered cells.
 fn exact(
     held: &Held,
     request: &PullRequest,
     next: Option<Cursor>,
 ) -> BTreeMap<EntityId, Vec<FieldCell>> {
     let inside = |dot: Dot| {
-        !request.base.covers(dot)
-            && request.cursor.is_none_or(|Cursor(after)| dot > after)
+        request.cursor.is_none_or(|Cursor(after)| dot > after)
             && next.is_none_or(|Cursor(last)| dot <= last)
     };
     let entities = held.entities.iter();
     entities
-        .filter(|(_, entity)| entity.dots().into_iter().any(inside))
+        .filter(|(_, entity)| {
+            let mut dots: Vec<Dot> = entity.dots().into_iter().collect();
+            dots.retain(|dot| !request.base.covers(*dot));
+            dots.dedup_by_key(|dot| dot.replica);
+            dots.into_iter().any(inside)
+        })
         .map(|(id, entity)| {
             let uncovered = entity
                 .cells()
