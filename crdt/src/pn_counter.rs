@@ -19,11 +19,12 @@ use crate::{
 /// to more. Then the counter shows the full sum, and can only be moved back.
 pub const MAX_COUNT: u64 = u64::MAX;
 /// The greatest number of requests with keys that a replica accepts for one counter, while they can be repeated and
-/// nobody has removed the counter. A writer can use at most as many places as are still free, so a single writer gets half of them. Requests that other replicas
+/// nobody has removed the counter. Keys that last for minutes, for days and for ever have this many places each. A writer
+/// can use at most as many places as are still free, so a single writer gets half of them. Requests that other replicas
 /// accept during a network partition are added to these.
 pub const MAX_REQUESTS: usize = 2_048;
-/// The greatest number of requests that a counter records. Records that can go stay for as long as a member of the
-/// cluster is absent.
+/// Like [`MAX_REQUESTS`], for all requests that a counter records. Records that can go stay for as long as a member of
+/// the cluster is absent.
 const MAX_RECORDS: usize = 2 * MAX_REQUESTS;
 /// The number of records with which a counter begins to forget requests.
 const MANY_RECORDS: usize = MAX_REQUESTS / 4;
@@ -216,16 +217,20 @@ impl<'a> PnCounter<'a> {
         now: Timestamp,
     ) -> Result<Vec<FieldCell>, CounterError> {
         let removed = self.entity.removed();
-        let (mut records, mut repeatable, mut of_writer) = (0, 0, 0);
+        let (mut records, mut stored, mut repeatable) = (0, 0, 0);
         for accepted in self.entity.accepted() {
             if accepted.key.is_retry_of(&request) {
                 let is_same = accepted.is_same(&count);
                 return is_same.then(Vec::new).ok_or(CounterError::KeyReused);
             }
             records += 1;
-            if accepted.count.until > now && !removed.covers(accepted.cell.dot) {
-                repeatable += 1;
-                of_writer += usize::from(accepted.key.writer() == request.writer());
+            if accepted.count.lifetime(now) == count.lifetime(now) {
+                // The writer must leave a place free for each one that it has.
+                let places = 1 + usize::from(accepted.key.writer() == request.writer());
+                stored += places;
+                if accepted.count.until > now && !removed.covers(accepted.cell.dot) {
+                    repeatable += places;
+                }
             }
         }
         if self.forgotten().is_some_and(|until| count.until <= until) {
@@ -233,8 +238,8 @@ impl<'a> PnCounter<'a> {
         }
         let forgetting = (records >= MANY_RECORDS).then(|| self.forget_requests(dot, now));
         let forgetting = forgetting.flatten();
-        let is_full = records >= MAX_RECORDS && forgetting.is_none();
-        if is_full || of_writer >= MAX_REQUESTS.saturating_sub(repeatable) {
+        let is_full = stored >= MAX_RECORDS && forgetting.is_none();
+        if is_full || repeatable >= MAX_REQUESTS {
             return Err(CounterError::TooManyRequests);
         }
         let counted = self.count(count.direction, count.by, dot)?;

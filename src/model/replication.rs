@@ -9,7 +9,8 @@ pub(in crate::model) mod rejoin;
 use core::fmt;
 
 use grapevine_crdt::{
-    CausalContext, Dot, Fence, FieldCell, Malformed, ReplicaId, Seq, Timestamp, VersionVector,
+    CausalContext, Dot, Fence, FieldCell, FieldKey, Malformed, ReplicaId, Seq, Timestamp,
+    VersionVector,
 };
 use serde::{Deserialize, Serialize};
 
@@ -286,10 +287,32 @@ impl EntityCells {
         fence.map_or(Ok(()), Fence::check).map_err(malformed)?;
         for held in cells {
             held.check().map_err(malformed)?;
-            if held.field.is_timed() && held.cell.rank.time() > announced {
+            let is_time = held.field.is_timed() || held.field == FieldKey::ForgottenRequests;
+            if is_time && held.cell.rank.time() > announced {
                 return Err(Invalid::Time(id.clone()));
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::{Dot, Value};
+
+    use super::*;
+    use crate::model::{Collection, register_cell};
+
+    #[test]
+    fn a_peer_cannot_make_a_counter_forget_future_requests() {
+        let id = EntityId::new(Collection::Counters, "a").expect("the key is valid");
+        let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
+        let now = Timestamp::from_unix_ms(9);
+        let check = |until| {
+            let cell = register_cell(FieldKey::ForgottenRequests, Value::Counted, dot, until);
+            EntityCells::check_cells(&id, None, &[cell], now)
+        };
+        assert_eq!(check(now), Ok(()));
+        assert_eq!(check(Timestamp::MAX), Err(Invalid::Time(id.clone())));
     }
 }

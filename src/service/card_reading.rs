@@ -364,7 +364,7 @@ impl Service {
             CardsRequest::Named(names) => Source::Named(names.into_iter()),
             CardsRequest::Changed { since, limit } => {
                 if let Some(since) = &since {
-                    self.wait_for_position(since).await?;
+                    self.wait_for_position(caller, since).await?;
                 }
                 let (_snapshot, position) = self.checkpoints.now().await?;
                 Source::Changed(Changes {

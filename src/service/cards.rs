@@ -125,7 +125,7 @@ impl Service {
             let held = snapshot.state().partition(id.partition());
             read.version().lacking(&held.vector)
         };
-        let _not_here = self.wait_until(lacking).await;
+        let _not_here = self.wait_until(caller, lacking).await;
         let (contact, uid) = (id.key().to_owned(), put.sent.uid().map(str::to_owned));
         let write = Write {
             id,

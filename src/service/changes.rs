@@ -40,7 +40,7 @@ impl Service {
         self.read(caller, session).await?;
         filter.check(caller)?;
         if let Some(since) = &since {
-            self.wait_for_position(since).await?;
+            self.wait_for_position(caller, since).await?;
         }
         let budget = DeltaBudget {
             entities: limit,
@@ -68,13 +68,17 @@ impl Service {
 
     /// Waits until this node holds what the client has already seen. Otherwise the client would get older data, and
     /// would never learn that something it saw was lost.
-    pub(super) async fn wait_for_position(&self, since: &Since) -> Result<(), ServiceError> {
+    pub(super) async fn wait_for_position(
+        &self,
+        caller: &Caller,
+        since: &Since,
+    ) -> Result<(), ServiceError> {
         let newest = *since.newest();
         let lacking = |snapshot: &Snapshot| {
             let is_known = Positions::knows(since, snapshot).unwrap_or(false);
             Positions::lacking(&newest, snapshot.state()) + u64::from(!is_known)
         };
-        let Err(behind) = self.wait_until(lacking).await else {
+        let Err(behind) = self.wait_until(caller, lacking).await else {
             return Ok(());
         };
         if Positions::lacking(&newest, self.store.snapshot().state()) == 0 {

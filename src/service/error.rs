@@ -21,7 +21,7 @@ use crate::{
 pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Why an operation failed. Unless a variant says otherwise, nothing was changed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServiceError {
     /// A part of the request cannot be read, such as a cursor or a key.

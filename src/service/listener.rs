@@ -86,7 +86,7 @@ impl Service {
         caller.require(Role::Read)?;
         filter.check(&caller)?;
         if let Some(since) = &since {
-            self.wait_for_position(since).await?;
+            self.wait_for_position(&caller, since).await?;
         }
         let place = self.feed.place()?;
         let events = self.feed.watch(&self);
@@ -119,7 +119,7 @@ impl Service {
         caller.require(Role::Read)?;
         caller.check_all(Collection::Topics, &topic.prefix())?;
         if let Some(since) = &since {
-            self.wait_for_position(since).await?;
+            self.wait_for_position(&caller, since).await?;
         }
         let place = self.feed.place()?;
         let events = self.feed.listen(&self, &topic);

@@ -28,6 +28,7 @@ mod listener;
 mod maps;
 mod offline;
 mod page;
+mod places;
 mod positions;
 mod preconditions;
 mod reader;

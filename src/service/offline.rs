@@ -112,10 +112,10 @@ impl Service {
         // The versions that the client had read may still be on their way to this node. If they do not arrive, the
         // client's own edit may be shown as a conflict.
         let lacking = |snapshot: &Snapshot| OfflineEdits::lacking(&edits, snapshot.state());
-        let _not_here = self.wait_until(lacking).await;
+        let _not_here = self.wait_until(caller, lacking).await;
         let partitions = edits.iter().map(|(_, edit)| edit.target.partition());
         let partitions: BTreeSet<PartitionId> = partitions.collect();
-        self.wait_for_writes(&session, &partitions, partitions.len())
+        self.wait_for_writes(caller, &session, &partitions, partitions.len())
             .await?;
         let offline_edits = OfflineEdits {
             store: self.store.clone(),

@@ -52,7 +52,7 @@ impl Service {
     /// Waits until this node holds what the session has written and read, and returns what it holds then.
     pub async fn read(&self, caller: &Caller, session: &Session) -> Result<Reader, ServiceError> {
         caller.require(Role::Read)?;
-        self.wait_for_session(session).await?;
+        self.wait_for_session(caller, session).await?;
         Ok(self.reader(caller))
     }
 
@@ -77,7 +77,7 @@ impl Service {
     ) -> Result<Counter, ServiceError> {
         let deadline = Instant::now() + wait;
         let mut roots = self.store.roots();
-        let Ok(_place) = self.counting.try_acquire() else {
+        let Some(_place) = self.counting.take(caller) else {
             let detail = "too many requests wait for counters of this node; try again";
             return Err(ServiceError::Overloaded(detail.to_owned()));
         };

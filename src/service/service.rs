@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Caller, Checkpoints, Feed, Remembering, RequestSource, ServiceError, audit,
-    import::MAX_IMPORTS, session::Waiting,
+    import::MAX_IMPORTS, places::Places, session::Waiting,
 };
 use crate::{
     access::{Admitted, Grants, Guard, Refusal},
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The maximum number of reads that wait for counters at once.
-const MAX_WAITING_FOR_COUNTERS: usize = 1_024;
+const MAX_WAITING_FOR_COUNTERS: usize = 2_048;
 
 /// The settings of a service, and the parts that a node shares with it.
 pub struct ServiceOptions {
@@ -120,7 +120,7 @@ pub struct Service {
     /// Sends changes to the clients that listen.
     pub(crate) feed: Feed,
     /// Limits the reads that wait for a counter to reach a value.
-    pub(super) counting: Semaphore,
+    pub(super) counting: Places,
     /// Limits the imports of contacts that run at once.
     pub(super) imports: Arc<Semaphore>,
     /// Allows one import of a bundle at a time.
@@ -168,7 +168,7 @@ impl Service {
             waiting: Waiting::default(),
             message_times: Mutex::default(),
             feed: Feed::new(options.max_listeners, options.heartbeat),
-            counting: Semaphore::new(MAX_WAITING_FOR_COUNTERS),
+            counting: Places::new(MAX_WAITING_FOR_COUNTERS),
             imports: Arc::new(Semaphore::new(MAX_IMPORTS)),
             bundle_imports: Semaphore::new(1),
             backups: Arc::new(Semaphore::new(1)),

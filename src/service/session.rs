@@ -15,9 +15,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::{sync::Semaphore, time::sleep_until};
+use tokio::time::sleep_until;
 
-use super::{Service, ServiceError, Writes};
+use super::{Caller, Service, ServiceError, Writes, places::Places};
 use crate::{
     cluster::ClusterView,
     model::{Moment, PartitionId, SessionToken},
@@ -30,21 +30,21 @@ const FIELD: &str = "Grapevine-Token";
 /// moment that stands for everything else.
 const MAX_CHARS_LACKING: usize = 440;
 /// The maximum number of requests that may wait at once for writes of their sessions.
-const MAX_WAITING_REQUESTS: usize = 256;
+const MAX_WAITING_REQUESTS: usize = 512;
 /// The time between two questions to the peers while requests wait.
 const ASK_PERIOD: Duration = Duration::from_millis(50);
 
 /// The requests that wait for writes from other nodes.
 #[derive(Debug)]
 pub(super) struct Waiting {
-    places: Semaphore,
+    places: Places,
     asked: Mutex<Option<Instant>>,
 }
 
 impl Default for Waiting {
     fn default() -> Self {
         Self {
-            places: Semaphore::new(MAX_WAITING_REQUESTS),
+            places: Places::new(MAX_WAITING_REQUESTS),
             asked: Mutex::default(),
         }
     }
@@ -84,12 +84,13 @@ impl Service {
     /// Waits until no write is missing, for a limited time. `lacking` counts the missing writes in a snapshot.
     pub(crate) async fn wait_until(
         &self,
+        caller: &Caller,
         lacking: impl Fn(&Snapshot) -> u64,
     ) -> Result<(), ServiceError> {
         if lacking(&self.store.snapshot()) == 0 {
             return Ok(());
         }
-        let Ok(_place) = self.waiting.places.try_acquire() else {
+        let Some(_place) = self.waiting.places.take(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
             return Err(behind(detail.to_owned()));
         };
@@ -117,11 +118,15 @@ impl Service {
     }
 
     /// Waits until this node holds everything that the session has written and read.
-    pub(super) async fn wait_for_session(&self, session: &Session) -> Result<(), ServiceError> {
+    pub(super) async fn wait_for_session(
+        &self,
+        caller: &Caller,
+        session: &Session,
+    ) -> Result<(), ServiceError> {
         let Session(Some(token)) = session else {
             return Ok(());
         };
-        self.wait_until(|snapshot| {
+        self.wait_until(caller, |snapshot| {
             let held = snapshot.state();
             let writes = token.lacking(|partition| &held.partition(partition).vector);
             writes.saturating_add(self.lacking_moments(token, snapshot))
@@ -133,6 +138,7 @@ impl Service {
     /// data there. `written` is the number of partitions that the new writes change.
     pub(super) async fn wait_for_writes(
         &self,
+        caller: &Caller,
         session: &Session,
         seen: &BTreeSet<PartitionId>,
         written: usize,
@@ -140,7 +146,7 @@ impl Service {
         if let Session(Some(token)) = session
             && !seen.is_empty()
         {
-            self.wait_until(|snapshot| {
+            self.wait_until(caller, |snapshot| {
                 let held = snapshot.state();
                 let lacking =
                     |partition| token.lacking_in(partition, &held.partition(partition).vector);
@@ -150,13 +156,18 @@ impl Service {
             })
             .await?;
         }
-        self.make_space(session, written).await
+        self.make_space(caller, session, written).await
     }
 
     /// Makes sure that the token of the response will not be too long. The token names the writes that this node lacks.
     /// It also needs space for a moment, which stands for all other writes, including the new ones to `written`
     /// partitions. If there is not enough space, this waits for the missing writes.
-    async fn make_space(&self, session: &Session, written: usize) -> Result<(), ServiceError> {
+    async fn make_space(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        written: usize,
+    ) -> Result<(), ServiceError> {
         let Session(token) = session;
         let chars = token.as_ref().map_or(0, |token| token.to_text().len());
         if written > 1 || chars > MAX_CHARS_LACKING {
@@ -165,7 +176,7 @@ impl Service {
         let Some(token) = token else {
             return Ok(());
         };
-        self.wait_until(|snapshot| {
+        self.wait_until(caller, |snapshot| {
             let held = snapshot.state();
             let mut left = token.clone();
             left.forget(|partition| &held.partition(partition).vector);

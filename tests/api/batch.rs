@@ -123,9 +123,10 @@ async fn a_counter_remembers_one_key_of_each_batch() {
         let request = request.header("idempotency-key", key).json(&writes);
         let answer = expect(send(request).await, 200).await;
         let results = answer["results"].as_array().expect("results");
-        let visits = json!({"name": "visits", "value": 1_000 * number.min(3)});
         assert_eq!(results.len(), 1_000);
-        assert!(results.iter().all(|result| result["value"] == visits));
+        for (value, result) in (1_000 * number.min(3) - 999..).zip(results) {
+            assert_eq!(result["value"], json!({"name": "visits", "value": value}));
+        }
     }
 }
 

@@ -1118,7 +1118,11 @@ export class LocalCopy extends EventTarget {
     if (read && !held) entities.put({ collection, key, value: read });
     let version = read?.version ?? held?.value.version;
     while (this.#versions.has(version)) version = this.#versions.get(version);
-    edits.add({ ...edit, id: uuid(), at: new Date().toISOString(), version });
+    // A counter remembers a limited number of edits. So counts become one edit while no node can know of them.
+    const last = collection === "counters" && (await done(edits.index("entity").getAll([collection, key]))).at(-1);
+    const by = last && !last.isSent && last.op === edit.op ? (last.by ?? 1) + (edit.by ?? 1) : undefined;
+    const joined = Number.isSafeInteger(by) && { by, place: last.place };
+    edits.put({ ...edit, id: uuid(), at: new Date().toISOString(), version, ...joined });
     await committed(edits);
     await this.#changed();
     this.sync().catch(() => {});
@@ -1170,6 +1174,8 @@ export class LocalCopy extends EventTarget {
 
   async #sync() {
     try {
+      // Counts that were sent cannot be joined any more, even if the request failed.
+      if (!this.state.isOnline) await this.#client.request("GET", "/healthz");
       while (await this.#send());
       const areWhole = await Promise.all(this.#collections.map((collection) => this.#receive(collection)));
       const partial = this.#collections.filter((_, place) => !areWhole[place]);
@@ -1186,7 +1192,8 @@ export class LocalCopy extends EventTarget {
 
   /** Sends some of the edits that wait. Returns false if there are none. */
   async #send() {
-    const waiting = await done(this.#stores("readonly", "edits").edits.getAll(null, this.#maxEdits));
+    const queue = this.#stores("readwrite", "edits").edits;
+    const waiting = await done(queue.getAll(null, this.#maxEdits));
     let chars = 0;
     const batch = waiting.filter((edit, place) => {
       chars += JSON.stringify(edit).length;
@@ -1196,7 +1203,10 @@ export class LocalCopy extends EventTarget {
       this.#maxEdits = MAX_EDITS;
       return false;
     }
-    const edits = batch.map(({ place, ...edit }) => edit);
+    const counts = batch.filter((edit) => edit.collection === "counters" && !edit.isSent);
+    for (const count of counts) queue.put({ ...count, isSent: true });
+    await committed(queue);
+    const edits = batch.map(({ place, isSent, ...edit }) => edit);
     const json = { now: new Date().toISOString(), edits };
     let results;
     try {

@@ -471,3 +471,28 @@ fn an_increment_is_the_whole_slot_so_far() {
         (7, &Value::Counted)
     );
 }
+
+#[test]
+fn old_keys_and_lasting_keys_leave_places_for_new_ones() {
+    let at = Timestamp::from_unix_ms;
+    let mut entity = Entity::default();
+    let mut seq: u64 = 0;
+    let mut counts = |writer: u8, until: Timestamp, now: Timestamp| {
+        seq += 1;
+        let mut name = [0; 14];
+        name[..8].copy_from_slice(&seq.to_be_bytes());
+        let (key, count) = (
+            RequestKey::new(name, [writer; 2]),
+            KeyedCount { until, ..brief(1) },
+        );
+        let cells = PnCounter::new(&entity).count_once(key, count, dot(1, seq), now);
+        cells.map(|cells| take(&mut entity, cells)).is_ok()
+    };
+    // Each key is old as soon as the next one comes.
+    let refused_ms = (1..10_000).find(|ms| !counts(1, at(*ms + 1), at(*ms)));
+    let now = at(refused_ms.expect("the records are bounded"));
+    assert!(counts(2, at(600_000), now), "another writer has places");
+    assert!((0..MAX_REQUESTS).any(|_| !counts(2, Timestamp::MAX, now)));
+    assert!(counts(2, at(600_000), now), "a key for ten minutes");
+    assert!(counts(2, at(604_800_000), now), "a key for a week");
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Reply, Write,
-    joined::{join_counts, reply_to_all},
+    joined::{authorize_and_join, reply_to_all},
     writer::{Context, MAX_READ_BYTES, Writer, check_holder},
 };
 use crate::{
@@ -38,35 +38,30 @@ impl Service {
         &self,
         caller: &Caller,
         session: Session,
-        mut writes: Vec<Result<Write, ServiceError>>,
+        writes: Vec<Result<Write, ServiceError>>,
     ) -> Result<(Vec<Result<Reply, ServiceError>>, String), ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
         let (mut seen, mut written) = (BTreeSet::new(), BTreeSet::new());
-        for place in &mut writes {
-            if let Ok(write) = place {
-                if let Err(error) = write.authorize(caller) {
-                    *place = Err(error);
-                    continue;
-                }
-                written.insert(write.id.partition());
-                if !write.command.is_blind(&write.preconditions) {
-                    seen.insert(write.id.partition());
-                }
+        let (writes, joined) = authorize_and_join(writes, caller);
+        for write in writes.iter().flatten() {
+            written.insert(write.id.partition());
+            if !write.command.is_blind(&write.preconditions) {
+                seen.insert(write.id.partition());
             }
         }
         if written.is_empty() {
             let refused = writes.into_iter().filter_map(Result::err).map(Err);
             return Ok((
-                refused.collect(),
+                reply_to_all(refused.collect(), &joined),
                 self.token_after(session, Writes::default()),
             ));
         }
-        self.wait_for_writes(&session, &seen, written.len()).await?;
+        self.wait_for_writes(caller, &session, &seen, written.len())
+            .await?;
         let is_behind = |partition: &PartitionId| self.lacks(&session, *partition);
         let behind = written.into_iter().filter(is_behind).collect();
         let context = self.context(caller, behind);
-        let (writes, places) = join_counts(writes);
         let mut made = self.commit(caller, writes, context).await?;
         if let Some(full) = made.full {
             let refused = made
@@ -83,7 +78,7 @@ impl Service {
             }
             Ok(reply)
         });
-        let replies = reply_to_all(replies.collect(), &places);
+        let replies = reply_to_all(replies.collect(), &joined);
         Ok((replies, self.token_after(session, all_written)))
     }
 

@@ -82,7 +82,8 @@ impl Service {
         caller.check(&other)?;
         let _writing = self.begin_writing()?;
         let partitions = [id.partition(), other.partition()].into();
-        self.wait_for_writes(&session, &partitions, 2).await?;
+        self.wait_for_writes(caller, &session, &partitions, 2)
+            .await?;
         let write = Write {
             id,
             command: Command::Contact(ContactCommand::Merge(OtherContact(other.clone()))),

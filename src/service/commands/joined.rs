@@ -3,82 +3,100 @@
 
 use std::collections::BTreeMap;
 
-use super::{Command, CounterCommand, Reply, Write};
-use crate::{model::EntityId, service::ServiceError};
+use super::{Command, CounterCommand, Replies, Reply, Write};
+use crate::{
+    model::{Direction, EntityId},
+    service::{Caller, ServiceError},
+};
 
-/// Joins each count with the write before it to the same counter, if that is such a count too. Returns the writes, and
-/// for each write of the batch the index of the one that it is a part of.
-pub(super) fn join_counts(
+/// A count that was added to an earlier one.
+pub(super) struct Joined {
+    /// Its place in the batch.
+    place: usize,
+    /// The index of the write that it is a part of.
+    write: usize,
+    /// What it adds to the counter.
+    change: i128,
+}
+
+/// Authorizes the writes, and joins each count with the write before it to the same counter, if that is such a count too.
+///
+/// If `caller` may not make one of the joined counts, all are refused. Otherwise a retry with other rights would record
+/// another key, and count again.
+pub(super) fn authorize_and_join(
     batch: Vec<Result<Write, ServiceError>>,
-) -> (Vec<Result<Write, ServiceError>>, Vec<usize>) {
+    caller: &Caller,
+) -> (Vec<Result<Write, ServiceError>>, Vec<Joined>) {
+    let has_several = batch.len() > 1;
     let mut writes: Vec<Result<Write, ServiceError>> = Vec::with_capacity(batch.len());
     let mut last: BTreeMap<EntityId, usize> = BTreeMap::new();
-    let mut places = Vec::with_capacity(batch.len());
-    for write in batch {
-        if let Ok(write) = &write {
-            if let Some(place) = last.get(&write.id)
-                && let Ok(before) = &mut writes[*place]
-                && join(before, write)
+    let (mut joined, mut refused) = (Vec::new(), Vec::new());
+    for (place, next) in batch.into_iter().enumerate() {
+        if let Ok(next) = &next {
+            let refusal = next.authorize(caller).err();
+            if let Some(&write) = last.get(&next.id)
+                && let Ok(before) = &mut writes[write]
+                && let Some(change) = join(before, next)
             {
-                places.push(*place);
+                joined.push(Joined {
+                    place,
+                    write,
+                    change,
+                });
+                refused.extend(refusal.map(|error| (write, error)));
                 continue;
             }
-            last.insert(write.id.clone(), writes.len());
+            refused.extend(refusal.map(|error| (writes.len(), error)));
+            if has_several && matches!(next.command, Command::Counter(_)) {
+                last.insert(next.id.clone(), writes.len());
+            }
         }
-        places.push(writes.len());
-        writes.push(write);
+        writes.push(next);
     }
-    (writes, places)
+    for (write, error) in refused {
+        writes[write] = Err(error);
+    }
+    (writes, joined)
 }
 
-/// Adds the count `next` to the count `write`. Returns false if they cannot be joined.
-fn join(write: &mut Write, next: &Write) -> bool {
-    let Command::Counter(CounterCommand::Count {
-        direction,
-        by,
-        key: Some(_),
-    }) = &mut write.command
-    else {
-        return false;
-    };
-    let more = match &next.command {
+/// Adds the count `next` to the count `write`, and returns what it adds to the counter; `None` if they cannot be joined.
+fn join(write: &mut Write, next: &Write) -> Option<i128> {
+    let (
         Command::Counter(CounterCommand::Count {
-            direction: same,
+            direction,
             by,
             key: Some(_),
-        }) if same == direction => *by,
-        _ => return false,
+        }),
+        Command::Counter(CounterCommand::Count {
+            direction: other,
+            by: more,
+            key: Some(_),
+        }),
+    ) = (&mut write.command, &next.command)
+    else {
+        return None;
     };
-    if !write.preconditions.is_empty() || !next.preconditions.is_empty() {
-        return false;
+    if direction != other || !write.preconditions.is_empty() || !next.preconditions.is_empty() {
+        return None;
     }
-    let sum = by.checked_add(more);
-    *by = sum.unwrap_or(*by);
-    sum.is_some()
+    *by = by.checked_add(*more)?;
+    Some(match direction {
+        Direction::Increment => i128::from(*more),
+        Direction::Decrement => -i128::from(*more),
+    })
 }
 
-/// Returns the replies to the writes of the batch. `replies` are those to the joined writes, and `places` is the second
-/// result of [`join_counts`].
-pub(super) fn reply_to_all(
-    replies: Vec<Result<Reply, ServiceError>>,
-    places: &[usize],
-) -> Vec<Result<Reply, ServiceError>> {
-    let mut replies = replies.into_iter();
-    let mut all: Vec<Result<Reply, ServiceError>> = Vec::with_capacity(places.len());
-    let mut first: Vec<usize> = Vec::new();
-    for place in places {
-        let reply = match first.get(*place).map(|first| &all[*first]) {
-            Some(Ok(reply)) => Some(Ok(reply.clone())),
-            Some(Err(error)) => {
-                let detail = format!("refused with an earlier count of this counter: {error}");
-                Some(Err(ServiceError::conflict(None, detail)))
-            }
-            None => {
-                first.push(all.len());
-                replies.next()
-            }
-        };
-        all.extend(reply);
+/// Adds the replies to the `joined` counts. Each reply shows the counter without the counts after it.
+pub(super) fn reply_to_all(mut replies: Replies, joined: &[Joined]) -> Replies {
+    let mut added = Vec::with_capacity(joined.len());
+    for count in joined.iter().rev() {
+        added.push((count.place, replies[count.write].clone()));
+        if let Ok(Reply::Counter(counter)) = &mut replies[count.write] {
+            counter.value -= count.change;
+        }
     }
-    all
+    for (place, reply) in added.into_iter().rev() {
+        replies.insert(place, reply);
+    }
+    replies
 }

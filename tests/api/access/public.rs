@@ -128,3 +128,25 @@ async fn a_ticket_opens_live_streams_on_every_node_and_nothing_else() {
     drop(stream);
     world.close().await;
 }
+
+#[tokio::test]
+async fn a_batch_that_is_repeated_with_more_rights_counts_once() {
+    let world = World::set(|_| {}).await;
+    let admin = world.first().await;
+    let page = world.limited(&admin, "add", "counters", "visits").await;
+    let count =
+        |by| json!({"collection": "counters", "op": "increment", "key": "visits", "by": by});
+    for token in [&page, &admin] {
+        let batch = world
+            .ask(0, token, "POST", "/v1/batch")
+            .header("idempotency-key", "one");
+        expect(
+            send(batch.json(&json!({"writes": [count(5), count(1)]}))).await,
+            200,
+        )
+        .await;
+    }
+    let read = send(world.ask(0, &admin, "GET", "/v1/counters/visits")).await;
+    assert_eq!(expect(read, 200).await["value"], 6);
+    world.close().await;
+}

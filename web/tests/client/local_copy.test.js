@@ -222,3 +222,16 @@ test("a copy has what the access token allows, and tells which edits it does not
   copy.close();
   await closed.close();
 });
+
+test("counts without a network become one edit, so that the counter takes them all", async () => {
+  const copy = await open();
+  await copy.sync();
+  disconnect();
+  await until(() => !copy.state.isOnline, "the copy notices that it is alone");
+  for (let count = 0; count < 1_100; count++) await copy.edit({ collection: "counters", key: "guests", op: "increment" });
+  connect();
+  await until(async () => (await copy.edits()).length === 0, "the edits are sent");
+  assert.deepEqual(await copy.outcomes(), []);
+  await agreed();
+  assert.equal((await client().request("GET", "/v1/counters/guests")).value, 1_100);
+});
