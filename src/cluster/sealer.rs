@@ -68,7 +68,7 @@ pub(super) enum Incoming {
     Message(Vec<u8>),
     /// The datagram had no valid token. This answer goes to its sender. It is not longer than the datagram.
     Unproven(Vec<u8>),
-    /// A token arrived. If a message waited for it, this is the datagram to send.
+    /// There is nothing to read. If a token arrived and a message waited for it, this is the datagram to send.
     Token(Option<(SocketAddr, Vec<u8>)>),
 }
 
@@ -142,6 +142,10 @@ impl Sealer {
             return Err(SealError::Sealed);
         }
         let (id, sealed_datagram) = sealed_datagram::open(self.seals.iter().flatten(), datagram)?;
+        if id.process == self.random.process {
+            // Somebody sent our own datagram back, or a seed names this node.
+            return Ok(Incoming::Token(None));
+        }
         let from = canonical(from);
         match sealed_datagram.kind {
             Kind::Message if sealed_datagram.proof == self.token(from) => {

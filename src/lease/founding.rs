@@ -36,7 +36,10 @@ impl Leasing {
         let epoch = match &known {
             Some(known) if anew => {
                 self.check_lost(known).await?;
-                known.epoch + 1
+                known
+                    .epoch
+                    .checked_add(1)
+                    .ok_or_else(|| refused("this cluster has lost its voters too often"))?
             }
             Some(known) if known.revision > 0 => return self.change(voters).await,
             Some(known) => known.epoch,

@@ -8,6 +8,9 @@ use uuid::Uuid;
 /// The allowed numbers of voters. A group works while more than half of them are connected.
 pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
 
+/// The most groups that a node can have missed. So one wrong message cannot use up the epochs.
+const MAX_EPOCH_STEP: u16 = 256;
+
 /// The id of a voter. A node chooses it when it first becomes one, and keeps it in its lease file.
 pub type VoterId = Uuid;
 
@@ -52,6 +55,12 @@ impl Group {
 /// A node agrees to one group of an epoch and never to another one. A new group needs the agreement of all its voters
 /// and of more than half of the members. So of two groups that are founded at once, at most one can begin.
 pub(super) fn agrees(known: Option<&Group>, asked: &Group, anew: bool) -> bool {
+    let step = asked
+        .epoch
+        .saturating_sub(known.map_or(0, |known| known.epoch));
+    if asked.voters.is_empty() || step > MAX_EPOCH_STEP {
+        return false;
+    }
     match known {
         None => true,
         Some(known) if known.epoch == asked.epoch => {
@@ -108,5 +117,12 @@ mod tests {
         assert!(!agrees(Some(&changed), &anew, false));
         assert!(agrees(Some(&changed), &anew, true));
         assert!(!agrees(Some(&anew), &changed, true));
+    }
+
+    #[test]
+    fn a_group_without_voters_or_from_the_last_epoch_is_refused() {
+        let known = group(0, 1, &["ann"]);
+        assert!(!agrees(Some(&known), &group(1, 0, &[]), true));
+        assert!(!agrees(Some(&known), &group(u16::MAX, 0, &["ann"]), true));
     }
 }

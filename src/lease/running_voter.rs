@@ -26,13 +26,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{
     board::Board,
     group::{Group, Voter, VoterId},
-    leases::{Change, Outcome, Token, Wanted},
+    leases::{Change, Leases, Outcome, Token, Wanted},
     messages::{Answer, Call, NotDone, Order, RaftAnswer, RaftCall, Reply},
     peers::Peers,
     raft::{KnownGroup, LeaseFile, LeaseFileError, Log, Machine, Network, Raft},
     turns::Turns,
 };
-use crate::clock::WallClock;
+use crate::{clock::WallClock, codec};
 
 /// How often the leader tells the other voters that it is there.
 const HEARTBEAT_PERIOD_MS: u64 = 100;
@@ -194,6 +194,10 @@ impl RunningVoter {
                     .map_err(|error| error.to_string())
             }
             RaftCall::Snapshot { vote, meta, leases } => {
+                // `openraft` stops for good if it cannot install a snapshot.
+                if let Err(error) = codec::decode::<Leases>(&leases) {
+                    return Answer::Failed(error.to_string());
+                }
                 let snapshot = Box::new(leases);
                 let snapshot = Snapshot { meta, snapshot };
                 let answer = self.raft.install_full_snapshot(vote, snapshot).await;

@@ -75,7 +75,13 @@ impl Service {
             request,
         };
         let acquired = self.unless_closing(self.leasing()?.acquire(wanted, wait));
-        let acquired = acquired.await.and_then(|held| self.lease(held));
+        let mut acquired = acquired.await;
+        if let Err(ended) = caller.check_valid()
+            && let Ok(Ok(held)) = std::mem::replace(&mut acquired, Err(ended.into()))
+        {
+            let _ends_anyway = self.leasing()?.release(held.name, held.lease.token).await;
+        }
+        let acquired = acquired.and_then(|held| self.lease(held));
         audited.end(&acquired);
         acquired
     }
@@ -261,7 +267,7 @@ impl LeaseListener {
         };
         let observed = leasing.observe(self.name.clone(), self.seen, wait);
         match self.service.unless_closing(observed).await {
-            Ok(Ok(held)) => {
+            Ok(Ok(held)) if self.caller.check_valid().is_ok() => {
                 let token = held.as_ref().map(|held| held.lease.token);
                 if self.has_begun && self.seen == token {
                     return LeaseEvent::Heartbeat;
@@ -272,7 +278,7 @@ impl LeaseListener {
                     lease: held.map(|held| self.service.shown(held)),
                 })
             }
-            Ok(Err(_)) | Err(_) => LeaseEvent::End,
+            Ok(_) | Err(_) => LeaseEvent::End,
         }
     }
 }

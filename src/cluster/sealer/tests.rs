@@ -222,3 +222,12 @@ fn state_is_bounded_and_a_recording_is_refused_after_windows_are_cleared() {
         Ok(Incoming::Unproven(_))
     ));
 }
+
+#[test]
+fn a_node_does_not_answer_its_own_datagram() {
+    let (mut ann, _a) = sealer(1, &[7]);
+    let Outgoing::AfterToken(greeting) = ann.prepare(BOB, Vec::new()) else {
+        panic!("ann has no token for bob yet");
+    };
+    assert_eq!(ann.take(BOB, &greeting).ok(), Some(Incoming::Token(None)));
+}

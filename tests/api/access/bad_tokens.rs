@@ -227,3 +227,34 @@ async fn a_revoked_token_ends_an_export_and_a_read_that_waits() {
         export.bytes().await.expect_err("the export is cut off");
     }
 }
+
+#[tokio::test]
+async fn a_token_that_is_revoked_while_it_waits_for_a_lease_does_not_get_it() {
+    let world = World::set(|_| {}).await;
+    let admin = world.first().await;
+    let voters = world.ask(0, &admin, "PUT", "/v1/cluster/voters");
+    expect(send(voters.json(&json!({"voters": ["alone"]}))).await, 200).await;
+    let acquire = |token: &str, holder: &str| {
+        let request = world.ask(0, token, "POST", "/v1/leases/report/acquire");
+        send(request.json(&json!({"holder": holder, "ttl": 600, "wait": 30})))
+    };
+    let held = expect(acquire(&admin, "ann").await, 200).await;
+    let made = world.token(&admin, json!({"role": "write"})).await;
+    let waiting = tokio::spawn(acquire(&token_of(&made), "eve"));
+    crate::support::wait::eventually("the request waits", async || {
+        let metrics = send(world.ask(0, &admin, "GET", "/metrics")).await;
+        metrics
+            .text()
+            .await
+            .ok()?
+            .find("grapevine_http_requests_under_way 2")
+    })
+    .await;
+    let path = format!("/v1/tokens/{}", made["id"].as_str().expect("an id"));
+    assert_eq!(world.status(&admin, "DELETE", &path).await, 204);
+    let release = world.ask(0, &admin, "POST", "/v1/leases/report/release");
+    send(release.json(&json!({"token": held["token"]}))).await;
+    assert!(waiting.await.expect("no panic").status().is_client_error());
+    expect(acquire(&admin, "bob").await, 200).await;
+    world.close().await;
+}
