@@ -40,7 +40,7 @@ impl Asked {
         };
         Self {
             which: match named {
-                Some(named) => Which::Named(named.iter().map(|it| it.name.clone()).collect()),
+                Some(named) => Which::Named(each_once(named)),
                 None if child("propname").is_some() => Which::Names,
                 None => Which::All,
             },
@@ -53,6 +53,17 @@ impl Asked {
             is_minimal: has("prefer", "return=minimal") || has("brief", "t"),
         }
     }
+}
+
+/// Returns the names of `properties`. A name that is repeated must not repeat its value in the answer.
+fn each_once(properties: &[Element]) -> Vec<Name> {
+    let mut names = Vec::new();
+    for Element { name, .. } in properties {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    names
 }
 
 fn is_card(name: &Name) -> bool {

@@ -14,6 +14,8 @@ use crate::service::ServiceError;
 
 /// The greatest number of elements in a request. A program that asks for more cards at once gets an error.
 pub(super) const MAX_ELEMENTS: usize = 50_000;
+/// The greatest number of elements that name no card: properties and filters. Each one causes work for every card.
+const MAX_OTHER_ELEMENTS: usize = 200;
 const MAX_DEPTH: usize = 12;
 /// The greatest length of a tag with its attributes, in bytes.
 const MAX_TAG_BYTES: usize = 2_048;
@@ -105,7 +107,7 @@ fn read(body: &[u8]) -> Result<Element, String> {
     let text = core::str::from_utf8(body).map_err(|error| error.to_string())?;
     let mut reader = NsReader::from_str(text.trim_start_matches('\u{feff}'));
     let mut open: Vec<Element> = Vec::new();
-    let mut elements = 0;
+    let (mut elements, mut others) = (0, 0);
     loop {
         let (space, event) = reader
             .read_resolved_event()
@@ -121,6 +123,15 @@ fn read(body: &[u8]) -> Result<Element, String> {
                     ));
                 }
                 let element = element(&space, &start)?;
+                let names_card = open.len() == 1
+                    && element.name.space == Space::Dav
+                    && element.name.local == "href";
+                others += usize::from(!names_card);
+                if others > MAX_OTHER_ELEMENTS {
+                    return Err(format!(
+                        "it has more than {MAX_OTHER_ELEMENTS} properties and filters"
+                    ));
+                }
                 if is_empty {
                     Some(element)
                 } else {

@@ -15,7 +15,9 @@ pub(super) mod meter;
 pub(super) mod metered_body;
 pub(super) mod request_id;
 
-use std::{convert::Infallible, future::Future, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible, future::Future, net::SocketAddr, pin::pin, sync::Arc, time::Duration,
+};
 
 use axum::{
     Router,
@@ -88,7 +90,7 @@ pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Futur
     let authorization = Arc::new(Authorization::new(state.clone()));
     let router = router(state);
     let request_memory = RequestMemory::default();
-    let answers = Answers::default();
+    let (answers, answers_to_strangers) = (Answers::default(), Answers::for_strangers());
     let close = || service.close();
     let serve = |accepted: Accepted| {
         let answering = Answering {
@@ -97,6 +99,7 @@ pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Futur
             authorization: authorization.clone(),
             client: accepted.client,
             answers: answers.clone(),
+            answers_to_strangers: answers_to_strangers.clone(),
             place: accepted.place.clone(),
         };
         let connected = meter.connected();
@@ -109,7 +112,6 @@ pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Futur
 }
 
 /// What a connection needs to answer requests.
-#[derive(Clone)]
 struct Answering {
     router: Router,
     request_memory: RequestMemory,
@@ -117,13 +119,15 @@ struct Answering {
     /// The address of the client.
     client: SocketAddr,
     answers: Answers,
+    answers_to_strangers: Answers,
     /// This connection's place among the open connections.
     place: Arc<Place>,
 }
 
 async fn connection(accepted: Accepted, answering: Answering, headers_within: Duration) {
     let closing = accepted.closing.clone();
-    let answer = move |request| measured(answering.clone(), request);
+    let answering = Arc::new(answering);
+    let answer = move |request| answer(Arc::clone(&answering), request);
     match accepted.open().await {
         Some(Opened::Http2(stream)) => http2::serve(stream, answer, closing).await,
         Some(Opened::AsExpected(stream)) => {
@@ -177,16 +181,21 @@ async fn serve_connection<S, A, F>(
     }
 }
 
-/// Answers one request and measures it. While this node shuts down, the response closes the connection, so
-/// the client's next request goes to another node.
-async fn measured(
-    answering: Answering,
-    request: Request<Incoming>,
+/// Answers one request if its token allows it, and measures it. While this node shuts down, the response closes the
+/// connection, so the client's next request goes to another node.
+async fn answer(
+    answering: Arc<Answering>,
+    mut request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
-    let authorization = answering.authorization.clone();
+    let Answering {
+        authorization,
+        place,
+        ..
+    } = &*answering;
     let state = &authorization.state;
     let takes_events_alone = events::takes_nothing_else(request.headers());
-    let place = answering.place.clone();
+    let is_safe = request.method().is_safe();
+    let shares_connection = request.version() == Version::HTTP_2;
     if request.body().is_end_stream() {
         place.asked();
     } else {
@@ -195,135 +204,122 @@ async fn measured(
     }
     let timing = state.meter.begin(request.method(), request.uri().path());
     let span = RequestSpan::begin(timing.method(), timing.route(), request.headers());
-    let mut answered = span.scope(answer(answering, request)).await;
-    if let Ok(response) = &mut answered {
-        timing.end(response.status());
-        span.end(response.status().as_u16());
-        if takes_events_alone && response.status() == StatusCode::SERVICE_UNAVAILABLE {
-            events::come_back(response);
-        }
-        if state.draining.is_cancelled() {
-            let headers = response.headers_mut();
-            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
-        if is_small(response) {
-            place.waits();
-        }
-    }
-    answered
-}
-
-/// Answers one request if its token allows it, and adds the headers for web pages of other origins.
-async fn answer(
-    answering: Answering,
-    mut request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
-    let authorization = answering.authorization.clone();
-    let cors = &authorization.state.cors;
-    if let Some(response) = cors.preflight(request.method(), request.headers()) {
-        return Ok(response);
-    }
-    let allowed = cors.allowed(request.headers());
-    let id = authorization.id(&request);
-    let passed = authorization.pass(&mut request, &id, answering.client);
-    let mut answered = match passed {
-        Ok(holder) => {
-            let answering = answer_held(answering, request, holder);
-            CURRENT.scope(id.clone(), answering).await
-        }
-        Err(problem) => CURRENT.sync_scope(id.clone(), || Ok(problem.into_response())),
-    };
-    if let Ok(response) = &mut answered {
+    let mut response;
+    if let Some(preflight) = state.cors.preflight(request.method(), request.headers()) {
+        response = preflight;
+    } else {
+        let allowed = state.cors.allowed(request.headers());
+        let id = authorization.id(&request);
+        let passed = authorization.pass(&mut request, &id, answering.client);
+        let answered = pin!(async {
+            let (response, caller) = match passed {
+                Ok(caller) => (answering.route(request, caller.as_ref()).await, caller),
+                Err(problem) => (problem.into_response(), None),
+            };
+            if is_live(&response) || (is_small(&response) && !shares_connection) {
+                return response;
+            }
+            Box::pin(answering.hold(response, caller, is_safe)).await
+        });
+        response = span.scope(CURRENT.scope(id.clone(), answered)).await;
         let headers = response.headers_mut();
         if id.is_given() {
             id.put(headers);
         }
-        dress(headers, authorization.state.tls.is_some());
-        cors.put(allowed, headers);
+        dress(headers, state.tls.is_some());
+        state.cors.put(allowed, headers);
     }
-    answered
+    timing.end(response.status());
+    span.end(response.status().as_u16());
+    if takes_events_alone && response.status() == StatusCode::SERVICE_UNAVAILABLE {
+        events::come_back(&mut response);
+    }
+    if state.draining.is_cancelled() {
+        let headers = response.headers_mut();
+        headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    if is_small(&response) {
+        place.waits();
+    }
+    Ok(response)
 }
 
-/// Answers one request if its token stays valid until then, and reserves memory for the response while the
-/// client reads it.
-async fn answer_held(
-    answering: Answering,
-    request: Request<Incoming>,
-    holder: Option<Caller>,
-) -> Result<Response<Body>, Infallible> {
-    let (answers, place) = (answering.answers.clone(), answering.place.clone());
-    let is_safe = request.method().is_safe();
-    let shares_connection = request.version() == Version::HTTP_2;
-    let request = request.map(|body| AuthorizedBody::new(body, holder.clone()));
-    let response = answer_in_time(answering, request).await?;
-    // A write that has happened is reported. But a read that waited is refused if its token has ended
-    // meanwhile.
-    if is_safe && let Some(Err(ended)) = holder.as_ref().map(Caller::check_valid) {
-        let problem = Problem::new(ProblemKind::Unauthorized, ended.to_string());
-        return Ok(problem.into_response());
-    }
-    if is_live(&response) {
-        return Ok(response);
-    }
-    if is_small(&response) && !shares_connection {
-        return Ok(response);
-    }
-    let held = hold(&answers, response, holder, place.cut_off()).await;
-    Ok(held.unwrap_or_else(|error| {
-        let kind = if is_safe {
-            ProblemKind::Overloaded
-        } else {
-            // The write has happened; only its response is lost.
-            ProblemKind::Timeout
+impl Answering {
+    /// Lets the handler of the path answer a request within its time limit. A write that times out may still happen.
+    async fn route(&self, request: Request<Incoming>, caller: Option<&Caller>) -> Response<Body> {
+        let (method, path) = (request.method(), request.uri().path());
+        let limit = self.authorization.state.limits.request_timeout + extra_time(method, path);
+        let is_safe = method.is_safe();
+        // A spooled body goes to a file, not to memory.
+        let is_spooled = [BUNDLE, CONTACTS_IMPORT].contains(&path);
+        let mut reservation = None;
+        let request = request.map(|body| {
+            let body = AuthorizedBody::new(body, caller.cloned());
+            if is_spooled || body.is_end_stream() {
+                return Body::new(body);
+            }
+            let (body, reserved) = meter(&self.request_memory, body);
+            reservation = Some(reserved);
+            Body::new(body)
+        });
+        let mut call = Box::pin(self.router.clone().call(request));
+        let Ok(Ok(response)) = timeout(limit, call.as_mut()).await else {
+            if let Some(reservation) = reservation {
+                // A write that the store has not decided yet keeps its memory. The rest of the body is not read.
+                reservation.abandon();
+                tokio::spawn(async move {
+                    let _unsent = call.await;
+                    drop(reservation);
+                });
+            }
+            let detail = format!("no answer within {limit:?}; a write may still have happened");
+            return Problem::new(ProblemKind::Timeout, detail).into_response();
         };
-        Problem::new(kind, error.to_string()).into_response()
-    }))
+        // A write that has happened is reported. But a read that waited is refused if its token has ended meanwhile.
+        if is_safe && let Some(Err(ended)) = caller.map(Caller::check_valid) {
+            return Problem::new(ProblemKind::Unauthorized, ended.to_string()).into_response();
+        }
+        response
+    }
+
+    /// Reserves memory for a response while its client reads it.
+    async fn hold(
+        &self,
+        response: Response<Body>,
+        caller: Option<Caller>,
+        is_safe: bool,
+    ) -> Response<Body> {
+        let answers = if caller.is_some() {
+            &self.answers
+        } else {
+            // A stranger cannot keep its place by reading slowly.
+            self.place.waits();
+            &self.answers_to_strangers
+        };
+        let held = hold(answers, response, caller, &self.place).await;
+        held.unwrap_or_else(|error| {
+            let kind = if is_safe {
+                ProblemKind::Overloaded
+            } else {
+                // The write has happened; only its response is lost.
+                ProblemKind::Timeout
+            };
+            Problem::new(kind, error.to_string()).into_response()
+        })
+    }
 }
 
-/// Answers one request within its time limit. A write that times out may still happen.
-async fn answer_in_time(
-    answering: Answering,
-    request: Request<AuthorizedBody<Incoming>>,
-) -> Result<Response<Body>, Infallible> {
-    let mut router = answering.router;
-    let request_timeout = answering.authorization.state.limits.request_timeout;
-    let is_spooled = [BUNDLE, CONTACTS_IMPORT].contains(&request.uri().path());
-    let limit = match request.uri().path() {
-        CONVERGENCE => request_timeout + MAX_CONVERGENCE_WAIT,
-        BUNDLE => request_timeout + MAX_IMPORT_TIME,
-        CONTACTS_IMPORT => request_timeout + MAX_CONTACTS_IMPORT_TIME,
-        LEAVE => request_timeout + MAX_LEAVE_WAIT,
-        path if path.starts_with(COUNTERS) && request.method() == Method::GET => {
-            request_timeout + MAX_COUNTER_WAIT
-        }
-        path if path == VOTERS || path.starts_with(LEASES) => request_timeout + MAX_LEASE_WAIT,
-        _ => request_timeout,
-    };
-    // A spooled body goes to a file, not to memory.
-    let answered = if request.body().is_end_stream() || is_spooled {
-        timeout(limit, router.call(request)).await
-    } else {
-        let (parts, body) = request.into_parts();
-        let (body, reservation) = meter(&answering.request_memory, body);
-        let mut call = Box::pin(router.call(Request::from_parts(parts, body)));
-        let answered = timeout(limit, call.as_mut()).await;
-        if answered.is_err() {
-            // A write that the store has not decided yet keeps its memory. The rest of the body is not read.
-            reservation.abandon();
-            tokio::spawn(async move {
-                let _unsent = call.await;
-                drop(reservation);
-            });
-        }
-        answered
-    };
-    answered.unwrap_or_else(|_late| {
-        Ok(Problem::new(
-            ProblemKind::Timeout,
-            format!("no answer within {limit:?}; a write may still have happened"),
-        )
-        .into_response())
-    })
+/// Returns how much longer than others a request may take.
+fn extra_time(method: &Method, path: &str) -> Duration {
+    match path {
+        CONVERGENCE => MAX_CONVERGENCE_WAIT,
+        BUNDLE => MAX_IMPORT_TIME,
+        CONTACTS_IMPORT => MAX_CONTACTS_IMPORT_TIME,
+        LEAVE => MAX_LEAVE_WAIT,
+        _ if path.starts_with(COUNTERS) && method == Method::GET => MAX_COUNTER_WAIT,
+        _ if path == VOTERS || path.starts_with(LEASES) => MAX_LEASE_WAIT,
+        _ => Duration::ZERO,
+    }
 }
 
 #[cfg(test)]

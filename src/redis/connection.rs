@@ -169,6 +169,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.run(&mut group).await?;
                 let answer = alone(&mut self.client, place, &arguments).await;
                 self.put((Some(place), answer));
+                if self.out.len() > SMALL_BYTES {
+                    self.flush().await?;
+                }
             }
             if group.len() == MAX_GROUP {
                 self.run(&mut group).await?;

@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// Once the answers of a read have this size, they are sent before more is read.
+/// Once the data and the answers of a read have this size, the answers are sent, and other clients get their turn.
 const MAX_READ_BYTES: usize = 1_024 * 1_024;
 
 /// What a command asks of the service, and how its answer looks.
@@ -153,12 +153,15 @@ impl Group {
         {
             results.push(write.and_then(|write| match write.command {
                 Command::Keys(command) => {
-                    let replies = reader.keys(&command)?;
+                    let replies = reader.keys(&command, &mut bytes)?;
                     bytes += replies.iter().map(KeyReply::bytes).sum::<usize>();
                     Ok(Reply::Keys(replies))
                 }
                 _ => Err(ServiceError::internal("only keys are read")),
             }));
+        }
+        if bytes >= MAX_READ_BYTES {
+            tokio::task::yield_now().await;
         }
         Ok(results)
     }

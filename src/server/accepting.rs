@@ -5,12 +5,13 @@ use std::{
     io,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::{
     net::{TcpListener, TcpStream},
     time::{sleep, timeout},
@@ -26,7 +27,7 @@ use super::{
 };
 use crate::config::NodeConfig;
 
-/// The maximum number of open connections of a server. To accept one more, the connection that has been idle longest is
+/// The maximum number of open connections of clients. To accept one more, the connection that has been idle longest is
 /// closed.
 const MAX_CONNECTIONS: usize = 16_384;
 /// The maximum time in which a slow client must read each 64 KiB of its response.
@@ -37,6 +38,9 @@ const LINGER: Duration = Duration::from_millis(500);
 const HANDSHAKE_GRACE: Duration = Duration::from_millis(100);
 /// How long to wait after accepting failed, for example because there are no file descriptors left.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// The connections of all servers of this process, because they share its limit on open files.
+static CONNECTIONS: LazyLock<Connections> = LazyLock::new(|| Connections::new(max_connections()));
 
 /// How a server shuts down, step by step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +124,7 @@ impl Server {
             draining,
             closing,
         } = self;
-        let connections = Connections::new(MAX_CONNECTIONS);
+        let connections = &*CONNECTIONS;
         let tasks = TaskTracker::new();
         let cut_off = CancellationToken::new();
         let was_asked = AtomicBool::new(false);
@@ -186,6 +190,19 @@ impl Server {
             tasks.wait().await;
         }
     }
+}
+
+/// Raises the limit on open files as far as the system allows, and returns how many connections clients may have. They
+/// leave a fifth of the files to the store and the peers.
+fn max_connections() -> usize {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::debug!(%error, "cannot raise the limit on open files");
+    }
+    let files = getrlimit(Resource::Nofile).current;
+    let files = files.and_then(|files| usize::try_from(files).ok());
+    files.map_or(MAX_CONNECTIONS, |files| MAX_CONNECTIONS.min(files / 5 * 4))
 }
 
 impl Accepted {

@@ -15,6 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 /// The maximum size of all responses that are being sent: 256 MiB. Those that wait for a place may have as much again.
 const MAX_ANSWERS_BYTES: usize = 256 * 1024 * 1024;
+/// The maximum size of all responses to clients without an access token.
+const MAX_STRANGERS_BYTES: usize = 32 * 1024 * 1024;
 /// A client that has read nothing for this long may be disconnected.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
@@ -28,11 +30,13 @@ const RETRY_PERIOD: Duration = Duration::from_millis(20);
 pub(crate) struct OutOfResponseMemory;
 
 /// The responses that wait for their clients. Cheap to clone.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Answers(Arc<Mutex<Held>>);
 
 #[derive(Debug, Default)]
 struct Held {
+    max_bytes: usize,
+    stalled_after: Duration,
     next: u64,
     bytes: usize,
     /// The size of the responses that wait for a place.
@@ -48,7 +52,27 @@ struct Counted {
     connection: CancellationToken,
 }
 
+impl Default for Answers {
+    fn default() -> Self {
+        Self::new(MAX_ANSWERS_BYTES, STALLED_AFTER)
+    }
+}
+
 impl Answers {
+    fn new(max_bytes: usize, stalled_after: Duration) -> Self {
+        let held = Held {
+            max_bytes,
+            stalled_after,
+            ..Held::default()
+        };
+        Self(Arc::new(Mutex::new(held)))
+    }
+
+    /// Returns the memory for clients without an access token. A new response does not wait: it replaces the oldest.
+    pub(crate) fn for_strangers() -> Self {
+        Self::new(MAX_STRANGERS_BYTES, Duration::ZERO)
+    }
+
     /// Reserves memory for a response of `bytes` bytes. `connection` is cancelled if the client is too slow and others
     /// need the memory.
     pub(crate) async fn reserve(
@@ -76,7 +100,7 @@ impl Answers {
     /// Counts a response that waits for a place, until the result is dropped. Such a response already takes memory.
     fn wait(&self, bytes: usize) -> Result<Waiting, OutOfResponseMemory> {
         let mut held = self.held();
-        if held.waiting_bytes + bytes > MAX_ANSWERS_BYTES {
+        if held.waiting_bytes + bytes > held.max_bytes {
             return Err(OutOfResponseMemory);
         }
         held.waiting_bytes += bytes;
@@ -106,10 +130,10 @@ impl Held {
     /// Disconnects idle clients, the longest idle first, until `more` bytes fit. Spares the response
     /// `except`. Returns false if they do not fit.
     fn free_memory(&mut self, more: usize, except: Option<u64>) -> bool {
-        while self.bytes + more > MAX_ANSWERS_BYTES {
+        while self.bytes + more > self.max_bytes {
             let others = self.by_number.iter().filter(|(it, _)| Some(**it) != except);
             let idle = others.min_by_key(|(_, one)| one.last_read);
-            let idle = idle.filter(|(_, one)| one.last_read.elapsed() >= STALLED_AFTER);
+            let idle = idle.filter(|(_, one)| one.last_read.elapsed() >= self.stalled_after);
             let Some(number) = idle.map(|(number, _)| *number) else {
                 return false;
             };

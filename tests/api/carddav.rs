@@ -423,3 +423,18 @@ async fn the_address_book_can_be_renamed() {
     );
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_repeated_property_is_answered_once_and_too_many_are_refused() {
+    let server = TestServer::start().await;
+    let asking = |times| {
+        let names = "<displayname/>".repeat(times);
+        format!("<propfind xmlns=\"DAV:\"><prop>{names}</prop></propfind>")
+    };
+    let found = Program(&server)
+        .ask("PROPFIND", BOOK, "0", &asking(100))
+        .await;
+    assert_eq!(found.matches("<displayname>").count(), 1, "{found}");
+    let request = server.request("PROPFIND", BOOK).header("Depth", "0");
+    assert_eq!(status(send(request.body(asking(1_000)))).await, 400);
+}

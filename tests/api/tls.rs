@@ -251,6 +251,33 @@ async fn live_streams_and_requests_share_an_http2_connection() {
 }
 
 #[tokio::test]
+async fn a_stranger_that_reads_no_answers_is_disconnected_before_others_lack_memory() {
+    let authority = Authority::new("ours");
+    let served = Served::by(&authority).await;
+    let (mut connections, mut unread) = (tokio::task::JoinSet::new(), Vec::new());
+    for _ in 0..4 {
+        let stream = served.connect(&authority, &[&TLS13], b"h2").await;
+        let stream = TokioIo::new(stream.expect("the node supports HTTP/2"));
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        let opened = builder
+            .initial_stream_window_size(0)
+            .handshake(stream)
+            .await;
+        let (mut sender, connection) = opened.expect("the node answers the handshake");
+        connections.spawn(connection);
+        for _ in 0..99 {
+            let request = hyper::Request::get("https://localhost/openapi.json").body(String::new());
+            let answer = sender
+                .send_request(request.expect("the request is valid"))
+                .await;
+            unread.push((sender.clone(), answer));
+        }
+    }
+    let closed = timeout(Duration::from_secs(10), connections.join_next()).await;
+    assert!(closed.is_ok(), "all connections are still open");
+}
+
+#[tokio::test]
 async fn connections_without_a_handshake_do_not_keep_others_out() {
     let authority = Authority::new("ours");
     let served = Served::by(&authority).await;

@@ -13,6 +13,8 @@ mod conflicts;
 mod copies;
 mod disk_full;
 mod drain;
+#[cfg(target_os = "linux")]
+mod hostile;
 mod kill;
 mod leases;
 mod leave;

@@ -68,6 +68,7 @@ struct Announcement {
     name: String,
     http: SocketAddr,
     peer: SocketAddr,
+    redis: Option<SocketAddr>,
 }
 
 /// A running node. Dropping it kills the process, and prints its log if the test fails.
@@ -76,8 +77,9 @@ pub(crate) struct NodeProcess {
     start: Start,
     child: Child,
     log: PathBuf,
-    http: SocketAddr,
+    pub(crate) http: SocketAddr,
     peer: SocketAddr,
+    pub(crate) redis: Option<SocketAddr>,
     lines: Receiver<String>,
 }
 
@@ -118,6 +120,7 @@ impl NodeProcess {
             log,
             http: announcement.http,
             peer: announcement.peer,
+            redis: announcement.redis,
             lines,
             start,
         }
@@ -129,6 +132,22 @@ impl NodeProcess {
 
     pub(crate) fn data(&self) -> &Path {
         &self.start.data
+    }
+
+    /// The most memory that the process has taken so far, in MiB.
+    pub(crate) fn largest_memory_mib(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
+        let status = status.expect("Linux shows the status of a process");
+        let mut words = status
+            .split_whitespace()
+            .skip_while(|word| *word != "VmHWM:");
+        let kib = words.nth(1).and_then(|kib| kib.parse::<u64>().ok());
+        kib.expect("the status has the memory") / 1_024
+    }
+
+    /// What the node has logged so far.
+    pub(crate) fn logged(&self) -> String {
+        fs::read_to_string(&self.log).expect("the log can be read")
     }
 
     /// The base URL, as `http://host:port`.

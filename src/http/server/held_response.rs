@@ -2,6 +2,7 @@
 
 use std::{
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -11,19 +12,18 @@ use axum::{
     response::Response,
 };
 use hyper::body::{Frame, SizeHint};
-use tokio_util::sync::CancellationToken;
 
 use super::authorized_body::AuthorizedBody;
 use crate::{
-    server::{Answers, OutOfResponseMemory, PendingResponse},
+    server::{Answers, OutOfResponseMemory, PendingResponse, Place},
     service::Caller,
 };
 
 /// A streamed response counts as at least this many bytes, so there are at most 1,024 of them.
 const MIN_COUNTED_BYTES: usize = 256 * 1024;
 
-/// A response of a known size counts as at least this many bytes.
-const MIN_SMALL_BYTES: usize = 1_024;
+/// A response of a known size counts as at least this many bytes, for the memory of its request.
+const MIN_SMALL_BYTES: usize = 16 * 1_024;
 
 /// The size of a chunk that is handed to the connection. Smaller responses are counted only if others wait on the same
 /// connection.
@@ -35,20 +35,20 @@ pub(in crate::http) fn is_small(response: &Response) -> bool {
     bytes.is_some_and(|bytes| bytes <= CHUNK_BYTES as u64)
 }
 
-/// Returns `response` with a body that counts until its client has read it. `connection` is cancelled if
+/// Returns `response` with a body that counts until its client has read it. The connection is closed if
 /// the client is too slow and others need the memory.
 pub(in crate::http) async fn hold(
     answers: &Answers,
     response: Response,
     holder: Option<Caller>,
-    connection: &CancellationToken,
+    place: &Arc<Place>,
 ) -> Result<Response, OutOfResponseMemory> {
     let exact = HttpBody::size_hint(response.body()).exact();
     let exact = exact.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     let pending = answers
         .reserve(
             exact.map_or(MIN_COUNTED_BYTES, |bytes| bytes.max(MIN_SMALL_BYTES)),
-            connection,
+            place.cut_off(),
         )
         .await?;
     Ok(response.map(|body| {
@@ -57,6 +57,7 @@ pub(in crate::http) async fn hold(
             rest: Bytes::new(),
             has_known_size: exact.is_some(),
             pending,
+            place: Arc::clone(place),
         })
     }))
 }
@@ -69,6 +70,13 @@ struct Chunks {
     /// Whether the size was known from the start.
     has_known_size: bool,
     pending: PendingResponse,
+    place: Arc<Place>,
+}
+
+impl Drop for Chunks {
+    fn drop(&mut self) {
+        self.place.waits();
+    }
 }
 
 impl HttpBody for Chunks {

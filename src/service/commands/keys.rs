@@ -12,7 +12,10 @@ mod query;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-use self::{found::Found, operation::encode};
+use self::{
+    found::{Found, Reading},
+    operation::encode,
+};
 pub use self::{listing::KEY_COLLECTIONS, query::KeyQuery};
 use super::{Reply, Writer};
 use crate::{
@@ -281,15 +284,21 @@ fn collect(
     for reply in replies {
         let reply = reply?;
         bytes += reply.bytes();
-        if bytes > MAX_RETURNED_BYTES {
-            let detail = format!(
-                "the values have more than {MAX_RETURNED_BYTES} bytes together; ask for fewer keys at a time"
-            );
-            return Err(ServiceError::too_large(None, detail));
-        }
+        check_returned(bytes)?;
         collected.push(reply);
     }
     Ok(collected)
+}
+
+/// Refuses a command whose values have too many `bytes` together.
+fn check_returned(bytes: usize) -> Result<(), ServiceError> {
+    if bytes > MAX_RETURNED_BYTES {
+        let detail = format!(
+            "the values have more than {MAX_RETURNED_BYTES} bytes together; ask for fewer keys at a time"
+        );
+        return Err(ServiceError::too_large(None, detail));
+    }
+    Ok(())
 }
 
 impl KeyReply {
@@ -320,13 +329,22 @@ impl KeyReply {
 }
 
 impl Reader {
-    /// Runs a command that only reads.
-    pub fn keys(&self, command: &KeysCommand) -> Result<Vec<KeyReply>, ServiceError> {
+    /// Runs a command that only reads. Adds the size of the entities that it reads to `read_bytes`, and fails if that
+    /// becomes too much.
+    pub fn keys(
+        &self,
+        command: &KeysCommand,
+        read_bytes: &mut usize,
+    ) -> Result<Vec<KeyReply>, ServiceError> {
+        let mut source = Reading {
+            reader: self,
+            read_bytes,
+        };
         command.authorize(&self.caller)?;
         let KeysCommand(operations) = command;
         collect(operations.iter().map(|(id, operation)| match operation {
             KeyOperation::Read(query) => {
-                let mut source = self;
+                source.check()?;
                 let found = Found::find(id, &mut source, false)?;
                 query.answer(&found, &mut source)
             }

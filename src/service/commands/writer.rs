@@ -113,7 +113,7 @@ impl Writer<'_, '_, '_, '_> {
 }
 
 /// Returns the approximate size of an entity in bytes.
-fn bytes_of(entity: &Entity) -> usize {
+pub(super) fn bytes_of(entity: &Entity) -> usize {
     let cells = entity.cells().map(|(_, cell)| match &cell.value {
         Value::Bytes(bytes) => MIN_CELL_BYTES + bytes.len(),
         Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) => MIN_CELL_BYTES,

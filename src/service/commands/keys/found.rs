@@ -5,7 +5,11 @@ use grapevine_crdt::{Entity, Timestamp};
 use super::{KeyType, at};
 use crate::{
     model::{Collection, Counter, EntityId, kv::KeyValue, map::Map, set::SetKey},
-    service::{Reader, ServiceError, commands::Writer, first_members},
+    service::{
+        Reader, ServiceError,
+        commands::{Writer, writer::bytes_of},
+        first_members,
+    },
     store::{Rows, group_size},
 };
 
@@ -49,21 +53,43 @@ impl Source for Writer<'_, '_, '_, '_> {
     }
 }
 
-impl Source for &Reader {
+/// The approximate size limit for the entities that a command reads from a snapshot. Other clients wait meanwhile.
+const MAX_READ_BYTES: usize = 32 * 1_024 * 1_024;
+
+/// A snapshot, and the size of the entities that were read from it.
+pub(super) struct Reading<'a> {
+    pub(super) reader: &'a Reader,
+    pub(super) read_bytes: &'a mut usize,
+}
+
+impl Reading<'_> {
+    /// Refuses to read another key if too much was read.
+    pub(super) fn check(&self) -> Result<(), ServiceError> {
+        if *self.read_bytes > MAX_READ_BYTES {
+            let detail = "the keys hold too much data together; ask for fewer keys at a time";
+            return Err(ServiceError::too_large(None, detail));
+        }
+        Ok(())
+    }
+}
+
+impl Source for Reading<'_> {
     fn now_ms(&self) -> u64 {
-        self.now_ms
+        self.reader.now_ms
     }
 
     fn only(&self) -> Option<Collection> {
-        self.caller.limit().map(|limit| limit.collection)
+        self.reader.caller.limit().map(|limit| limit.collection)
     }
 
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
-        Ok(self.snapshot.entity(id)?.unwrap_or_default())
+        let entity = self.reader.snapshot.entity(id)?.unwrap_or_default();
+        *self.read_bytes += bytes_of(&entity);
+        Ok(entity)
     }
 
     fn rows(&self) -> &impl Rows {
-        &*self.snapshot
+        &*self.reader.snapshot
     }
 }
 

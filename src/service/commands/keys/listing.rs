@@ -1,6 +1,9 @@
 //! Lists of keys, and of the members of a set.
 
-use super::{KeyType, at, found::Found};
+use super::{
+    KeyType, at,
+    found::{Found, Reading},
+};
 use crate::{
     model::{Collection, EntityId, set::SetKey},
     service::{Page, PageRequest, Reader, ServiceError},
@@ -55,14 +58,22 @@ impl Reader {
         self.caller.check(&set.id())?;
         let id = EntityId::new(Collection::Kv, set.text());
         let id = id.map_err(|error| ServiceError::key("key", error))?;
-        let found = Found::find(&id, &mut &*self, false)?;
+        let found = self.find(&id)?;
         let key_type = found.shown().key_type();
         Ok(key_type.is_none_or(|key_type| key_type == KeyType::Set))
     }
 
     /// Returns true if a key shows what `collection` has.
     fn shows(&self, id: &EntityId, collection: Collection) -> Result<bool, ServiceError> {
-        let found = Found::find(id, &mut &*self, false)?;
+        let found = self.find(id)?;
         Ok(found.shown().collection() == Some(collection))
+    }
+
+    fn find(&self, id: &EntityId) -> Result<Found, ServiceError> {
+        let mut source = Reading {
+            reader: self,
+            read_bytes: &mut 0,
+        };
+        Found::find(id, &mut source, false)
     }
 }

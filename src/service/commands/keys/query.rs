@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    KeyReply, KeyType,
+    KeyReply, KeyType, check_returned,
     found::{Found, Shown, Source},
 };
 use crate::{
@@ -73,8 +73,13 @@ impl KeyQuery {
         };
         Ok(match self {
             Self::Values(names) => {
-                let value = |name: &String| Some(map?.get(name)?.into_bytes());
-                KeyReply::Values(names.iter().map(value).collect())
+                let mut bytes = 0;
+                let values = names.iter().map(|name| {
+                    let value = map.and_then(|map| Some(map.get(name)?.into_bytes()));
+                    bytes += value.as_ref().map_or(0, Vec::len);
+                    check_returned(bytes).map(|()| value)
+                });
+                KeyReply::Values(values.collect::<Result<_, _>>()?)
             }
             Self::Fields => {
                 let fields = map.into_iter().flat_map(Map::fields);
