@@ -69,7 +69,8 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 
 /// Returns the format byte `format`, followed by the encoding of `value`.
 pub fn encode_versioned<T: Serialize>(format: u8, value: &T) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = vec![format];
+    let mut bytes = Vec::with_capacity(64);
+    bytes.push(format);
     encode_into(value, &mut bytes)?;
     Ok(bytes)
 }

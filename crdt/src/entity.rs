@@ -194,7 +194,10 @@ impl Entity {
     /// Returns the dots of all cells.
     #[must_use]
     pub fn dots(&self) -> BTreeSet<Dot> {
-        self.cells().map(|(_, cell)| cell.dot).collect()
+        // Most entities have one dot. `collect` would first sort a list.
+        let mut dots = BTreeSet::new();
+        dots.extend(self.cells().map(|(_, cell)| cell.dot));
+        dots
     }
 
     /// Merges one cell, which was written under the fence of this entity. For any other cell, use [`Self::merge_under`].

@@ -70,7 +70,7 @@ impl Session {
 fn joined(one: &HeaderValue, other: &HeaderValue) -> Option<HeaderValue> {
     let mut token = SessionToken::from_text(one.to_str().ok()?).ok()?;
     token.join(&SessionToken::from_text(other.to_str().ok()?).ok()?);
-    let text = token.fits().then(|| token.to_text())?;
+    let text = token.to_short_text()?;
     HeaderValue::try_from(text).ok()
 }
 

@@ -80,7 +80,7 @@ impl PartitionId {
 
     /// Returns all partitions, in order.
     pub fn all() -> impl DoubleEndedIterator<Item = Self> + ExactSizeIterator {
-        (0..=u8::MAX).map(Self).collect::<Vec<_>>().into_iter()
+        (0..=u8::MAX).map(Self)
     }
 }
 

@@ -22,7 +22,7 @@ const FORMAT: u8 = 1;
 /// value follow.
 const COUNTED_FORMAT: u8 = 4;
 /// The first character of the names of slots. The name of the value, a zero character and the replica id follow.
-const PREFIX: char = '+';
+const PREFIX: &str = "+";
 /// The most digits of a number, with its sign.
 const MAX_NUMBER_BYTES: usize = 40;
 
@@ -98,7 +98,7 @@ impl<'a> Counts<'a> {
     }
 
     fn prefix(self) -> String {
-        format!("{PREFIX}{}\0", self.of)
+        [PREFIX, self.of, "\0"].concat()
     }
 
     /// Returns the newest state of each slot. If several nodes have written a slot again, it has several cells.
@@ -159,7 +159,7 @@ impl<'a> Counts<'a> {
             sum: sum.saturating_add(by.into()),
         };
         let replica = Uuid::from_bytes(*dot.replica.as_bytes()).simple();
-        let name = format!("{}{replica}", self.prefix());
+        let name = self.prefix() + replica.encode_lower(&mut Uuid::encode_buffer());
         let encoded = codec::encode_versioned(FORMAT, &slot).expect("a slot is small");
         LwwMap::new(self.entity).set(&name, &encoded, dot, time)
     }

@@ -190,12 +190,12 @@ impl ClusterView for View {
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>> {
         let began = Instant::now();
         let deadline = tokio::time::Instant::from_std(began + wait);
-        let (mut changes, mut roots) = (self.driver.changes(), self.store.roots());
+        let (mut changes, mut commits) = (self.driver.changes(), self.store.changes());
         let before = self.driver.peers().await;
         let mut asked: Option<Instant> = None;
         loop {
             changes.borrow_and_update();
-            roots.borrow_and_update();
+            commits.borrow_and_update();
             let disagreeing = self.disagreeing(&before).await;
             if disagreeing.is_empty() {
                 return Ok(());
@@ -209,7 +209,7 @@ impl ClusterView for View {
             }
             tokio::select! {
                 Ok(()) = changes.changed() => {}
-                Ok(()) = roots.changed() => {}
+                Ok(()) = commits.changed() => {}
                 () = sleep(REPROBE_PERIOD) => {}
                 () = sleep_until(deadline) => {}
             }

@@ -57,6 +57,8 @@ pub enum ProtocolError {
 #[derive(Debug)]
 pub struct Decoder {
     buffer: BytesMut,
+    /// The size of the memory that `buffer` is a part of.
+    allocated: usize,
     limits: CommandLimits,
     /// The arguments of the next command that have arrived, if it is an array.
     begun: Option<Begun>,
@@ -81,6 +83,7 @@ impl Decoder {
     pub fn new(limits: CommandLimits) -> Self {
         Self {
             buffer: BytesMut::new(),
+            allocated: 0,
             limits,
             begun: None,
             searched: 0,
@@ -94,6 +97,9 @@ impl Decoder {
 
     /// Returns the buffer, to which the connection adds the bytes that arrive. It has room for `bytes` more.
     pub fn space(&mut self, bytes: usize) -> &mut BytesMut {
+        if self.allocated == bytes && self.buffer.try_reclaim(bytes) {
+            return &mut self.buffer;
+        }
         if self.buffer.len() <= MOVED_BYTES {
             // The buffer keeps the memory of the commands before, which may have been large.
             let mut new = BytesMut::with_capacity(self.buffer.len() + bytes);
@@ -102,6 +108,7 @@ impl Decoder {
         } else {
             self.buffer.reserve(bytes);
         }
+        self.allocated = self.buffer.capacity();
         &mut self.buffer
     }
 

@@ -163,7 +163,8 @@ impl Server {
             let served = serve(Accepted {
                 client,
                 place: place.clone(),
-                closing: closing.clone(),
+                // Each connection has its own, because every look at a token takes its lock.
+                closing: closing.child_token(),
                 stream,
                 tls: tls.clone(),
             });

@@ -76,18 +76,18 @@ impl Service {
         wait: Duration,
     ) -> Result<Counter, ServiceError> {
         let deadline = Instant::now() + wait;
-        let mut roots = self.store.roots();
+        let mut commits = self.store.changes();
         let Some(_place) = self.counting.take(caller) else {
             let detail = "too many requests wait for counters of this node; try again";
             return Err(ServiceError::Overloaded(detail.to_owned()));
         };
         loop {
-            roots.borrow_and_update();
+            commits.borrow_and_update();
             let counter = self.reader(caller).counter(id)?;
             if counter.value >= least {
                 return Ok(counter);
             }
-            let changed = timeout_at(deadline, roots.changed());
+            let changed = timeout_at(deadline, commits.changed());
             let changed = self.unless_closing(changed).await?;
             if !matches!(changed, Ok(Ok(()))) {
                 let (value, expected) = (counter.value, least);

@@ -95,9 +95,9 @@ impl Service {
             return Err(behind(detail.to_owned()));
         };
         let deadline = tokio::time::Instant::now() + self.token_wait;
-        let mut roots = self.store.roots();
+        let mut commits = self.store.changes();
         loop {
-            roots.borrow_and_update();
+            commits.borrow_and_update();
             let missing = lacking(&self.store.snapshot());
             if missing == 0 {
                 return Ok(());
@@ -110,7 +110,7 @@ impl Service {
             }
             self.waiting.ask(&*self.cluster);
             tokio::select! {
-                Ok(()) = roots.changed() => {}
+                Ok(()) = commits.changed() => {}
                 () = self.closing.cancelled() => return Err(ServiceError::closing()),
                 () = sleep_until(deadline.min(now + ASK_PERIOD)) => {}
             }
@@ -189,9 +189,9 @@ impl Service {
 
     /// Returns true if the session knows of writes to this partition that this node does not hold yet.
     pub(super) fn lacks(&self, session: &Session, partition: PartitionId) -> bool {
-        let snapshot = self.store.snapshot();
-        let vector = &snapshot.state().partition(partition).vector;
         session.0.as_ref().is_some_and(|token| {
+            let snapshot = self.store.snapshot();
+            let vector = &snapshot.state().partition(partition).vector;
             token.lacking_in(partition, vector) > 0 || self.lacking_moments(token, &snapshot) > 0
         })
     }
@@ -211,9 +211,9 @@ impl Service {
         for (partition, dot) in writes.into_dots() {
             token.insert(partition, dot);
         }
-        if !token.fits() {
+        token.to_short_text().unwrap_or_else(|| {
             self.checkpoints.shorten(&mut token);
-        }
-        token.to_text()
+            token.to_text()
+        })
     }
 }

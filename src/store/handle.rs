@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     clock::WallClock,
-    model::{CommitRecord, EntityId, Op, Root},
+    model::{CommitRecord, EntityId, Op},
     traces::WriteSpans,
 };
 
@@ -296,10 +296,10 @@ impl Store {
         self.inner.publication.watch(capacity)
     }
 
-    /// Returns a channel with the root digest after each commit, local or not.
+    /// Returns a channel that changes after each commit, local or not.
     #[must_use]
-    pub fn roots(&self) -> watch::Receiver<Root> {
-        self.inner.publication.roots()
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.inner.publication.changes()
     }
 
     /// Closes the store: refuses new writes, answers those in the queue, writes everything to `data.redb`,

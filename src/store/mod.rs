@@ -39,7 +39,9 @@ pub use options::{Identity, StoreOptions};
 pub use reading::census::{CensusPage, Held, count_held};
 pub use reading::changes::{ChangesPage, ChangesPlace, read_changes};
 pub use reading::delta::{DeltaBudget, read_delta, read_sound_delta};
-pub use reading::groups::{HeldRow, Range, group_size, list_groups, list_within, list_within_back};
+pub use reading::groups::{
+    HeldRow, Range, group_size, list_groups, list_within, list_within_back, size_of_group,
+};
 pub use reading::history::read_history;
 pub use reading::index::{found_between, indexed};
 pub use reading::listing::{Listing, list_conflicting, list_entities};

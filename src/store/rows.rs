@@ -1,6 +1,10 @@
 //! Rows: sorted keys and values in a few tables. The layers above see only rows, wherever they are stored.
 
-use std::{cmp::Ordering, collections::BTreeMap, ops::ControlFlow};
+use std::{
+    cmp::Ordering,
+    collections::BTreeMap,
+    ops::{Bound, ControlFlow, Range},
+};
 
 use bytes::Bytes;
 
@@ -111,6 +115,25 @@ impl Order {
             Self::Descending => rows.next_back(),
         }
     }
+}
+
+/// Returns the places of the sorted `rows` whose keys are between two bounds.
+pub(super) fn between<'k, R>(
+    rows: &[R],
+    key: impl Fn(&R) -> &'k [u8],
+    (from, to): (Bound<&[u8]>, Bound<&[u8]>),
+) -> Range<usize> {
+    let start = match from {
+        Bound::Included(from) => rows.partition_point(|row| key(row) < from),
+        Bound::Excluded(from) => rows.partition_point(|row| key(row) <= from),
+        Bound::Unbounded => 0,
+    };
+    let end = match to {
+        Bound::Included(to) => rows.partition_point(|row| key(row) <= to),
+        Bound::Excluded(to) => rows.partition_point(|row| key(row) < to),
+        Bound::Unbounded => rows.len(),
+    };
+    start..end.max(start)
 }
 
 /// A consistent view of all rows.

@@ -1,41 +1,59 @@
 //! The state that is kept in memory: one state for each partition, the root digest, and the high-water mark
 //! of the clock.
 
-use std::sync::Arc;
+use std::{
+    array,
+    sync::{Arc, OnceLock},
+};
 
 use grapevine_crdt::Timestamp;
 
 use crate::model::{Cut, PARTITIONS, PartitionId, PartitionState, Root, root_term};
 
+/// The number of partitions in a block. A change of one partition copies only its block and the list of blocks.
+const BLOCK: usize = 16;
+
+type Block = [Arc<PartitionState>; BLOCK];
+
 /// All partitions, the root digest, and the high-water mark of the clock. Cheap to clone.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct State {
-    partitions: Arc<Vec<Arc<PartitionState>>>,
-    root: u128,
+    blocks: Arc<[Arc<Block>; PARTITIONS / BLOCK]>,
+    /// It is computed when somebody asks, which is far rarer than a write.
+    root: OnceLock<Root>,
     clock: Timestamp,
 }
 
 impl Default for State {
     fn default() -> Self {
         let empty = Arc::new(PartitionState::default());
+        let block = Arc::new(array::from_fn(|_| Arc::clone(&empty)));
         Self {
-            partitions: Arc::new(vec![empty; PARTITIONS]),
-            root: 0,
+            blocks: Arc::new(array::from_fn(|_| Arc::clone(&block))),
+            root: OnceLock::new(),
             clock: Timestamp::ZERO,
         }
     }
 }
 
+impl PartialEq for State {
+    fn eq(&self, other: &Self) -> bool {
+        self.clock == other.clock && self.blocks == other.blocks
+    }
+}
+
+impl Eq for State {}
+
 impl State {
     /// Returns one partition.
     #[must_use]
     pub fn partition(&self, partition: PartitionId) -> &Arc<PartitionState> {
-        &self.partitions[partition.index()]
+        &self.blocks[partition.index() / BLOCK][partition.index() % BLOCK]
     }
 
     /// Returns all partitions, in order.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Arc<PartitionState>)> {
-        PartitionId::all().zip(&*self.partitions)
+        PartitionId::all().map(|id| (id, self.partition(id)))
     }
 
     /// Returns the version vectors of all partitions.
@@ -46,8 +64,13 @@ impl State {
 
     /// Returns the hash over the summaries of all partitions.
     #[must_use]
-    pub const fn root(&self) -> Root {
-        Root(self.root)
+    pub fn root(&self) -> Root {
+        *self.root.get_or_init(|| {
+            let terms = self
+                .partitions()
+                .map(|(id, state)| root_term(id, state.summary()));
+            Root(terms.fold(0, u128::wrapping_add))
+        })
     }
 
     /// Returns the greatest time that this node has issued or received.
@@ -56,14 +79,11 @@ impl State {
         self.clock
     }
 
-    /// Replaces a partition and updates the root digest.
+    /// Replaces a partition.
     pub fn set(&mut self, partition: PartitionId, state: PartitionState) {
-        let place = &mut Arc::make_mut(&mut self.partitions)[partition.index()];
-        self.root = self
-            .root
-            .wrapping_sub(root_term(partition, place.summary()))
-            .wrapping_add(root_term(partition, state.summary()));
-        *place = Arc::new(state);
+        let block = &mut Arc::make_mut(&mut self.blocks)[partition.index() / BLOCK];
+        Arc::make_mut(block)[partition.index() % BLOCK] = Arc::new(state);
+        self.root.take();
     }
 
     /// Sets the clock's high-water mark back. Only for a closed store that was written under a wrong clock.

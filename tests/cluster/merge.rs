@@ -57,9 +57,9 @@ async fn a_push_is_visible_long_before_the_next_pull() {
         let key = format!("key-{number}");
         put(ann.store(), &key, b"value").await;
         let written = Instant::now();
-        let mut roots = bob.store().roots();
+        let mut commits = bob.store().changes();
         while get(bob.store(), &key).is_none() {
-            let changed = tokio::time::timeout(DEADLINE, roots.changed()).await;
+            let changed = tokio::time::timeout(DEADLINE, commits.changed()).await;
             changed.expect("a push comes").expect("the store is open");
         }
         took.push(written.elapsed());

@@ -126,7 +126,7 @@ pub(in crate::http) fn answer_tagged(
 
 /// Sets the header `ETag`.
 pub(in crate::http) fn set_tag(response: &mut Response, tag: &Tag) {
-    if let Ok(value) = HeaderValue::try_from(tag.to_string()) {
+    if let Ok(value) = HeaderValue::try_from(["\"", tag.text(), "\""].concat()) {
         response.headers_mut().insert(header::ETAG, value);
     }
 }

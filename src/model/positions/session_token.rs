@@ -70,10 +70,10 @@ impl SessionToken {
         token_text::write(FORMAT, &stored)
     }
 
-    /// Returns true if the text of the token is not too long.
+    /// Returns the text of the token, unless it is too long.
     #[must_use]
-    pub fn fits(&self) -> bool {
-        self.to_text().len() <= MAX_SESSION_TOKEN_BYTES / 3 * 4
+    pub fn to_short_text(&self) -> Option<String> {
+        Some(self.to_text()).filter(|text| text.len() <= MAX_SESSION_TOKEN_BYTES / 3 * 4)
     }
 
     /// Adds one write.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 use self::{
-    found::{Found, Reading},
+    found::{Found, Needed, Reading},
     operation::encode,
 };
 pub use self::{listing::KEY_COLLECTIONS, query::KeyQuery};
@@ -345,7 +345,7 @@ impl Reader {
         collect(operations.iter().map(|(id, operation)| match operation {
             KeyOperation::Read(query) => {
                 source.check()?;
-                let found = Found::find(id, &mut source, false)?;
+                let found = Found::find(id, &mut source, Needed::Shown)?;
                 query.answer(&found, &mut source)
             }
             _ => Err(ServiceError::internal("a read must change nothing")),

@@ -339,6 +339,7 @@ impl Data {
             long_values: open_table(LONG_VALUES)?,
             alarm: self.alarm.clone(),
             number: self.number,
+            has_entities: PartitionId::all().map(|_| Default::default()).collect(),
         }))
     }
 

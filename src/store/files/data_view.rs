@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     ops::{Bound, Range},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use bytes::Bytes;
@@ -28,6 +28,9 @@ pub(in crate::store) struct DataView {
     pub(super) long_values: OpenTable,
     pub(super) alarm: Arc<Alarm>,
     pub(super) number: FileNumber,
+    /// For each partition and each of the first collections: whether it has entities. A Redis command looks for its key in
+    /// four collections, and mostly three of them are empty.
+    pub(super) has_entities: Vec<[OnceLock<bool>; 8]>,
 }
 
 impl core::fmt::Debug for DataView {
@@ -46,6 +49,9 @@ impl DataView {
         table: Table,
         key: &[u8],
     ) -> Result<Option<Bytes>, StoreError> {
+        if table == Table::Entities && !self.may_have_entity(key)? {
+            return Ok(None);
+        }
         let pack = packs::pack_of(self.table(table), key);
         let Some((first, pack)) = pack.map_err(|error| self.failed(error))? else {
             return Ok(None);
@@ -58,6 +64,27 @@ impl DataView {
             Cow::Owned(value) => Bytes::from(value),
         };
         Ok(Some(value))
+    }
+
+    /// Returns false if the collection of the entity `key` is empty in its partition.
+    fn may_have_entity(&self, key: &[u8]) -> Result<bool, StoreError> {
+        let [partition, collection, ..] = *key else {
+            return Ok(true);
+        };
+        let Some(known) = self.has_entities[usize::from(partition)].get(usize::from(collection))
+        else {
+            return Ok(true);
+        };
+        if let Some(has_any) = known.get() {
+            return Ok(*has_any);
+        }
+        let (from, to) = ([partition, collection], [partition, collection + 1]);
+        let bounds = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
+        let has_any = self
+            .range(Table::Entities, bounds, Order::Ascending)?
+            .next()?
+            .is_some();
+        Ok(*known.get_or_init(|| has_any))
     }
 
     /// Returns the value of a row in `pack`.

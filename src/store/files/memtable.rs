@@ -8,60 +8,31 @@
 //!
 //! Invariants: a generation holds whole groups, and all groups between two group numbers. The versions of a
 //! row are in the order of their groups. The rows of a group go in before its number is published, so a
-//! reader of a published number sees all of them. A lock is held for one row or one page of a scan, never for
-//! a group.
+//! reader of a published number sees all of them. A lock is held for one row, one page of a scan or the sort
+//! of one shard, never for a group.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::VecDeque,
     ops::Bound,
     sync::{
-        RwLock,
+        RwLock, RwLockReadGuard,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
 use bytes::Bytes;
 
+use super::shard::Shard;
 use crate::model::PARTITIONS;
 use crate::store::{RowChange, StoreError, Table, options::BatchLimits, rows::Order};
 
-/// The memory that a row takes besides its key and its value: the entry of the map.
-const ENTRY_BYTES: usize = 128;
+/// The memory that a row takes besides its key and its value.
+const ENTRY_BYTES: usize = 64;
 
 /// The greatest number of rows that a scan copies at once. It begins with one.
 const MAX_SCAN_PAGE_ROWS: usize = 64;
 
 const NOT_POISONED: &str = "no thread panics while it holds the lock";
-
-/// A value written by a group; `None` if the group deleted the row.
-#[derive(Debug)]
-struct Version {
-    group: u64,
-    value: Option<Bytes>,
-}
-
-/// The versions of one row. There is at least one.
-#[derive(Debug)]
-struct Versions {
-    newest: Version,
-    older: Vec<Version>,
-}
-
-impl Versions {
-    /// Returns the newest version that a reader up to `group` may see.
-    fn at(&self, group: u64) -> Option<&Version> {
-        if self.newest.group <= group {
-            return Some(&self.newest);
-        }
-        self.older
-            .iter()
-            .rev()
-            .find(|version| version.group <= group)
-    }
-}
-
-/// The rows of one table whose keys begin with one byte, which is their partition.
-type Shard = RwLock<BTreeMap<Bytes, Versions>>;
 
 /// The result of a look-up in a generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,14 +51,14 @@ pub(in crate::store) type ScannedRow = (Bytes, Option<Bytes>);
 /// Versioned rows by table and key.
 #[derive(Debug)]
 pub(in crate::store) struct Generation {
-    tables: [Vec<Shard>; Table::ALL.len()],
+    tables: [Vec<RwLock<Shard>>; Table::ALL.len()],
     versions: AtomicUsize,
     bytes: AtomicUsize,
 }
 
 impl Default for Generation {
     fn default() -> Self {
-        let shards = |_| (0..PARTITIONS).map(|_| Shard::default()).collect();
+        let shards = |_| (0..PARTITIONS).map(|_| RwLock::default()).collect();
         Self {
             tables: Table::ALL.map(shards),
             versions: AtomicUsize::new(0),
@@ -101,12 +72,13 @@ impl Generation {
     pub(in crate::store) fn get(&self, table: Table, key: &[u8], group: u64) -> Lookup {
         let shard = self.shard(table, shard_of(key));
         let rows = shard.read().expect(NOT_POISONED);
-        match rows.get(key).and_then(|versions| versions.at(group)) {
+        match rows
+            .get(key, group)
+            .map(|version| rows.owned_value(version))
+        {
             None => Lookup::Absent,
-            Some(Version { value: None, .. }) => Lookup::Deleted,
-            Some(Version {
-                value: Some(value), ..
-            }) => Lookup::Row(value.clone()),
+            Some(None) => Lookup::Deleted,
+            Some(Some(value)) => Lookup::Row(value),
         }
     }
 
@@ -138,23 +110,8 @@ impl Generation {
         for ((table, key), value) in rows {
             versions += 1;
             bytes += ENTRY_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len);
-            let version = Version { group, value };
             let shard = self.shard(table, shard_of(&key));
-            let mut rows = shard.write().expect(NOT_POISONED);
-            match rows.entry(key) {
-                std::collections::btree_map::Entry::Vacant(place) => {
-                    place.insert(Versions {
-                        newest: version,
-                        older: Vec::new(),
-                    });
-                }
-                std::collections::btree_map::Entry::Occupied(mut row) => {
-                    let row = row.get_mut();
-                    let old = core::mem::replace(&mut row.newest, version);
-                    debug_assert!(old.group < group);
-                    row.older.push(old);
-                }
-            }
+            shard.write().expect(NOT_POISONED).put(&key, value, group);
         }
         self.versions.fetch_add(versions, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -168,9 +125,9 @@ impl Generation {
         mut take: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         for shard in &self.tables[table.index()] {
-            let rows = shard.read().expect(NOT_POISONED);
-            for (key, versions) in &*rows {
-                take(key, versions.newest.value.as_deref())?;
+            let rows = sorted(shard);
+            for (key, version) in rows.range((Bound::Unbounded, Bound::Unbounded), u64::MAX) {
+                take(key, rows.value(version))?;
             }
         }
         Ok(())
@@ -197,9 +154,20 @@ impl Generation {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    fn shard(&self, table: Table, number: usize) -> &Shard {
+    fn shard(&self, table: Table, number: usize) -> &RwLock<Shard> {
         &self.tables[table.index()][number]
     }
+}
+
+/// Locks a shard for a scan. Rows that arrive after the sort belong to later groups than the scan reads.
+fn sorted(shard: &RwLock<Shard>) -> RwLockReadGuard<'_, Shard> {
+    let rows = shard.read().expect(NOT_POISONED);
+    if rows.is_sorted() {
+        return rows;
+    }
+    drop(rows);
+    shard.write().expect(NOT_POISONED).sort();
+    shard.read().expect(NOT_POISONED)
 }
 
 /// The first byte of a key is its partition.
@@ -230,16 +198,14 @@ impl RangeScan<'_> {
                 Order::Ascending => first + step,
                 Order::Descending => last - step,
             };
-            let shard = self.generation.shard(self.table, number);
-            let rows = shard.read().expect(NOT_POISONED);
-            let bounds = (self.from.as_ref(), self.to.as_ref());
-            let mut left = rows.range::<Bytes, _>(bounds);
+            let rows = sorted(self.generation.shard(self.table, number));
+            let bounds = [&self.from, &self.to].map(|bound| bound.as_ref().map(|key| &key[..]));
+            let mut left = rows.range(bounds.into(), self.group);
             while self.page.len() < self.page_rows
-                && let Some((key, versions)) = self.order.next_of(&mut left)
+                && let Some((key, version)) = self.order.next_of(&mut left)
             {
-                if let Some(version) = versions.at(self.group) {
-                    self.page.push_back((key.clone(), version.value.clone()));
-                }
+                self.page
+                    .push_back((Bytes::copy_from_slice(key), rows.owned_value(version)));
             }
             if !self.page.is_empty() {
                 break;

@@ -10,5 +10,6 @@ pub(in crate::store) mod memtable;
 mod packs;
 pub(in crate::store) mod recovery;
 pub(in crate::store) mod reserve;
+mod shard;
 pub(in crate::store) mod wal;
 mod write_back;

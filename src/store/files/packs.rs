@@ -15,6 +15,7 @@ use std::{
 use redb::{AccessGuard, ReadableTable, StorageError};
 
 use super::long_values::{LongValues, MAX_SHORT_BYTES};
+use crate::store::rows::between;
 
 /// The greatest length of a pack and its key, unless a single row is longer. It fills a page of redb, which
 /// needs 12 bytes for itself.
@@ -88,21 +89,8 @@ impl Opened {
 
     /// Returns the rows between two bounds.
     pub(super) fn between(&self, from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> Range<usize> {
-        let count = |is_before: &dyn Fn(&[u8]) -> bool| {
-            let key = |row: &Row| is_before(&self.keys[row.key.clone()]);
-            self.rows.partition_point(key)
-        };
-        let start = match from {
-            Bound::Included(from) => count(&|key| key < from.as_slice()),
-            Bound::Excluded(from) => count(&|key| key <= from.as_slice()),
-            Bound::Unbounded => 0,
-        };
-        let end = match to {
-            Bound::Included(to) => count(&|key| key <= to.as_slice()),
-            Bound::Excluded(to) => count(&|key| key < to.as_slice()),
-            Bound::Unbounded => self.len(),
-        };
-        start..end.max(start)
+        let bounds = [from, to].map(|bound| bound.as_ref().map(Vec::as_slice));
+        between(&self.rows, |row| &self.keys[row.key.clone()], bounds.into())
     }
 }
 
@@ -203,9 +191,8 @@ pub(super) fn pack_of<'a>(
     table: &'a impl ReadableTable<Key, Key>,
     key: &[u8],
 ) -> Result<Option<Stored<'a>>, StorageError> {
-    let same_start = &key[..key.len().min(1)];
-    let mut packs = table.range::<&[u8]>(same_start..=key)?;
-    packs.next_back().transpose()
+    let before = table.upper_bound(Bound::Included(key))?.peek_prev()?;
+    Ok(before.filter(|(first, _)| first.value().first() == key.first()))
 }
 
 /// Writes sorted changes into the packs of a table.
@@ -228,6 +215,8 @@ pub(super) struct Merger<'t, 'txn> {
 struct Run {
     bytes: Vec<u8>,
     rows: Vec<Row>,
+    /// For each row, the number of bytes that its key shares with the key before.
+    shared: Vec<usize>,
     /// Whether the last row is a change, so that the next ones may come after it too.
     grows_at_end: bool,
 }
@@ -288,34 +277,31 @@ impl<'t, 'txn> Merger<'t, 'txn> {
             Some(next) => Bound::Excluded(vec![next]),
             None => Bound::Unbounded,
         };
-        let mut pack = pack_of(self.table, key)?;
-        if pack.is_none() {
-            let later = self.table.range::<&[u8]>(key..)?.next().transpose()?;
-            pack = later.filter(|(first, _)| first.value().first() == Some(&start));
-        }
-        let first = pack.map(|(first, _)| first.value().to_vec());
+        let has_start = |(first, _): &Stored<'_>| first.value().first() == Some(&start);
+        let mut packs = self.table.upper_bound(Bound::Included(key))?;
+        let pack = match packs.peek_prev()?.filter(has_start) {
+            Some(pack) => Some(pack),
+            None => packs.next()?.filter(has_start),
+        };
+        let first = pack.map(|(first, pack)| {
+            pack.value().clone_into(&mut self.pack);
+            first.value().to_vec()
+        });
+        let next = packs.peek_next()?.filter(has_start);
+        let end = next.map_or(next_start, |(next, _)| {
+            Bound::Excluded(next.value().to_vec())
+        });
+        drop(packs);
         let is_next = matches!((&first, &self.end), (Some(first), Some(Bound::Excluded(end))) if first == end);
         if !is_next {
             self.write(true)?;
         }
-        self.end = Some(next_start);
-        let Some(first) = first else {
-            return Ok(());
-        };
-        let mut packs = self.table.range::<&[u8]>(first.as_slice()..)?;
-        if let Some((_, pack)) = packs.next().transpose()? {
-            self.pack.clear();
-            self.pack.extend_from_slice(pack.value());
+        self.end = Some(end);
+        if let Some(first) = first {
+            self.opened.read(&first, &self.pack);
+            self.left = 0..self.opened.len();
+            self.replaced.push(first);
         }
-        if let Some((next, _)) = packs.next().transpose()?
-            && next.value().first() == Some(&start)
-        {
-            self.end = Some(Bound::Excluded(next.value().to_vec()));
-        }
-        drop(packs);
-        self.opened.read(&first, &self.pack);
-        self.left = 0..self.opened.len();
-        self.replaced.push(first);
         Ok(())
     }
 
@@ -374,6 +360,11 @@ impl<'t, 'txn> Merger<'t, 'txn> {
 impl Run {
     /// Adds a row. `value` is what the pack holds of a value of `length` bytes.
     fn push(&mut self, key: &[u8], value: &[u8], length: usize) {
+        let before = self
+            .rows
+            .last()
+            .map_or(key, |row| &self.bytes[row.key.clone()]);
+        self.shared.push(common_length(before, key));
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
         let middle = self.bytes.len();
@@ -389,16 +380,11 @@ impl Run {
         &self.bytes[self.rows[row].key.clone()]
     }
 
-    /// Returns the number of bytes that the key of a row shares with the key before.
-    fn shared(&self, row: usize) -> usize {
-        common_length(self.key(row.saturating_sub(1)), self.key(row))
-    }
-
     /// Returns about the number of bytes that the rows take in a pack.
     fn length(&self, rows: Range<usize>) -> usize {
         let length = |row: usize| {
             let Row { key, value } = &self.rows[row];
-            3 + key.len() - self.shared(row) + value.place.len()
+            3 + key.len() - self.shared[row] + value.place.len()
         };
         rows.map(length).sum()
     }
@@ -413,7 +399,7 @@ impl Run {
             let shared = if number == first {
                 key.len()
             } else {
-                self.shared(number)
+                self.shared[number]
             };
             write_number(&mut pack, shared);
             write_number(&mut pack, key.len() - shared);
@@ -433,14 +419,17 @@ impl Run {
 
     /// Drops the rows before `first`.
     fn forget(&mut self, first: usize) {
-        let mut rest = Self {
-            grows_at_end: self.grows_at_end,
-            ..Self::default()
-        };
-        for row in &self.rows[first..] {
-            let value = &self.bytes[row.value.place.clone()];
-            rest.push(&self.bytes[row.key.clone()], value, row.value.length);
+        let start = self
+            .rows
+            .get(first)
+            .map_or(self.bytes.len(), |row| row.key.start);
+        self.bytes.drain(..start);
+        self.rows.drain(..first);
+        self.shared.drain(..first);
+        for Row { key, value } in &mut self.rows {
+            for place in [key, &mut value.place] {
+                *place = place.start - start..place.end - start;
+            }
         }
-        *self = rest;
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{
-    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, ReplicaId, Timestamp,
+    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, ReplicaId, Seq, Timestamp,
 };
 
 use super::{
@@ -217,6 +217,21 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         if cells.is_empty() {
             return Ok(Ok(None));
         }
+        self.add_write((id, fence), stored, cells, after, dot)?;
+        self.state.observe(time);
+        Ok(Ok(Some(dot)))
+    }
+
+    /// Merges the `cells` of the local write `dot`, which follows the write `after`.
+    fn add_write(
+        &mut self,
+        (id, fence): (&EntityId, Option<&Fence>),
+        stored: StoredEntity,
+        cells: Vec<FieldCell>,
+        after: Seq,
+        dot: Dot,
+    ) -> Result<(), StoreError> {
+        let (partition, replica, upto) = (id.partition(), dot.replica, dot.seq);
         let held = stored.entity.fence();
         let fence = fence.or(held);
         debug_assert!(fence >= held, "the writer has compared the fences");
@@ -246,9 +261,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
             },
         };
         self.source = Source::Local;
-        self.execute(op, Some(stored))?;
-        self.state.observe(time);
-        Ok(Ok(Some(dot)))
+        self.execute(op, Some(stored)).map(drop)
     }
 
     /// Applies an operation from a peer. `announced` is the clock of the sender, and no time in the operation is later.
@@ -384,6 +397,10 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         let mut state = PartitionState::clone(&before);
         let mut changed = match &op.claim {
             Claim::Nothing => false,
+            Claim::Advance { replica, upto, .. } if state.unclaimed == 0 => {
+                state.advance(*replica, *upto);
+                false
+            }
             Claim::Advance { replica, upto, .. } => {
                 self.claim(id, &mut state, &[(*replica, *upto)].into_iter().collect())?;
                 false

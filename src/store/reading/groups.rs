@@ -142,9 +142,20 @@ fn after_separator(separator: char) -> char {
 
 /// Returns the number of visible entities in the group of `id`, if the collection counts them.
 pub fn group_size<R: Rows + ?Sized>(rows: &R, id: &EntityId) -> Result<u64, StoreError> {
-    let Some(key) = layout::size_key(id.partition(), id) else {
-        return Ok(0);
-    };
+    let group = id.collection().rules().spread.group_of(id.key());
+    group.map_or(Ok(0), |group| {
+        size_of_group(rows, id.partition(), id.collection(), group)
+    })
+}
+
+/// Like [`group_size`], for the group with the name `group`.
+pub fn size_of_group<R: Rows + ?Sized>(
+    rows: &R,
+    partition: PartitionId,
+    collection: Collection,
+    group: &str,
+) -> Result<u64, StoreError> {
+    let key = layout::collection_key(partition, collection, group);
     let row = rows.get(Table::Sizes, &key)?;
     Ok(row.map_or(0, |row| layout::parse_bytes_value(&row)))
 }

@@ -15,7 +15,7 @@ use arc_swap::ArcSwap;
 use grapevine_crdt::ReplicaId;
 use tokio::sync::{mpsc, watch};
 
-use crate::model::{CommitRecord, Root};
+use crate::model::CommitRecord;
 use crate::store::{
     Changes, Commit, Snapshot, State,
     error::Fault,
@@ -138,7 +138,7 @@ pub(in crate::store) struct Publication {
     write_fault: Mutex<Option<String>>,
     subscribers: Mutex<Vec<mpsc::Sender<Arc<[CommitRecord]>>>>,
     watchers: Mutex<Vec<mpsc::Sender<Commit>>>,
-    root: watch::Sender<Root>,
+    changes: watch::Sender<()>,
     pub(in crate::store) counters: Counters,
 }
 
@@ -146,7 +146,7 @@ impl Publication {
     pub(in crate::store) fn new(held: Held, limits: BatchLimits) -> Self {
         Self {
             snapshot: ArcSwap::new(held.snapshot()),
-            root: watch::Sender::new(held.state.root()),
+            changes: watch::Sender::new(()),
             held: Mutex::new(held),
             work: Condvar::new(),
             space: Condvar::new(),
@@ -183,12 +183,11 @@ impl Publication {
         let mut held = self.held();
         *held = new;
         self.snapshot.store(held.snapshot());
-        let root = held.state.root();
         drop(held);
         // The new data can include writes of a failed commit, which no watcher was told about. So all
         // watchers must begin again.
         self.watchers.lock().expect(NOT_POISONED).clear();
-        self.root.send_replace(root);
+        self.send_change();
     }
 
     /// Waits until the active generation has space for a group. While the flusher is behind, it also makes a short
@@ -324,13 +323,13 @@ impl Publication {
         *self.write_fault.lock().expect(NOT_POISONED) = fault;
     }
 
-    /// Returns a channel with the root digest after each commit.
-    pub(in crate::store) fn roots(&self) -> watch::Receiver<Root> {
-        self.root.subscribe()
+    /// Returns a channel that changes after each commit.
+    pub(in crate::store) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
     }
 
-    pub(in crate::store) fn send_root(&self, root: Root) {
-        self.root.send_replace(root);
+    pub(in crate::store) fn send_change(&self) {
+        let _nobody_waits = self.changes.send(());
     }
 
     /// Subscribes to local commits. At most `capacity` of them wait in the channel.

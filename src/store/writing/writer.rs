@@ -10,13 +10,11 @@
 //! example because the disk is full. Then it waits before it tries. Meanwhile, writes are refused, and reads continue.
 
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 
-use grapevine_crdt::ReplicaId;
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
@@ -25,7 +23,7 @@ use super::{
     publication::Publication,
     queued_write::{Incarnation, QueuedWrite},
 };
-use crate::model::{Claim, CommitRecord, EntityId, PartitionId, Root};
+use crate::model::{Claim, CommitRecord, EntityId};
 use crate::store::{
     Commit, Group, StoreError, WriteBatch,
     error::Fault,
@@ -106,7 +104,6 @@ struct Committed {
     group: Group,
     /// For each operation of the group, whether it is a write of this node.
     local: Vec<bool>,
-    root: Root,
     /// The entities that the group changed. They are collected even if there are no watchers: one that
     /// subscribes while the group is being published must get them.
     ids: Vec<EntityId>,
@@ -244,20 +241,13 @@ impl Writer {
             chain,
             clock: group.clock,
         };
-        let root = changes.state.root();
         let ids = commit::changed_ids(&changes);
         self.publication.publish(changes, mark);
         Counters::add(&self.publication.counters.commits, 1);
-        Ok(Committed {
-            group,
-            local,
-            root,
-            ids,
-        })
+        Ok(Committed { group, local, ids })
     }
 
-    /// Sends the commit to the watchers, its local writes to the subscribers, and the new root digest to
-    /// everyone.
+    /// Sends the commit to the watchers, and its local writes to the subscribers.
     fn announce(&self, committed: Committed) {
         self.publication.send_to_watchers(&Commit {
             ids: committed.ids.into(),
@@ -267,7 +257,7 @@ impl Writer {
         if !records.is_empty() {
             self.publication.send_to_subscribers(&records);
         }
-        self.publication.send_root(committed.root);
+        self.publication.send_change();
     }
 
     /// Waits until a group can be committed, or returns the reason why none can.
@@ -475,12 +465,10 @@ impl Writer {
 /// Returns the local writes of a group: one record for each unbroken run of writes by one replica to one
 /// partition, in order. A rejoin writes under the same replica id, but is not pushed to peers.
 fn records(group: Group, local: &[bool]) -> Arc<[CommitRecord]> {
-    let mut records: BTreeMap<(PartitionId, ReplicaId), Vec<CommitRecord>> = BTreeMap::new();
-    let local_ops = group
-        .ops
-        .into_iter()
-        .zip(local)
-        .filter_map(|(op, local)| local.then_some(op));
+    let ops = group.ops.into_iter().zip(local);
+    let mut local_ops: Vec<_> = ops.filter_map(|(op, local)| local.then_some(op)).collect();
+    local_ops.sort_by_cached_key(|op| op.partition);
+    let mut runs: Vec<CommitRecord> = Vec::with_capacity(local_ops.len());
     for op in local_ops {
         let Claim::Advance {
             replica,
@@ -491,8 +479,10 @@ fn records(group: Group, local: &[bool]) -> Arc<[CommitRecord]> {
         else {
             continue;
         };
-        let runs = records.entry((op.partition, replica)).or_default();
-        match runs.last_mut().filter(|run| run.upto == after) {
+        match runs
+            .last_mut()
+            .filter(|run| (run.partition, run.replica, run.upto) == (op.partition, replica, after))
+        {
             Some(run) => {
                 run.upto = upto;
                 run.needs.merge(&needs);
@@ -508,5 +498,5 @@ fn records(group: Group, local: &[bool]) -> Arc<[CommitRecord]> {
             }),
         }
     }
-    records.into_values().flatten().collect()
+    runs.into()
 }

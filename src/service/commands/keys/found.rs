@@ -10,7 +10,7 @@ use crate::{
         commands::{Writer, writer::bytes_of},
         first_members,
     },
-    store::{Rows, group_size},
+    store::{Rows, size_of_group},
 };
 
 /// What a command reads: a snapshot, or the batch that it is a part of.
@@ -121,12 +121,23 @@ pub(super) enum Shown<'a> {
     Nothing,
 }
 
+/// How much a command must know of a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Needed {
+    /// What the key shows.
+    Shown,
+    /// What all collections hold.
+    All,
+    /// The same, but not the value if there is nothing else. The command reads the value when it changes it.
+    Others,
+}
+
 impl Found {
-    /// Looks for the key `id`. Without `everywhere`, stops when it is clear what the key shows.
+    /// Looks for the key `id`.
     pub(super) fn find(
         id: &EntityId,
         source: &mut impl Source,
-        everywhere: bool,
+        needed: Needed,
     ) -> Result<Self, ServiceError> {
         let only = source.only();
         let sees = |collection| only.is_none_or(|only| only == collection);
@@ -137,23 +148,32 @@ impl Found {
             counter: Entity::default(),
             now_ms: source.now_ms(),
         };
-        if sees(Collection::Kv) {
-            found.value = source.entity(id)?;
-        }
         if sees(Collection::Maps) {
             found.map = source.entity(&at(id, Collection::Maps))?;
         }
-        if sees(Collection::Sets)
-            && let Ok(key) = SetKey::new(id.key())
-            && let size @ 1.. = group_size(source.rows(), &key.id())?
-        {
+        if sees(Collection::Counters) && needed != Needed::Shown {
+            found.counter = source.entity(&at(id, Collection::Counters))?;
+        }
+        let mut size = 0;
+        if sees(Collection::Sets) {
+            size = size_of_group(source.rows(), id.partition(), Collection::Sets, id.key())?;
+        }
+        let has_others = size > 0 || !found.map.is_empty() || !found.counter.is_empty();
+        if sees(Collection::Kv) && (has_others || needed != Needed::Others) {
+            found.value = source.entity(id)?;
+        }
+        if size > 0 {
+            let key = SetKey::new(id.key())?;
             let time = match found.shown() {
                 Shown::Nothing => Timestamp::ZERO,
                 _ => set_time(source, &key)?,
             };
             found.set = Some(FoundSet { key, size, time });
         }
-        if sees(Collection::Counters) && (everywhere || matches!(found.shown(), Shown::Nothing)) {
+        if sees(Collection::Counters)
+            && needed == Needed::Shown
+            && matches!(found.shown(), Shown::Nothing)
+        {
             found.counter = source.entity(&at(id, Collection::Counters))?;
         }
         Ok(found)

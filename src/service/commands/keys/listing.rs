@@ -2,7 +2,7 @@
 
 use super::{
     KeyType, at,
-    found::{Found, Reading},
+    found::{Found, Needed, Reading},
 };
 use crate::{
     model::{Collection, EntityId, set::SetKey},
@@ -74,6 +74,6 @@ impl Reader {
             reader: self,
             read_bytes: &mut 0,
         };
-        Found::find(id, &mut source, false)
+        Found::find(id, &mut source, Needed::Shown)
     }
 }

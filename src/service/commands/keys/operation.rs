@@ -4,7 +4,7 @@ use grapevine_crdt::CounterError;
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType, at,
-    found::{Found, Shown},
+    found::{Found, Needed, Shown},
 };
 use crate::{
     model::{
@@ -56,8 +56,12 @@ impl KeyOperation {
         id: &EntityId,
         writer: &mut Writer<'_, '_, '_, '_>,
     ) -> Result<KeyReply> {
-        let is_read = matches!(self, Self::Read(_));
-        let found = Found::find(id, writer, !is_read)?;
+        let needed = match self {
+            Self::Read(_) => Needed::Shown,
+            Self::Set { exists: None, .. } | Self::Add(_) => Needed::Others,
+            _ => Needed::All,
+        };
+        let found = Found::find(id, writer, needed)?;
         let shown = found.shown();
         let key_type = shown.key_type();
         if shown.has_other_type(self.wanted()) {

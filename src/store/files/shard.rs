@@ -1,0 +1,220 @@
+//! A shard of the memtable: the versions of the rows of one table whose keys begin with the same byte.
+//!
+//! Keys and short values are appended to one buffer, so a write allocates nothing. A hash table finds a row. The order of
+//! the keys is computed only when a scan or the flusher needs it.
+//!
+//! Invariant: the versions of a row are linked from the newest to the oldest.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    iter::successors,
+    ops::{Bound, Range},
+};
+
+use bytes::Bytes;
+use hashbrown::HashTable;
+
+use crate::store::rows::between;
+
+/// A longer value is shared, and not copied into the buffer.
+const MAX_COPIED_BYTES: usize = 1_024;
+
+/// A place in the buffer, or in one of the lists.
+type Index = u32;
+
+fn index(place: usize) -> Index {
+    Index::try_from(place).expect("a generation is far smaller than 4 GiB")
+}
+
+#[derive(Debug)]
+struct Row {
+    key: Range<Index>,
+    newest: Version,
+}
+
+/// What a group wrote to a row.
+#[derive(Debug)]
+pub(super) struct Version {
+    group: u64,
+    value: Value,
+    older: Option<Index>,
+}
+
+#[derive(Debug)]
+enum Value {
+    Deleted,
+    Copied(Range<Index>),
+    Shared(Index),
+}
+
+/// Versioned rows.
+#[derive(Debug, Default)]
+pub(super) struct Shard {
+    buffer: Vec<u8>,
+    shared: Vec<Bytes>,
+    rows: Vec<Row>,
+    older: Vec<Version>,
+    /// The rows with the hashes of their keys. Clients choose the keys, so the hasher has a random key.
+    by_key: HashTable<(u32, Index)>,
+    hasher: RandomState,
+    /// The first rows, in the order of their keys. Rows that came after the last [`Self::sort`] are missing.
+    sorted: Vec<Index>,
+}
+
+impl Shard {
+    /// Adds the version of `group`, which must be newer than all before. No value deletes the row.
+    pub(super) fn put(&mut self, key: &[u8], value: Option<Bytes>, group: u64) {
+        let value = match value {
+            None => Value::Deleted,
+            Some(value) if value.len() <= MAX_COPIED_BYTES => Value::Copied(self.append(&value)),
+            Some(value) => {
+                self.shared.push(value);
+                Value::Shared(index(self.shared.len() - 1))
+            }
+        };
+        let mut newest = Version {
+            group,
+            value,
+            older: None,
+        };
+        let hash = self.hash(key);
+        if let Some(row) = self.find(hash, key) {
+            newest.older = Some(index(self.older.len()));
+            let old = core::mem::replace(&mut self.rows[row as usize].newest, newest);
+            debug_assert!(old.group < group);
+            self.older.push(old);
+        } else {
+            let (row, key) = (index(self.rows.len()), self.append(key));
+            self.rows.push(Row { key, newest });
+            self.by_key
+                .insert_unique(widened(hash), (hash, row), |(hash, _)| widened(*hash));
+        }
+    }
+
+    /// Returns the version of a row that a reader up to `group` sees.
+    pub(super) fn get(&self, key: &[u8], group: u64) -> Option<&Version> {
+        if self.rows.is_empty() {
+            return None;
+        }
+        self.version(self.find(self.hash(key), key)?, group)
+    }
+
+    /// Returns the sorted rows between the bounds, as a reader up to `group` sees them.
+    pub(super) fn range(
+        &self,
+        (from, to): (Bound<&[u8]>, Bound<&[u8]>),
+        group: u64,
+    ) -> impl DoubleEndedIterator<Item = (&[u8], &Version)> + use<'_> {
+        let places = between(&self.sorted, |row| self.key(*row), (from, to));
+        let rows = self.sorted[places].iter();
+        rows.filter_map(move |row| Some((self.key(*row), self.version(*row, group)?)))
+    }
+
+    /// Returns the value of a version; `None` if it deletes its row.
+    pub(super) fn value(&self, version: &Version) -> Option<&[u8]> {
+        match &version.value {
+            Value::Deleted => None,
+            Value::Copied(place) => Some(self.bytes(place)),
+            Value::Shared(place) => Some(&self.shared[*place as usize]),
+        }
+    }
+
+    /// Like [`Self::value`], for use without the lock of the shard.
+    pub(super) fn owned_value(&self, version: &Version) -> Option<Bytes> {
+        match &version.value {
+            Value::Shared(place) => Some(self.shared[*place as usize].clone()),
+            Value::Deleted | Value::Copied(_) => self.value(version).map(Bytes::copy_from_slice),
+        }
+    }
+
+    /// Returns true if [`Self::range`] knows all rows.
+    pub(super) const fn is_sorted(&self) -> bool {
+        self.sorted.len() == self.rows.len()
+    }
+
+    /// Merges the new rows into the sorted ones.
+    pub(super) fn sort(&mut self) {
+        let mut end = self.sorted.len();
+        let mut new: Vec<Index> = (index(end)..index(self.rows.len())).collect();
+        new.sort_unstable_by_key(|row| self.key(*row));
+        self.sorted.resize(self.rows.len(), 0);
+        // From the back, so that each old row moves once.
+        for (smaller, row) in new.into_iter().enumerate().rev() {
+            let place = self.sorted[..end].partition_point(|old| self.key(*old) < self.key(row));
+            self.sorted.copy_within(place..end, place + smaller + 1);
+            self.sorted[place + smaller] = row;
+            end = place;
+        }
+    }
+
+    fn version(&self, row: Index, group: u64) -> Option<&Version> {
+        let newest = &self.rows[row as usize].newest;
+        let mut versions = successors(Some(newest), |newer| {
+            Some(&self.older[newer.older? as usize])
+        });
+        versions.find(|version| version.group <= group)
+    }
+
+    fn find(&self, hash: u32, key: &[u8]) -> Option<Index> {
+        let is_it = |(other, row): &(u32, Index)| *other == hash && self.key(*row) == key;
+        self.by_key.find(widened(hash), is_it).map(|(_, row)| *row)
+    }
+
+    fn hash(&self, key: &[u8]) -> u32 {
+        (self.hasher.hash_one(key) >> 32) as u32
+    }
+
+    fn key(&self, row: Index) -> &[u8] {
+        self.bytes(&self.rows[row as usize].key)
+    }
+
+    fn bytes(&self, place: &Range<Index>) -> &[u8] {
+        &self.buffer[place.start as usize..place.end as usize]
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Range<Index> {
+        let start = index(self.buffer.len());
+        self.buffer.extend_from_slice(bytes);
+        start..index(self.buffer.len())
+    }
+}
+
+/// The table uses the highest and the lowest bits of a hash.
+fn widened(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn every_reader_sees_the_rows_of_its_group_in_order(
+            writes in prop::collection::vec((0..30_u8, prop::option::of(0..2 * MAX_COPIED_BYTES), 0..5), 1..60),
+        ) {
+            let (mut shard, mut rows, mut seen) = (Shard::default(), BTreeMap::new(), Vec::new());
+            for (group, (key, length, chance)) in (0..).zip(writes) {
+                let value = length.map(|length| Bytes::from(vec![key; length]));
+                shard.put(&[key], value.clone(), group);
+                rows.insert(key, value);
+                seen.push(rows.clone());
+                if chance == 0 {
+                    shard.sort();
+                }
+            }
+            shard.sort();
+            for (group, rows) in (0..).zip(seen) {
+                let scanned = shard.range((Bound::Unbounded, Bound::Unbounded), group);
+                let scanned = scanned.map(|(key, version)| (key[0], shard.owned_value(version)));
+                prop_assert!(scanned.eq(rows.clone()));
+                let found = (0..30).filter_map(|key| Some((key, shard.owned_value(shard.get(&[key], group)?))));
+                prop_assert!(found.eq(rows));
+            }
+        }
+    }
+}
