@@ -4,7 +4,7 @@ use std::{
     future::Future,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Caller, Checkpoints, Feed, Remembering, RequestSource, ServiceError, audit,
-    import::MAX_IMPORTS, places::Places, session::Waiting,
+    commands::SharedCommits, import::MAX_IMPORTS, places::Places, session::Waiting,
 };
 use crate::{
     access::{Admitted, Grants, Guard, Refusal},
@@ -115,6 +115,8 @@ pub struct Service {
     pub(crate) token_wait: Duration,
     /// The requests that wait for writes from other nodes.
     pub(super) waiting: Waiting,
+    /// Commits the writes of clients without a session. It starts with the first of them.
+    pub(super) shared_commits: OnceLock<SharedCommits>,
     /// The clock for the ids of messages that are posted on this node.
     pub(super) message_times: Mutex<HybridClock>,
     /// Sends changes to the clients that listen.
@@ -166,6 +168,7 @@ impl Service {
             retention: options.retention,
             token_wait: options.token_wait,
             waiting: Waiting::default(),
+            shared_commits: OnceLock::new(),
             message_times: Mutex::default(),
             feed: Feed::new(options.max_listeners, options.heartbeat),
             counting: Places::new(MAX_WAITING_FOR_COUNTERS),

@@ -15,6 +15,8 @@ use crate::{
     },
 };
 
+mod hot_keys;
+
 const FREE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 const OK: &str = "+OK\r\n";
 const NOTHING: &str = "$-1\r\n";

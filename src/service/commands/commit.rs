@@ -3,19 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Reply, Write,
+    Reply, SharedCommits, Write,
     joined::{authorize_and_join, reply_to_all},
-    writer::{Context, MAX_READ_BYTES, Writer, check_holder},
+    request::{Made, run_all},
+    writer::Context,
 };
 use crate::{
     model::{PartitionId, Role},
-    service::{Caller, Service, ServiceError, Session, Writes, Written, audit::Audited},
-    store::{BatchWriter, StoreError},
+    service::{Caller, Service, ServiceError, Session, Writes, audit::Audited},
 };
-
-/// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes are refused before
-/// they run, because even a small write may return a large entity.
-const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
 
 impl Service {
     /// Makes one write, and returns its reply and the new session token once the write is durable.
@@ -62,7 +58,14 @@ impl Service {
         let is_behind = |partition: &PartitionId| self.lacks(&session, *partition);
         let behind = written.into_iter().filter(is_behind).collect();
         let context = self.context(caller, behind);
-        let mut made = self.commit(caller, writes, context).await?;
+        let audited = begin_audit(caller, &writes);
+        let made = self.store.write_batch(move |batch| {
+            run_all(writes, batch, |_, write, batch, read_bytes| {
+                write.run(&context, batch, read_bytes)
+            })
+        });
+        let mut made = made.await?;
+        end_audit(audited, &made);
         if let Some(full) = made.full {
             let refused = made
                 .rest
@@ -96,7 +99,13 @@ impl Service {
             write.authorize(caller).map(|()| write)
         });
         let context = self.context(caller, BTreeSet::new());
-        let made = self.commit(caller, authorized.collect(), context).await?;
+        let writes: Vec<_> = authorized.collect();
+        let audited = begin_audit(caller, &writes);
+        let shared = self
+            .shared_commits
+            .get_or_init(|| SharedCommits::start(self.store.clone()));
+        let made = shared.commit(writes, context).await?;
+        end_audit(audited, &made);
         let replies = made.replies.into_iter();
         let replies = replies.map(|made| made.map(|(reply, _written)| reply));
         Ok((replies.collect(), made.rest))
@@ -111,123 +120,37 @@ impl Service {
             behind,
         }
     }
+}
 
-    /// Makes writes in one durable commit, until it is full.
-    async fn commit(
-        &self,
-        caller: &Caller,
-        wanted: Vec<Result<Write, ServiceError>>,
-        context: Context,
-    ) -> Result<Made, ServiceError> {
-        let mut audited: Vec<Vec<Audited>> = Vec::new();
-        if caller.is_audited(Role::Write) {
-            let begin = |write: &Result<Write, _>| {
-                let write = write.as_ref().ok();
-                write.map_or_else(Vec::new, |write| write.audited(caller))
-            };
-            audited.extend(wanted.iter().map(begin));
-        }
-        let all = move |batch: &mut BatchWriter<'_, '_>| {
-            let (mut bytes, mut read_bytes) = (0_usize, 0_usize);
-            let mut replies = Vec::with_capacity(wanted.len());
-            let mut wanted = wanted.into_iter();
-            let mut full = None;
-            while full.is_none()
-                && let Some(write) = wanted.next()
-            {
-                replies.push(write.and_then(|write| {
-                    let fence = write.preconditions.lease.clone();
-                    if let Some(fence) = &fence {
-                        check_holder(fence, batch)?;
-                    }
-                    let (reply, written) = batch.together(|batch| {
-                        let mut writer = Writer {
-                            batch,
-                            context: &context,
-                            fence,
-                            written: Vec::new(),
-                            read_bytes: 0,
-                            deleted_members: 0,
-                        };
-                        let Write {
-                            id,
-                            command,
-                            preconditions,
-                        } = write;
-                        let reply = command.run(&id, &preconditions, &mut writer);
-                        read_bytes += writer.read_bytes;
-                        Ok::<_, ServiceError>((reply?, writer.written))
-                    })?;
-                    bytes = bytes.saturating_add(reply.bytes());
-                    Ok((reply, written))
-                }));
-                full = if bytes >= MAX_REPLY_BYTES {
-                    Some(Full::Replies)
-                } else if read_bytes >= MAX_READ_BYTES {
-                    Some(Full::Reads)
-                } else {
-                    batch.check_space().err().map(|_| Full::Batch)
-                };
-            }
-            let rest = wanted.collect();
-            Made {
-                replies,
-                rest,
-                full,
-            }
-        };
-        let made = self.store.write_batch(all).await?;
-        let mut audited = audited.into_iter();
-        for (reply, begun) in made.replies.iter().zip(audited.by_ref()) {
-            // A repeated post returns the first message, which has another id.
-            let posted = reply.as_ref().ok();
-            let posted = posted.and_then(|(reply, _)| reply.message_id());
-            for one in begun {
-                match &posted {
-                    Some(id) => one.of(id).end(reply),
-                    None => one.end(reply),
-                }
-            }
-        }
-        audited.flatten().for_each(Audited::forget);
-        Ok(made)
+/// Begins the entries of the audit log for each write.
+fn begin_audit(caller: &Caller, writes: &[Result<Write, ServiceError>]) -> Vec<Vec<Audited>> {
+    if !caller.is_audited(Role::Write) {
+        return Vec::new();
     }
+    let begin = |write: &Result<Write, _>| {
+        write
+            .as_ref()
+            .map_or_else(|_| Vec::new(), |write| write.audited(caller))
+    };
+    writes.iter().map(begin).collect()
+}
+
+/// Ends the entries of the writes that were tried, and drops the others.
+fn end_audit(audited: Vec<Vec<Audited>>, made: &Made) {
+    let mut audited = audited.into_iter();
+    for (reply, begun) in made.replies.iter().zip(audited.by_ref()) {
+        // A repeated post returns the first message, which has another id.
+        let posted = reply.as_ref().ok();
+        let posted = posted.and_then(|(reply, _)| reply.message_id());
+        for one in begun {
+            match &posted {
+                Some(id) => one.of(id).end(reply),
+                None => one.end(reply),
+            }
+        }
+    }
+    audited.flatten().for_each(Audited::forget);
 }
 
 /// The replies to writes, in the same order.
 pub type Replies = Vec<Result<Reply, ServiceError>>;
-
-/// The result of a commit.
-struct Made {
-    /// The replies, each with the writes that a node must have to show the result.
-    replies: Vec<Result<(Reply, Vec<Written>), ServiceError>>,
-    /// The writes that were not tried.
-    rest: Vec<Result<Write, ServiceError>>,
-    /// The reason why they were not tried.
-    full: Option<Full>,
-}
-
-/// The reason why a commit takes no more writes.
-#[derive(Clone, Copy)]
-enum Full {
-    /// The replies are too large.
-    Replies,
-    /// The entities that were read are too large.
-    Reads,
-    /// The changed rows are too large.
-    Batch,
-}
-
-impl Full {
-    /// Returns the error of a write that was not tried.
-    fn error(self) -> ServiceError {
-        let detail = match self {
-            Self::Replies => format!(
-                "not tried, because the replies before it have {MAX_REPLY_BYTES} bytes; send it in another request"
-            ),
-            Self::Reads => "not tried, because the writes before it changed entities that are too large together; send it in another request".to_owned(),
-            Self::Batch => return StoreError::Overloaded.into(),
-        };
-        ServiceError::too_large(None, detail)
-    }
-}

@@ -10,12 +10,15 @@ mod commit;
 mod contacts;
 mod counters;
 mod entries;
+mod hot_keys;
 mod joined;
 mod keys;
 mod kv;
 mod maps;
 mod reply;
+mod request;
 mod sets;
+mod shared_commits;
 mod topics;
 mod writer;
 
@@ -37,3 +40,4 @@ pub use self::{
     sets::SetCommand,
     topics::{TopicCommand, message_tag},
 };
+pub(super) use shared_commits::SharedCommits;

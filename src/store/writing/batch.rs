@@ -52,6 +52,12 @@ impl BatchWriter<'_, '_> {
         Ok(())
     }
 
+    /// Returns the size of the writes so far in bytes. [`Self::check_space`] no longer counts them.
+    pub const fn take_size(&mut self) -> usize {
+        let bytes = self.write_batch.bytes();
+        bytes - core::mem::replace(&mut self.begun_at, bytes)
+    }
+
     /// Makes writes that belong together. If `make` returns an error, none of them happens.
     pub fn together<T, E>(&mut self, make: impl FnOnce(&mut Self) -> Result<T, E>) -> Result<T, E> {
         self.write_batch.begin_unit();

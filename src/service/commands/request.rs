@@ -1,0 +1,115 @@
+//! The writes of one request, as the writer thread runs them.
+
+use super::{
+    Reply, Write,
+    writer::{Context, MAX_READ_BYTES, Writer, check_holder},
+};
+use crate::{
+    service::{ServiceError, Written},
+    store::{BatchWriter, StoreError},
+};
+
+/// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes are refused before
+/// they run, because even a small write may return a large entity.
+const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
+
+/// The reply to a write, with the writes that a node must have to show the result.
+pub(super) type Outcome = Result<(Reply, Vec<Written>), ServiceError>;
+
+/// Passes the writes to `run` in order, until the commit is full. `run` also gets the place of the write, and adds the size
+/// of the entities that it reads to its last argument.
+pub(super) fn run_all(
+    writes: Vec<Result<Write, ServiceError>>,
+    batch: &mut BatchWriter<'_, '_>,
+    mut run: impl FnMut(usize, Write, &mut BatchWriter<'_, '_>, &mut usize) -> Outcome,
+) -> Made {
+    let (mut bytes, mut read_bytes) = (0_usize, 0);
+    let mut replies = Vec::with_capacity(writes.len());
+    let mut writes = writes.into_iter();
+    let mut full = None;
+    while full.is_none()
+        && let Some(write) = writes.next()
+    {
+        let outcome = write.and_then(|write| run(replies.len(), write, batch, &mut read_bytes));
+        bytes = bytes.saturating_add(outcome.as_ref().map_or(0, |(reply, _)| reply.bytes()));
+        replies.push(outcome);
+        full = if bytes >= MAX_REPLY_BYTES {
+            Some(Full::Replies)
+        } else if read_bytes >= MAX_READ_BYTES {
+            Some(Full::Reads)
+        } else {
+            batch.check_space().err().map(|_| Full::Batch)
+        };
+    }
+    Made {
+        replies,
+        rest: writes.collect(),
+        full,
+        bytes: bytes.saturating_add(read_bytes),
+    }
+}
+
+impl Write {
+    /// Makes this write as a whole, or changes nothing.
+    pub(super) fn run(
+        self,
+        context: &Context,
+        batch: &mut BatchWriter<'_, '_>,
+        read_bytes: &mut usize,
+    ) -> Outcome {
+        let fence = self.preconditions.lease.clone();
+        if let Some(fence) = &fence {
+            check_holder(fence, batch)?;
+        }
+        batch.together(|batch| {
+            let mut writer = Writer {
+                batch,
+                context,
+                fence,
+                written: Vec::new(),
+                read_bytes: 0,
+                deleted_members: 0,
+            };
+            let reply = self.command.run(&self.id, &self.preconditions, &mut writer);
+            *read_bytes += writer.read_bytes;
+            Ok((reply?, writer.written))
+        })
+    }
+}
+
+/// The result of a commit.
+pub(super) struct Made {
+    /// The replies.
+    pub(super) replies: Vec<Outcome>,
+    /// The writes that were not tried.
+    pub(super) rest: Vec<Result<Write, ServiceError>>,
+    /// The reason why they were not tried.
+    pub(super) full: Option<Full>,
+    /// The approximate size of the replies and of the entities that were read.
+    pub(super) bytes: usize,
+}
+
+/// The reason why a commit takes no more writes.
+#[derive(Clone, Copy)]
+pub(super) enum Full {
+    /// The replies are too large.
+    Replies,
+    /// The entities that were read are too large.
+    Reads,
+    /// The changed rows are too large.
+    Batch,
+}
+
+impl Full {
+    /// Returns the error of a write that was not tried.
+    pub(super) fn error(self) -> ServiceError {
+        let detail = match self {
+            Self::Replies => format!(
+                "not tried, because the replies before it have {MAX_REPLY_BYTES} bytes; send it in another request"
+            ),
+            Self::Reads => "not tried, because the writes before it changed entities that are too large together; send it in another request".to_owned(),
+            Self::Batch => return StoreError::Overloaded.into(),
+        };
+        ServiceError::too_large(None, detail)
+    }
+}

@@ -1,0 +1,94 @@
+//! Hands the requests of all clients without a session to the writer thread together.
+//!
+//! So the two threads wake each other once for a commit, and not once for each request. And the requests can share the
+//! writes of [hot keys](super::hot_keys). Each request still has its own limits, and nothing comes between its writes.
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::{
+    Write,
+    hot_keys::HotKeys,
+    request::{Made, run_all},
+    writer::Context,
+};
+use crate::{
+    service::ServiceError,
+    store::{BatchWriter, Store, StoreError},
+};
+
+/// The greatest number of requests in a commit, and in the queue. Further clients wait.
+const MAX_REQUESTS: usize = 1_024;
+/// A commit takes no more requests once it has read and written about this many bytes, or has run this many writes.
+const MAX_BYTES: usize = 4 * 1_024 * 1_024;
+const MAX_WRITES: usize = 4_096;
+
+type Request = (Vec<Result<Write, ServiceError>>, Context);
+type Client = oneshot::Sender<Result<Made, ServiceError>>;
+
+/// The queue of the task that commits. The task ends when this is dropped.
+pub(in crate::service) struct SharedCommits(mpsc::Sender<(Request, Client)>);
+
+impl SharedCommits {
+    pub(super) fn start(store: Store) -> Self {
+        let (sender, queue) = mpsc::channel(MAX_REQUESTS);
+        tokio::spawn(keep_committing(store, queue));
+        Self(sender)
+    }
+
+    /// Makes as many of `writes` as fit in one commit, and returns when they are durable.
+    pub(super) async fn commit(
+        &self,
+        writes: Vec<Result<Write, ServiceError>>,
+        context: Context,
+    ) -> Result<Made, ServiceError> {
+        let (client, made) = oneshot::channel();
+        let sent = self.0.send(((writes, context), client)).await;
+        sent.map_err(|_ended| StoreError::Closed)?;
+        made.await.map_err(|_ended| StoreError::Closed)?
+    }
+}
+
+async fn keep_committing(store: Store, mut queue: mpsc::Receiver<(Request, Client)>) {
+    let mut waiting = Vec::new();
+    while !waiting.is_empty() || queue.recv_many(&mut waiting, MAX_REQUESTS).await > 0 {
+        let (requests, clients): (Vec<_>, Vec<_>) = waiting.drain(..).unzip();
+        let mut clients = clients.into_iter();
+        match store.write_batch(|batch| run(requests, batch)).await {
+            Ok((made, rest)) => {
+                for (made, client) in made.into_iter().zip(clients.by_ref()) {
+                    let _gone = client.send(Ok(made));
+                }
+                waiting.extend(rest.into_iter().zip(clients));
+            }
+            Err(error) => {
+                let error = ServiceError::from(error);
+                for client in clients {
+                    let _gone = client.send(Err(error.clone()));
+                }
+            }
+        }
+    }
+}
+
+/// Runs requests until the commit is large enough. Returns their results, and the other requests.
+fn run(requests: Vec<Request>, batch: &mut BatchWriter<'_, '_>) -> (Vec<Made>, Vec<Request>) {
+    let mut all: Vec<Made> = Vec::with_capacity(requests.len());
+    let mut requests = requests.into_iter();
+    let mut hot_keys = HotKeys::default();
+    let (mut bytes, mut count) = (0, 0);
+    while bytes < MAX_BYTES
+        && count < MAX_WRITES
+        && let Some((writes, context)) = requests.next()
+    {
+        let made = run_all(writes, batch, |place, write, batch, read_bytes| {
+            hot_keys.run((all.len(), place), write, &context, batch, read_bytes)
+        });
+        bytes += made.bytes + batch.take_size();
+        count += made.replies.len();
+        all.push(made);
+    }
+    for ((request, place), error) in hot_keys.finish(batch) {
+        all[request].replies[place] = Err(error);
+    }
+    (all, requests.collect())
+}

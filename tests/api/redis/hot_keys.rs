@@ -1,0 +1,71 @@
+//! Commands on one key that share a write.
+
+use rand::{SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use tokio::task::JoinSet;
+
+use super::{connect, world};
+
+const COMMANDS: [&str; 14] = [
+    "INCR #",
+    "INCR #",
+    "INCR #",
+    "DECRBY # 3",
+    "INCRBY # 9223372036854775800",
+    "DECRBY # 9223372036854775800",
+    "SET # 5",
+    "SET # 7 EX 900",
+    "SET # text",
+    "SET # 1 NX",
+    "GET #",
+    "PERSIST #",
+    "DEL #",
+    "HSET # f v",
+];
+
+#[tokio::test]
+async fn commands_in_a_pipeline_have_the_answers_of_single_ones() {
+    let world = world().await;
+    let mut client = connect(&world).await;
+    let mut random = StdRng::seed_from_u64(1);
+    let mut one_of = |texts: &[&'static str]| *texts.choose(&mut random).expect("there are some");
+    for _ in 0..60 {
+        let commands = [(); 20].map(|()| one_of(&COMMANDS).replace('#', one_of(&["#a", "#b"])));
+        let mut expected = Vec::new();
+        for command in &commands {
+            expected.push(client.ask(&command.replace('#', "single")).await);
+        }
+        client
+            .send((commands.join("\r\n").replace('#', "piped") + "\r\n").as_bytes())
+            .await;
+        for expected in expected {
+            assert_eq!(client.answer().await, expected, "{commands:?}");
+        }
+    }
+    world.close().await;
+}
+
+#[tokio::test]
+async fn clients_that_count_one_key_get_each_number_once() {
+    let world = world().await;
+    let mut clients = JoinSet::new();
+    for _ in 0..20 {
+        let mut client = connect(&world).await;
+        clients.spawn(async move {
+            client.send("INCR visits\r\n".repeat(500).as_bytes()).await;
+            let mut numbers = Vec::new();
+            for _ in 0..500 {
+                let number = client.answer().await[1..].trim().parse::<u32>();
+                numbers.push(number.expect("the answer is a number"));
+            }
+            numbers
+        });
+    }
+    let mut numbers = clients.join_all().await.concat();
+    numbers.sort_unstable();
+    assert!(numbers.into_iter().eq(1..=10_000));
+    assert_eq!(
+        connect(&world).await.ask("GET visits").await,
+        "$5\r\n10000\r\n"
+    );
+    world.close().await;
+}
