@@ -19,7 +19,7 @@ use crate::{
 /// to more. Then the counter shows the full sum, and can only be moved back.
 pub const MAX_COUNT: u64 = u64::MAX;
 /// The greatest number of requests with keys that a replica accepts for one counter, while they can be repeated and
-/// nobody has removed the counter. Keys that last for minutes, for days and for ever have this many places each. A writer
+/// nobody has removed the counter. Keys that stay for ever have as many places again, and take no others. A writer
 /// can use at most as many places as are still free, so a single writer gets half of them. Requests that other replicas
 /// accept during a network partition are added to these.
 pub const MAX_REQUESTS: usize = 2_048;
@@ -224,7 +224,7 @@ impl<'a> PnCounter<'a> {
                 return is_same.then(Vec::new).ok_or(CounterError::KeyReused);
             }
             records += 1;
-            if accepted.count.lifetime(now) == count.lifetime(now) {
+            if (accepted.count.until == Timestamp::MAX) == (count.until == Timestamp::MAX) {
                 // The writer must leave a place free for each one that it has.
                 let places = 1 + usize::from(accepted.key.writer() == request.writer());
                 stored += places;

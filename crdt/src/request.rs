@@ -92,27 +92,6 @@ pub struct KeyedCount {
     pub until: Timestamp,
 }
 
-/// How long a counter must still remember a request. Each lifetime has its own places, so keys that stay never take the
-/// places of those that go soon.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lifetime {
-    Minutes,
-    Days,
-    ForEver,
-}
-
-impl KeyedCount {
-    pub(crate) fn lifetime(&self, now: Timestamp) -> Lifetime {
-        const HOUR_MS: u64 = 60 * 60 * 1_000;
-        const YEAR_MS: u64 = 365 * 24 * HOUR_MS;
-        match self.until.unix_ms().saturating_sub(now.unix_ms()) {
-            ..HOUR_MS => Lifetime::Minutes,
-            HOUR_MS..YEAR_MS => Lifetime::Days,
-            YEAR_MS.. => Lifetime::ForEver,
-        }
-    }
-}
-
 /// The record of one replica that it has counted a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Accepted<'a> {

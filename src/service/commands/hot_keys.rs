@@ -19,6 +19,9 @@ use crate::{
 /// A longer value is written at once, so that it counts for the size of its commit.
 const MAX_VALUE_BYTES: usize = 4 * 1_024;
 
+/// The greatest number of keys. Their writes may count for the limits of another request, so they must be few.
+const MAX_KEYS: usize = 64;
+
 /// The place of a request in the commit, and of a command in the request.
 type Place = (usize, usize);
 
@@ -66,6 +69,8 @@ impl HotKeys {
                 key.commands.push(place);
                 return Ok((Reply::Keys(vec![reply]), Vec::new()));
             }
+            self.write_all(batch, read_bytes);
+        } else if self.keys.len() == MAX_KEYS {
             self.write_all(batch, read_bytes);
         }
         let id = id.clone();

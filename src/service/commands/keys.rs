@@ -226,8 +226,8 @@ impl KeysCommand {
         let Self(operations) = self;
         let role = |operation: &KeyOperation| match operation {
             KeyOperation::Read(_) => Role::Read,
-            // As over HTTP, where such a token counts up.
-            KeyOperation::Add(0..) if only == Some(Collection::Counters) => Role::Add,
+            // As over HTTP, where such a token counts up by one.
+            KeyOperation::Add(1) if only == Some(Collection::Counters) => Role::Add,
             _ => Role::Write,
         };
         let roles = operations.iter().map(|(_, operation)| role(operation));

@@ -73,6 +73,11 @@ async fn keep_committing(store: Store, mut queue: mpsc::Receiver<(Request, Clien
 /// Runs requests until the commit is large enough. Returns their results, and the other requests.
 fn run(requests: Vec<Request>, batch: &mut BatchWriter<'_, '_>) -> (Vec<Made>, Vec<Request>) {
     let mut all: Vec<Made> = Vec::with_capacity(requests.len());
+    // All requests run at the same time, so no key expires between two commands that share a write.
+    let now_ms = requests
+        .iter()
+        .map(|(_, context)| context.now_ms)
+        .fold(0, u64::max);
     let mut requests = requests.into_iter();
     let mut hot_keys = HotKeys::default();
     let (mut bytes, mut count) = (0, 0);
@@ -80,6 +85,7 @@ fn run(requests: Vec<Request>, batch: &mut BatchWriter<'_, '_>) -> (Vec<Made>, V
         && count < MAX_WRITES
         && let Some((writes, context)) = requests.next()
     {
+        let context = Context { now_ms, ..context };
         let made = run_all(writes, batch, |place, write, batch, read_bytes| {
             hot_keys.run((all.len(), place), write, &context, batch, read_bytes)
         });
