@@ -97,6 +97,18 @@ pub enum Fate {
     Rejected(String),
 }
 
+impl Fate {
+    /// Returns the later edits that won against this one.
+    #[must_use]
+    pub fn later(&self) -> &[Later] {
+        match self {
+            Self::Applied(later) => later,
+            Self::Lost(later) => core::slice::from_ref(later),
+            Self::AlreadyThere | Self::Gone | Self::TooOld | Self::Rejected(_) => &[],
+        }
+    }
+}
+
 /// The state of the replica that applies an edit.
 #[derive(Clone, Copy, Debug)]
 pub struct Meeting<'a> {

@@ -57,8 +57,8 @@ pub use cluster::HealthCheck;
 pub use commands::{
     Command, ContactCommand, CounterCommand, EntryCommand, ExpiryCondition, KEY_COLLECTIONS,
     KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand,
-    PutCard, PutGroupCard, Replies, Reply, SetCommand, TopicCommand, Write, message_tag, photo_tag,
-    value_tag,
+    OfflineCommand, PutCard, PutGroupCard, Replies, Reply, SetCommand, TopicCommand, Write,
+    message_tag, photo_tag, value_tag,
 };
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use events::{ChangeItem, Changes, Event};
@@ -68,7 +68,6 @@ pub use import::{Import, ImportError, ImportFormat, ImportPermit, MAX_CARDS_PER_
 pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};
 pub use listener::{Filter, Listener};
 pub use maps::no_field;
-pub use offline::{ClientTime, MergedEdit, OfflineEdits, PlacedEdit};
 pub use page::{MAX_PAGE_LIMIT, MAX_SCANNED_PER_PAGE, PAGE_BYTES, Page, PageBuilder, PageRequest};
 pub use positions::Positions;
 pub use preconditions::{ListedTag, Preconditions, Tag, Tags};
@@ -80,4 +79,4 @@ pub use service::{Service, ServiceOptions};
 pub use session::Session;
 use sets::first_members;
 
-pub use written::{Writes, Written, tracked};
+pub use written::{Writes, Written};

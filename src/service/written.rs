@@ -53,12 +53,6 @@ pub struct Written {
 }
 
 impl Written {
-    /// The dot of the write itself. `None` if nothing had to be written.
-    #[must_use]
-    pub const fn dot(&self) -> Option<Dot> {
-        self.own
-    }
-
     /// Returns what a node must hold to show `entity` as it is.
     #[must_use]
     pub fn nothing(id: &EntityId, entity: &Entity) -> Self {
@@ -84,21 +78,5 @@ impl Written {
             own: (!cells.is_empty()).then_some(edit.dot),
             kept,
         }
-    }
-}
-
-/// The result of an edit: its cells and a value.
-type Decided<T, E> = Result<(Vec<FieldCell>, T), E>;
-
-/// Wraps `edit` so that it also returns its [`Written`].
-pub fn tracked<T, E>(
-    id: EntityId,
-    edit: impl FnOnce(Edit<'_>) -> Decided<T, E> + Send + 'static,
-) -> impl FnOnce(Edit<'_>) -> Decided<(T, Written), E> + Send + 'static {
-    move |context| {
-        let again = Edit { ..context };
-        let (cells, value) = edit(context)?;
-        let written = Written::of(&id, &again, &cells);
-        Ok((cells, (value, written)))
     }
 }

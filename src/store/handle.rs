@@ -20,7 +20,7 @@ use super::{
     writing::{
         batch::Batch,
         publication::Publication,
-        queued_write::{GiveUpIncarnation, Incarnation, LocalWrite, PeerOperation, QueuedWrite},
+        queued_write::{GiveUpIncarnation, Incarnation, PeerOperation, QueuedWrite},
         writer::{Job, OpenStorage, Storage, Writer},
     },
 };
@@ -206,13 +206,8 @@ impl Store {
         E: Send + 'static,
         F: FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E> + Send + 'static,
     {
-        let (reply, answer) = oneshot::channel();
-        let spans = WriteSpans::begin();
-        self.enqueue_local(Box::new(LocalWrite::new(id, edit, reply, spans.clone())))
-            .await?;
-        let value = answer.await.map_err(|_gone| StoreError::Closed)??;
-        spans.durable();
-        Ok(value)
+        self.write_batch(move |batch| batch.write(&id, edit))
+            .await?
     }
 
     /// Makes several local writes that share one group commit, and waits until it is durable. Either all of

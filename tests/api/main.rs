@@ -21,6 +21,7 @@ mod kv;
 mod lists;
 mod live;
 mod maps;
+mod old_edits;
 mod problems;
 mod redis;
 mod sessions;

@@ -50,7 +50,7 @@ pub(in crate::http) enum Shown<'a> {
 impl<'a> Outcome<'a> {
     pub(in crate::http) fn of(reply: &'a Reply) -> Result<Self, ServiceError> {
         let (value, is_new, tag) = match reply {
-            Reply::Deleted | Reply::Keys(_) => (None, false, None),
+            Reply::Deleted | Reply::Keys(_) | Reply::Merged { .. } => (None, false, None),
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
             Reply::Number { number, tag, .. } => {
                 (Some(Shown::Number(number)), false, Some(tag.clone()))

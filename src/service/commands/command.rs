@@ -1,8 +1,8 @@
 //! The writes that clients ask for, and the rights that they need.
 
 use super::{
-    ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, Reply, SetCommand,
-    TopicCommand, Writer,
+    ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, OfflineCommand, Reply,
+    SetCommand, TopicCommand, Writer,
 };
 use crate::{
     model::{Collection, EntityId, Role, read_topic_key},
@@ -26,6 +26,8 @@ pub enum Command {
     Contact(ContactCommand),
     /// Reads or changes keys, as Redis does.
     Keys(KeysCommand),
+    /// Merges an edit that was made offline.
+    Offline(Box<OfflineCommand>),
 }
 
 impl From<KvCommand> for Command {
@@ -91,6 +93,7 @@ impl Write {
             | Command::Map(_)
             | Command::Set(_)
             | Command::Counter(_)
+            | Command::Offline(_)
             | Command::Contact(_) => caller.check(&self.id),
         }
     }
@@ -118,7 +121,7 @@ impl Command {
             Self::Topic(command) => command.is_blind(),
             Self::Set(command) => command.is_blind(),
             Self::Contact(command) => command.is_blind(),
-            Self::Map(_) | Self::Keys(_) => false,
+            Self::Map(_) | Self::Keys(_) | Self::Offline(_) => false,
         }
     }
 
@@ -133,6 +136,7 @@ impl Command {
             | Self::Set(_)
             | Self::Counter(_)
             | Self::Topic(_)
+            | Self::Offline(_)
             | Self::Contact(_) => Role::Write,
         }
     }
@@ -147,6 +151,7 @@ impl Command {
             Self::Set(command) => command.name(),
             Self::Contact(command) => command.name(),
             Self::Keys(_) => "keys",
+            Self::Offline(_) => "merge",
         }
     }
 
@@ -164,6 +169,7 @@ impl Command {
             Self::Set(command) => command.run(writer),
             Self::Contact(command) => command.run(id, preconditions, writer),
             Self::Keys(command) => command.run(writer),
+            Self::Offline(command) => command.run(id, writer),
         }
     }
 }

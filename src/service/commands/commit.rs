@@ -9,7 +9,7 @@ use super::{
     writer::Context,
 };
 use crate::{
-    model::{PartitionId, Role},
+    model::{Fate, PartitionId, Role},
     service::{Caller, Service, ServiceError, Session, Writes, audit::Audited},
 };
 
@@ -57,15 +57,7 @@ impl Service {
             .await?;
         let is_behind = |partition: &PartitionId| self.lacks(&session, *partition);
         let behind = written.into_iter().filter(is_behind).collect();
-        let context = self.context(caller, behind);
-        let audited = begin_audit(caller, &writes);
-        let made = self.store.write_batch(move |batch| {
-            run_all(writes, batch, |_, write, batch, read_bytes| {
-                write.run(&context, batch, read_bytes)
-            })
-        });
-        let mut made = made.await?;
-        end_audit(audited, &made);
+        let mut made = self.commit(caller, writes, behind).await?;
         if let Some(full) = made.full {
             let refused = made
                 .rest
@@ -111,6 +103,26 @@ impl Service {
         Ok((replies.collect(), made.rest))
     }
 
+    /// Makes authorized writes in one durable commit, until it is full. In the partitions `behind`, this node lacks writes
+    /// of the session.
+    pub(in crate::service) async fn commit(
+        &self,
+        caller: &Caller,
+        writes: Vec<Result<Write, ServiceError>>,
+        behind: BTreeSet<PartitionId>,
+    ) -> Result<Made, ServiceError> {
+        let context = self.context(caller, behind);
+        let audited = begin_audit(caller, &writes);
+        let made = self.store.write_batch(move |batch| {
+            run_all(writes, batch, |_, write, batch, read_bytes| {
+                write.run(&context, batch, read_bytes)
+            })
+        });
+        let made = made.await?;
+        end_audit(audited, &made);
+        Ok(made)
+    }
+
     fn context(&self, caller: &Caller, behind: BTreeSet<PartitionId>) -> Context {
         Context {
             now_ms: self.clock.unix_ms(),
@@ -143,9 +155,12 @@ fn end_audit(audited: Vec<Vec<Audited>>, made: &Made) {
         let posted = reply.as_ref().ok();
         let posted = posted.and_then(|(reply, _)| reply.message_id());
         for one in begun {
-            match &posted {
-                Some(id) => one.of(id).end(reply),
-                None => one.end(reply),
+            match (&posted, reply) {
+                (_, Ok((Reply::Merged { fate, .. }, _))) => {
+                    one.end_with(matches!(fate, Fate::Applied(_) | Fate::AlreadyThere));
+                }
+                (Some(id), _) => one.of(id).end(reply),
+                (None, _) => one.end(reply),
             }
         }
     }

@@ -15,6 +15,7 @@ mod joined;
 mod keys;
 mod kv;
 mod maps;
+mod offline;
 mod reply;
 mod request;
 mod sets;
@@ -40,4 +41,5 @@ pub use self::{
     sets::SetCommand,
     topics::{TopicCommand, message_tag},
 };
+pub use offline::OfflineCommand;
 pub(super) use shared_commits::SharedCommits;

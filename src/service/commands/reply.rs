@@ -4,7 +4,7 @@ use super::KeyReply;
 use crate::{
     api::{FieldNumber, Message, Number, SetChange, TopicSettings},
     contacts::{Contact, Entry, Photo},
-    model::{Collection, Counter, EntityId, GROUP_SEPARATOR, Tally},
+    model::{Collection, Counter, EntityId, EntityVersion, Fate, GROUP_SEPARATOR, Tally},
     service::Tag,
 };
 
@@ -87,6 +87,13 @@ pub enum Reply {
     },
     /// The results of a [`KeysCommand`](super::KeysCommand), one for each operation.
     Keys(Vec<KeyReply>),
+    /// The result of an edit that was made offline.
+    Merged {
+        /// What happened to the edit.
+        fate: Fate,
+        /// The new version of the entity, for the client's next edit.
+        version: EntityVersion,
+    },
 }
 
 impl Reply {
@@ -99,7 +106,7 @@ impl Reply {
     }
 
     /// Returns the approximate size of the reply in bytes. Replies that are always small count as 0.
-    pub(super) fn bytes(&self) -> usize {
+    pub(in crate::service) fn bytes(&self) -> usize {
         match self {
             Self::Message(message) => message.author.len() + message.body.len(),
             Self::Contact { contact, .. } => {
@@ -108,6 +115,11 @@ impl Reply {
             Self::Map { fields, .. } => serde_json::to_vec(fields).map_or(0, |json| json.len()),
             Self::Field { json, .. } => json.to_string().len(),
             Self::Keys(replies) => replies.iter().map(KeyReply::bytes).sum(),
+            Self::Merged { fate, .. } => fate
+                .later()
+                .iter()
+                .map(|later| later.value.to_string().len())
+                .sum(),
             Self::Deleted
             | Self::Stored { .. }
             | Self::Number { .. }

@@ -78,11 +78,11 @@ impl Write {
 }
 
 /// The result of a commit.
-pub(super) struct Made {
+pub(in crate::service) struct Made {
     /// The replies.
-    pub(super) replies: Vec<Outcome>,
+    pub(in crate::service) replies: Vec<Outcome>,
     /// The writes that were not tried.
-    pub(super) rest: Vec<Result<Write, ServiceError>>,
+    pub(in crate::service) rest: Vec<Result<Write, ServiceError>>,
     /// The reason why they were not tried.
     pub(super) full: Option<Full>,
     /// The approximate size of the replies and of the entities that were read.

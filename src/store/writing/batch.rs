@@ -83,51 +83,24 @@ impl BatchWriter<'_, '_> {
         id: &EntityId,
         edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E>,
     ) -> Result<T, WriteError<E>> {
-        decide(
-            self.write_batch,
-            self.incarnation,
-            self.now,
-            (id, fence),
-            edit,
-            self.spans,
-        )
-    }
-}
-
-/// Decides one write against the state that includes the earlier writes of the group.
-pub(in crate::store) fn decide<T, E>(
-    write_batch: &mut WriteBatch<'_, Snapshot>,
-    incarnation: &mut Incarnation,
-    now: u64,
-    (id, fence): (&EntityId, Option<&Fence>),
-    edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E>,
-    spans: &WriteSpans,
-) -> Result<T, WriteError<E>> {
-    let mut answer = None;
-    // A panic in `edit` cannot damage the write batch, which changes only with the cells that `edit` returns.
-    let result =
-        write_batch.write_under(
-            fence,
-            id,
-            incarnation.begin(),
-            now,
-            |context| match catch_unwind(AssertUnwindSafe(|| edit(context))) {
-                Ok(Ok((cells, value))) => {
-                    answer = Some(value);
-                    Ok(cells)
-                }
-                Ok(Err(error)) => Err(WriteError::Rejected(error)),
-                Err(_panic) => Err(WriteError::Store(StoreError::Panicked)),
-            },
-        );
-    if let Ok(Ok(Some(dot))) = &result {
-        spans.wrote(id.partition(), *dot);
-    }
-    match (result, answer) {
-        (Ok(Ok(_dot)), Some(value)) => Ok(value),
-        (Ok(Ok(_dot)), None) => Err(WriteError::Store(StoreError::Closed)),
-        (Ok(Err(error)), _) => Err(error),
-        (Err(error), _) => Err(WriteError::Store(error)),
+        let mut answer = None;
+        // A panic in `edit` cannot damage the write batch, which changes only with the cells that `edit` returns.
+        let decide = |context: Edit<'_>| {
+            let decided = catch_unwind(AssertUnwindSafe(|| edit(context)));
+            let (cells, value) = decided
+                .map_err(|_panic| StoreError::Panicked)?
+                .map_err(WriteError::Rejected)?;
+            answer = Some(value);
+            Ok::<_, WriteError<E>>(cells)
+        };
+        let replica = self.incarnation.begin();
+        if let Some(dot) = self
+            .write_batch
+            .write_under(fence, id, replica, self.now, decide)??
+        {
+            self.spans.wrote(id.partition(), dot);
+        }
+        Ok(answer.expect("a write that succeeds has run its edit"))
     }
 }
 

@@ -6,16 +6,12 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine_crdt::{FieldCell, ReplicaId, Timestamp};
+use grapevine_crdt::{ReplicaId, Timestamp};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use super::batch::decide;
-use crate::store::{Edit, Outcome, Snapshot, StoreError, WriteBatch, handle::WriteError};
-use crate::{
-    model::{Claim, EntityId, Op},
-    traces::WriteSpans,
-};
+use crate::model::{Claim, Op};
+use crate::store::{Outcome, Snapshot, StoreError, WriteBatch};
 
 /// The incarnation under which this node writes. Its replica id is created at the first write.
 #[derive(Debug, Default)]
@@ -87,70 +83,6 @@ pub(in crate::store) trait QueuedWrite: Send {
 
     /// Sends the result to the caller.
     fn complete(self: Box<Self>, ended: Ended<'_>);
-}
-
-/// A local write.
-pub(in crate::store) struct LocalWrite<T, E, F> {
-    id: EntityId,
-    edit: Option<F>,
-    decided: Result<T, WriteError<E>>,
-    reply: oneshot::Sender<Result<T, WriteError<E>>>,
-    spans: WriteSpans,
-}
-
-impl<T, E, F> LocalWrite<T, E, F> {
-    pub(in crate::store) const fn new(
-        id: EntityId,
-        edit: F,
-        reply: oneshot::Sender<Result<T, WriteError<E>>>,
-        spans: WriteSpans,
-    ) -> Self {
-        Self {
-            id,
-            edit: Some(edit),
-            decided: Err(WriteError::Store(StoreError::Closed)),
-            reply,
-            spans,
-        }
-    }
-}
-
-impl<T, E, F> QueuedWrite for LocalWrite<T, E, F>
-where
-    T: Send,
-    E: Send,
-    F: FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E> + Send,
-{
-    fn decide(
-        &mut self,
-        write_batch: &mut WriteBatch<'_, Snapshot>,
-        incarnation: &mut Incarnation,
-        now: u64,
-    ) {
-        let Some(edit) = self.edit.take() else {
-            return;
-        };
-        self.decided = decide(
-            write_batch,
-            incarnation,
-            now,
-            (&self.id, None),
-            edit,
-            &self.spans,
-        );
-    }
-
-    fn is_local(&self) -> bool {
-        true
-    }
-
-    fn complete(self: Box<Self>, ended: Ended<'_>) {
-        let answer = match ended {
-            Ok(()) => self.decided,
-            Err(error) => Err(WriteError::Store(error())),
-        };
-        let _gone = self.reply.send(answer);
-    }
 }
 
 /// Ends the current incarnation, because another process has written under its replica id.

@@ -1,0 +1,62 @@
+//! An edit that a client made offline, as a command.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+};
+
+use grapevine_crdt::{Dot, Rank, Timestamp};
+
+use super::{Reply, Writer};
+use crate::{
+    model::{EntityId, Meeting, OfflineEdit},
+    service::ServiceError,
+};
+
+/// An edit that merges as if a replica had made it at the time `wanted`. [`Meeting`] explains the times.
+#[derive(Debug)]
+pub struct OfflineCommand {
+    pub(in crate::service) edit: OfflineEdit,
+    pub(in crate::service) wanted: Timestamp,
+    pub(in crate::service) forgotten: Rank,
+    pub(in crate::service) until: Timestamp,
+    /// The writes of the earlier edits of this request to the same entity. The client had seen them.
+    pub(in crate::service) own: Arc<Mutex<BTreeSet<Dot>>>,
+}
+
+impl OfflineCommand {
+    pub(super) fn run(
+        self,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_, '_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let mut own = self
+            .own
+            .lock()
+            .expect("the store catches a panic of an edit");
+        let context = writer.context;
+        let (reply, written) = writer.write(id, |edit| {
+            let (cells, fate) = self.edit.bring(Meeting {
+                entity: edit.entity,
+                frontier: edit.frontier,
+                dot: edit.dot,
+                time: edit.time,
+                own: &own,
+                forgotten: self.forgotten,
+                wanted: self.wanted,
+                region: context.region,
+                writer: context.writer,
+                until: self.until,
+            });
+            let mut after = edit.entity.clone();
+            after.merge_under(None, cells.iter().cloned());
+            let mut seen = own.clone();
+            seen.insert(edit.dot);
+            let version = self.edit.version_after(&after, &seen);
+            let written = (!cells.is_empty()).then_some(edit.dot);
+            Ok((cells, (Reply::Merged { fate, version }, written)))
+        })?;
+        own.extend(written);
+        Ok(reply)
+    }
+}
