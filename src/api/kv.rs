@@ -17,7 +17,7 @@ pub struct Number {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct AddBody {
-    /// It may be negative. The default is 1.
+    /// The amount, which may be negative. The default is 1.
     pub by: i64,
 }
 

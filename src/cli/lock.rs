@@ -34,7 +34,7 @@ pub(super) struct Lock {
     nodes: NodeArgs,
     /// Name of the lease
     name: String,
-    /// After this time without contact, another machine may start, in seconds
+    /// Seconds without contact after which another machine may start
     #[arg(long, default_value_t = 15, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(3..=3_600))]
     ttl: u64,
     /// Give up after this time [default: wait for ever]

@@ -34,7 +34,7 @@ impl Collection {
 
 /// Print changes as they happen, until Ctrl-C
 ///
-/// If a node fails, it switches to another. If no node answers, it keeps trying.
+/// If a node fails, the command uses another one. If no node answers, it keeps trying.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine watch --collection kv --prefix greetings/")]
 pub(super) struct Watch {

@@ -15,7 +15,7 @@ use crate::api::{NewToken, TokenDraft, TokenInfo};
 pub struct Tokens<'a>(pub(super) &'a Client);
 
 impl Tokens<'_> {
-    /// Creates a token. The client does not retry this request. If the answer is lost, revoke the new token
+    /// Creates a token. The client does not retry this request. If the answer is lost, find and revoke the new token
     /// in the list.
     pub async fn create(&self, draft: &TokenDraft) -> Result<NewToken, ClientError> {
         let call = Call::new(Method::POST, "/v1/tokens".to_owned()).json(draft)?;

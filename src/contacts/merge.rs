@@ -1,6 +1,6 @@
 //! Merges two contacts into one.
 //!
-//! The same commit deletes the other contact. The contact remembers which contacts were merged into it, so that a
+//! The same commit deletes the other contact. The remaining contact remembers which contacts were merged into it, so that a
 //! repeated request succeeds even after the deletion.
 
 use std::collections::BTreeSet;

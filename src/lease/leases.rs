@@ -66,7 +66,7 @@ pub struct Lease {
 pub struct Wanted {
     /// The name of the lease.
     pub name: String,
-    /// Who wants to hold it.
+    /// The name of the new holder.
     pub holder: String,
     /// How long it lasts without a renewal, in milliseconds.
     pub ttl_ms: u64,

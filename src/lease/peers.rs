@@ -67,7 +67,7 @@ type Dialed = watch::Receiver<Option<Result<Arc<Line>, Unreached>>>;
 /// An open connection.
 struct Line {
     sender: LinkSender,
-    /// Who waits for which answer; `None` once the connection has ended.
+    /// The calls that wait for an answer; `None` once the connection has ended.
     waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Answer>>>>,
     next: AtomicU64,
 }

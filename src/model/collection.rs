@@ -3,15 +3,7 @@
 //! Every collection describes itself in its own file, with one [`CollectionRules`]. The store and the rest of the
 //! model ask these rules, and name no collection.
 //!
-//! To add a collection, write its file with its `RULES`, and make these edits elsewhere:
-//!
-//! 1. in this file, the variant of [`Collection`] with its number, in [`Collection::ALL`] and [`Collection::rules`];
-//! 2. in `model/mod.rs` or `lib.rs`, the `mod` line of its file;
-//! 3. in `service/commands/mod.rs`, its commands as a variant of `Command`;
-//! 4. in `service/changes.rs`, what clients that follow changes get;
-//! 5. in `http/router.rs`, its paths.
-//!
-//! The new files are its `RULES`, its commands in `service/commands/`, its reads in `service/`, and its paths in `http/`.
+//! `docs/architecture.md` says how to add a collection.
 
 use core::fmt;
 use std::collections::BTreeSet;

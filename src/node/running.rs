@@ -154,7 +154,7 @@ impl Node {
         &*self.cluster
     }
 
-    /// The counters of sync since the start.
+    /// The statistics of sync since the start.
     #[must_use]
     pub fn sync_totals(&self) -> DriverTotals {
         self.driver.totals()

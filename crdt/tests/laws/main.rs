@@ -1,20 +1,20 @@
 //! The laws of the CRDTs as properties, checked on histories that real replicas could have had.
 //!
 //! `world` generates the histories. `truth` computes, from explicit sets of dots, what each replica must
-//! show. Each other file is named after the failure that its tests exclude.
+//! show. Each other file has the laws of one thing.
 
-mod clock_falls_back;
-mod collection_is_seen;
-mod context_forgets;
-mod counter_miscounts;
-mod entity_diverges;
-mod fence_falls;
-mod field_diverges;
-mod map_loses_an_unseen_edit;
-mod outside_breaks_an_invariant;
-mod removal_hides_too_much;
+mod clock;
+mod context;
+mod counter;
+mod entity;
+mod fence;
+mod field;
+mod garbage_collection;
+mod map;
+mod removal;
 mod truth;
-mod vector_overclaims;
+mod validation;
+mod vector;
 mod world;
 
 use proptest::test_runner::Config;

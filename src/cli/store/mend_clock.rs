@@ -19,7 +19,7 @@ const LATEST_AHEAD_MS: u64 = 10 * 60 * 1_000;
 
 /// Repair the data of a stopped node that ran with a wrong clock
 ///
-/// Peers refuse writes with impossible times. This command gives such writes new times, from now on and in
+/// Peers refuse writes with impossible times. This command gives such writes new times that start now and keep
 /// their old order, and corrects the stored clock. Copy the data directory first, and set the clock of the
 /// machine.
 ///

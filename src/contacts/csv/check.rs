@@ -78,7 +78,7 @@ pub fn check_csv(mut reader: impl BufRead) -> io::Result<Result<CsvShape, Invali
     }))
 }
 
-/// Returns the delimiter that a first line for Excel names (`sep=;`).
+/// Returns the delimiter from Excel's optional first line (`sep=;`).
 fn named_delimiter(beginning: &[u8]) -> Option<u8> {
     let line = beginning.split(|byte| b"\r\n".contains(byte)).next()?;
     let bare = line
@@ -150,7 +150,7 @@ impl Check {
             }
             (State::Start | State::Plain, _) => State::Plain,
             (State::Quote, _) => {
-                let problem = "a single quote inside a quoted field: write it twice";
+                let problem = "an unescaped double quote inside a quoted field: write it twice";
                 return Err(invalid((self.line, self.column.saturating_sub(1)), problem));
             }
         };

@@ -35,7 +35,7 @@ pub(in crate::http) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem>
         .map(Some)
         .ok_or_else(|| {
             let detail =
-                format!("is once 1 to {MAX_IDEMPOTENCY_KEY_CHARS} visible ASCII characters");
+                format!("send the header `{FIELD}` once, with 1 to {MAX_IDEMPOTENCY_KEY_CHARS} visible ASCII characters");
             Problem::malformed(FIELD, detail)
         })
 }

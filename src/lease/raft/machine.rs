@@ -49,7 +49,7 @@ impl KnownGroup {
         self.group.borrow().clone()
     }
 
-    /// Remembers `group`. If it is another epoch, the log and the votes of the one before are deleted.
+    /// Remembers `group`. If it is another epoch, the log and the votes of the previous epoch are deleted.
     pub(in crate::lease) fn set(&self, group: &Group) -> Result<(), LeaseFileError> {
         if self.get().is_some_and(|known| known.epoch != group.epoch) {
             self.file.forget_votes(GROUP, group)?;

@@ -27,7 +27,7 @@ pub enum MapCommand {
         /// When the map expires, if it does (milliseconds since 1970).
         expires_ms: Option<u64>,
     },
-    /// Changes some fields, as a JSON merge patch (RFC 7396) says. A map that does not exist begins with them.
+    /// Changes some fields, as a JSON merge patch (RFC 7396) says. Creates the map if it is missing.
     Patch(Object<String, Value>),
     /// Sets one field.
     PutField(String, Value),
@@ -135,7 +135,7 @@ impl MapCommand {
     }
 }
 
-/// Returns the write to a map that `edit` is.
+/// Converts `edit` into a write to a map.
 pub(super) fn write_of<'a>(edit: &Edit<'a>, now_ms: u64) -> MapEdit<'a> {
     MapEdit {
         entity: edit.entity,
@@ -156,7 +156,7 @@ fn values(fields: Object<String, Value>) -> Result<BTreeMap<String, FieldValue>,
         .collect()
 }
 
-/// Returns `cells` with the map after them.
+/// Returns `cells` and a reply with the changed map.
 fn reply(
     entity: &Entity,
     cells: Vec<FieldCell>,

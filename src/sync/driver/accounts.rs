@@ -1,4 +1,4 @@
-//! Traffic counts of all links, in all and by peer.
+//! Traffic counts of all links, in total and for each peer.
 //!
 //! Each link has its own counters. A query adds them up. When a link ends, its counts are added to those of
 //! its peer.

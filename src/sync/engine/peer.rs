@@ -56,7 +56,7 @@ pub(super) struct Peer {
     pub(super) last_heard_ms: u64,
     /// The time of the last probe since it came up.
     pub(super) probed_ms: Option<u64>,
-    /// True if it must be probed once nothing is pulled from it any more.
+    /// True if it must be probed after all pulls from it have ended.
     pub(super) recheck: bool,
     /// The partitions to pull as soon as the limits allow it.
     pub(super) wanted: BTreeMap<PartitionId, Want>,

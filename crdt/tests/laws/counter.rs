@@ -1,4 +1,4 @@
-//! A counter that counts twice, forgets an increment, or lets a reset take what it had not seen.
+//! A counter counts each request once, and a reset removes only what it had seen.
 
 use grapevine_crdt::{
     CounterError, Direction, Dot, Entity, FieldCell, FieldKey, KeyedCount, LwwMap, MAX_REQUESTS,
