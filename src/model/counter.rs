@@ -164,7 +164,8 @@ impl OfflineOperation for OfflineCount {
     ) -> (Vec<FieldCell>, Fate) {
         let hash = blake3::derive_key("grapevine 2025 offline count", edit.id.as_bytes());
         let (name, _) = hash.split_first_chunk().expect("a key has 32 bytes");
-        let request = RequestKey::new(*name, meeting.writer);
+        // These keys stay for days, so they do not use the share that the writer has for its other requests.
+        let request = RequestKey::new(*name, meeting.writer.map(|byte| !byte));
         let count = KeyedCount {
             direction: self.direction,
             by: self.by,

@@ -553,3 +553,15 @@ async fn a_message_reaches_the_subscribers_on_every_node() {
     assert_eq!(near.ask("PING").await, "+PONG\r\n");
     nodes::close(vec![ann, bob]).await;
 }
+
+#[tokio::test]
+async fn a_token_for_public_pages_counts_only_by_one() {
+    let world = world().await;
+    let admin = world.first().await;
+    let page = world.limited(&admin, "add", "counters", "visits").await;
+    let mut client = connect(&world).await;
+    assert_eq!(client.ask(&format!("AUTH {page}")).await, OK);
+    assert!(client.ask("INCRBY visits 2").await.starts_with("-NOPERM"));
+    assert_eq!(client.ask("INCR visits").await, ":1\r\n");
+    world.close().await;
+}

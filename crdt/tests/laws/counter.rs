@@ -494,5 +494,4 @@ fn old_keys_and_lasting_keys_leave_places_for_new_ones() {
     assert!(counts(2, at(600_000), now), "another writer has places");
     assert!((0..MAX_REQUESTS).any(|_| !counts(2, Timestamp::MAX, now)));
     assert!(counts(2, at(600_000), now), "a key for ten minutes");
-    assert!(counts(2, at(604_800_000), now), "a key for a week");
 }

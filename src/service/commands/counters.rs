@@ -1,12 +1,15 @@
 //! Changes of counters.
 
-use grapevine_crdt::{CounterError, Entity, KeyedCount, PnCounter, RequestKey};
+use grapevine_crdt::{CounterError, Entity, KeyedCount, PnCounter, RequestKey, Timestamp};
 
 use super::{Reply, Writer};
 use crate::{
     model::{CountKey, Counter, Direction, EntityId, Tally},
     service::{Preconditions, ServiceError, Tag},
 };
+
+/// A key that would be good for longer than this comes from a wrong clock. It takes a place of the keys that stay for ever.
+const MAX_KEY_LIFETIME_MS: u64 = 60 * 60 * 1_000;
 
 /// A change of a counter.
 #[derive(Debug)]
@@ -92,6 +95,9 @@ impl CounterCommand {
                         None => Counter::count(entity, direction, by, dot),
                         Some(CountKey { name, until }) => {
                             let request = RequestKey::new(name, token);
+                            let is_brief =
+                                until.unix_ms() <= edit.time.unix_ms() + MAX_KEY_LIFETIME_MS;
+                            let until = if is_brief { until } else { Timestamp::MAX };
                             let count = KeyedCount {
                                 direction,
                                 by,

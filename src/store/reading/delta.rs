@@ -112,8 +112,8 @@ fn read_with<R: Rows + ?Sized>(
             sent.insert(id);
             continue;
         };
-        let cells = stored.entity.delta(base);
-        let mut dots = cells.iter().map(|held| held.cell.dot);
+        let dots = stored.entity.cells().map(|(_, cell)| cell.dot);
+        let mut dots = dots.filter(|dot| !base.covers(*dot));
         if dots.any(|other| other.replica == dot.replica && other.seq < dot.seq) {
             sent_before.insert((dot.replica, id));
             continue;
@@ -122,7 +122,7 @@ fn read_with<R: Rows + ?Sized>(
         page.entities.push(EntityCells {
             id: id.clone(),
             fence: stored.entity.fence().cloned(),
-            cells,
+            cells: stored.entity.delta(base),
         });
         sent.insert(id);
     }
