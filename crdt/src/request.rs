@@ -133,8 +133,8 @@ impl Entity {
             Some(Accepted {
                 key,
                 count,
-                field,
                 cell,
+                field,
             })
         })
     }

@@ -16,6 +16,14 @@ const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600
 #[derive(Clone, Copy, Debug)]
 pub struct Bundles<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on bundles and backups.
+    #[must_use]
+    pub fn bundles(&self) -> Bundles<'_> {
+        Bundles(self)
+    }
+}
+
 impl Bundles<'_> {
     /// Returns a token that names all data of the node.
     pub async fn token(&self) -> Result<String, ClientError> {

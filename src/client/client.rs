@@ -28,22 +28,11 @@ use tokio::{
 
 use super::{
     address::NodeAddress,
-    bundle::Bundles,
     call::{Answer, Call, escaped},
-    cluster::Cluster,
-    contacts::Contacts,
-    counters::Counters,
-    dump::Everything,
     error::ClientError,
-    kv::KeyValues,
-    leases::Leases,
-    maps::Maps,
     options::ClientOptions,
     rounds::{Failure, Rounds},
     session::Session,
-    sets::Sets,
-    tokens::Tokens,
-    topics::Topics,
     trust,
 };
 
@@ -74,8 +63,15 @@ struct Inner {
     session: Session,
 }
 
+impl ClientOptions {
+    /// Creates the client. It connects with the first request.
+    pub fn connect(self) -> Result<Client, ClientError> {
+        Client::new(self)
+    }
+}
+
 impl Client {
-    pub(super) fn new(options: ClientOptions) -> Result<Self, ClientError> {
+    fn new(options: ClientOptions) -> Result<Self, ClientError> {
         if options.nodes.is_empty() {
             return Err(ClientError::NoNode);
         }
@@ -153,72 +149,6 @@ impl Client {
                 Self::new(options)
             })
             .collect()
-    }
-
-    /// Returns the operations on contacts.
-    #[must_use]
-    pub fn contacts(&self) -> Contacts<'_> {
-        Contacts(self)
-    }
-
-    /// Returns the operations on counters.
-    #[must_use]
-    pub fn counters(&self) -> Counters<'_> {
-        Counters(self)
-    }
-
-    /// Returns the operations on key-values.
-    #[must_use]
-    pub fn kv(&self) -> KeyValues<'_> {
-        KeyValues(self)
-    }
-
-    /// Returns the operations on leases.
-    #[must_use]
-    pub fn leases(&self) -> Leases<'_> {
-        Leases(self)
-    }
-
-    /// Returns the operations on maps.
-    #[must_use]
-    pub fn maps(&self) -> Maps<'_> {
-        Maps(self)
-    }
-
-    /// Returns the operations on sets.
-    #[must_use]
-    pub fn sets(&self) -> Sets<'_> {
-        Sets(self)
-    }
-
-    /// Returns the operations on topics, and the feed of changes.
-    #[must_use]
-    pub fn topics(&self) -> Topics<'_> {
-        Topics(self)
-    }
-
-    /// Returns the operations on the cluster.
-    #[must_use]
-    pub fn cluster(&self) -> Cluster<'_> {
-        Cluster(self)
-    }
-
-    /// Returns the operations on access tokens.
-    #[must_use]
-    pub fn tokens(&self) -> Tokens<'_> {
-        Tokens(self)
-    }
-
-    /// Returns the operations on bundles and backups.
-    #[must_use]
-    pub fn bundles(&self) -> Bundles<'_> {
-        Bundles(self)
-    }
-
-    /// Returns the data of all collections as JSON values.
-    #[must_use]
-    pub const fn everything(&self) -> Everything<'_> {
-        Everything(self)
     }
 
     /// Checks that a node answers, and returns its address.

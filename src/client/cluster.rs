@@ -19,6 +19,14 @@ const WAIT_MARGIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug)]
 pub struct Cluster<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on the cluster.
+    #[must_use]
+    pub fn cluster(&self) -> Cluster<'_> {
+        Cluster(self)
+    }
+}
+
 impl Cluster<'_> {
     /// Returns the status of the cluster, as the node that answers sees it.
     pub async fn status(&self) -> Result<ClusterStatus, ClientError> {

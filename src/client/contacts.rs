@@ -28,6 +28,14 @@ const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 #[derive(Clone, Copy, Debug)]
 pub struct Contacts<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on contacts.
+    #[must_use]
+    pub fn contacts(&self) -> Contacts<'_> {
+        Contacts(self)
+    }
+}
+
 impl Contacts<'_> {
     /// Creates a contact. Retries do not create it twice.
     pub async fn create(&self, contact: &ContactBody) -> Result<Contact, ClientError> {

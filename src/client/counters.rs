@@ -15,6 +15,14 @@ pub use crate::api::{Counter, Tally};
 #[derive(Clone, Copy, Debug)]
 pub struct Counters<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on counters.
+    #[must_use]
+    pub fn counters(&self) -> Counters<'_> {
+        Counters(self)
+    }
+}
+
 impl Counters<'_> {
     /// Returns a counter. The value of a new counter is 0.
     pub async fn get(&self, name: &str) -> Result<Tagged<Counter>, ClientError> {

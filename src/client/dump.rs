@@ -16,6 +16,14 @@ use super::{
 #[derive(Clone, Copy, Debug)]
 pub struct Everything<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the data of all collections as JSON values.
+    #[must_use]
+    pub const fn everything(&self) -> Everything<'_> {
+        Everything(self)
+    }
+}
+
 impl Everything<'_> {
     /// Lists all contacts.
     #[must_use]

@@ -44,6 +44,14 @@ pub struct KeyEntry {
 #[derive(Clone, Copy, Debug)]
 pub struct KeyValues<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on key-values.
+    #[must_use]
+    pub fn kv(&self) -> KeyValues<'_> {
+        KeyValues(self)
+    }
+}
+
 impl KeyValues<'_> {
     /// Returns the value of `key`, or `None` if the key does not exist.
     pub async fn get(&self, key: &str) -> Result<Option<Tagged<Value>>, ClientError> {

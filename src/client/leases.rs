@@ -34,6 +34,14 @@ const VOTERS_TIMEOUT: Duration = Duration::from_secs(90);
 #[derive(Clone, Copy, Debug)]
 pub struct Leases<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on leases.
+    #[must_use]
+    pub fn leases(&self) -> Leases<'_> {
+        Leases(self)
+    }
+}
+
 impl Leases<'_> {
     /// Acquires a lease for `ttl`, in whole seconds. Waits at most for `wait` (up to 60 s) while another holder has it.
     /// If that one keeps it, the error has the kind [`ProblemKind::LeaseNotHeld`].

@@ -19,6 +19,14 @@ pub type Fields = Map<String, Value>;
 #[derive(Clone, Copy, Debug)]
 pub struct Maps<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on maps.
+    #[must_use]
+    pub fn maps(&self) -> Maps<'_> {
+        Maps(self)
+    }
+}
+
 impl Maps<'_> {
     /// Returns the fields of a map, or `None` if it does not exist.
     pub async fn get(&self, key: &str) -> Result<Option<Tagged<Fields>>, ClientError> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::header::HeaderValue;
 
-use super::{address::NodeAddress, client::Client, error::ClientError};
+use super::{address::NodeAddress, error::ClientError};
 
 /// The most nodes of one client.
 pub const MAX_NODES: usize = 64;
@@ -108,11 +108,6 @@ impl ClientOptions {
     pub fn authorities(mut self, pem: Vec<u8>) -> Self {
         self.authorities = Some(pem);
         self
-    }
-
-    /// Creates the client. It connects with the first request.
-    pub fn connect(self) -> Result<Client, ClientError> {
-        Client::new(self)
     }
 }
 

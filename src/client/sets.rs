@@ -15,6 +15,14 @@ pub use crate::api::{SetChange, SetEntry};
 #[derive(Clone, Copy, Debug)]
 pub struct Sets<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on sets.
+    #[must_use]
+    pub fn sets(&self) -> Sets<'_> {
+        Sets(self)
+    }
+}
+
 impl Sets<'_> {
     /// Returns the size of a set.
     pub async fn get(&self, key: &str) -> Result<SetEntry, ClientError> {

@@ -14,6 +14,14 @@ use crate::api::{NewToken, TokenDraft, TokenInfo};
 #[derive(Clone, Copy, Debug)]
 pub struct Tokens<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on access tokens.
+    #[must_use]
+    pub fn tokens(&self) -> Tokens<'_> {
+        Tokens(self)
+    }
+}
+
 impl Tokens<'_> {
     /// Creates a token. The client does not retry this request. If the answer is lost, find and revoke the new token
     /// in the list.

@@ -17,6 +17,14 @@ pub use crate::api::{Change, Message};
 #[derive(Clone, Copy, Debug)]
 pub struct Topics<'a>(pub(super) &'a Client);
 
+impl Client {
+    /// Returns the operations on topics, and the feed of changes.
+    #[must_use]
+    pub fn topics(&self) -> Topics<'_> {
+        Topics(self)
+    }
+}
+
 impl Topics<'_> {
     /// Posts a message. Retries do not post it twice.
     pub async fn post(

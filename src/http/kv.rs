@@ -17,6 +17,7 @@ use super::{
         conditions::answer_tagged,
         cursor::ListKind,
         idempotency,
+        outcome::set_expiry,
     },
 };
 use crate::{
@@ -28,9 +29,6 @@ use crate::{
     },
     service::{KvCommand, MAX_TTL_S, ServiceError, value_tag},
 };
-
-/// The header with the time at which a value expires.
-const EXPIRES: &str = "grapevine-expires";
 
 /// List the keys
 ///
@@ -142,14 +140,6 @@ pub(super) fn parse_ttl(text: &str) -> Result<u64, Problem> {
         let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");
         Problem::invalid("ttl", detail)
     })
-}
-
-/// Sets the header with the time at which a value expires.
-pub(super) fn set_expiry(headers: &mut HeaderMap, expires_ms: Option<u64>) {
-    let expires = expires_ms.map(|expires| rfc3339(Timestamp::from_unix_ms(expires)));
-    if let Some(Ok(value)) = expires.map(HeaderValue::try_from) {
-        headers.insert(EXPIRES, value);
-    }
 }
 
 fn content_type(headers: &HeaderMap) -> Result<&str, Problem> {

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use serde_json::{Map, Value};
 
 use super::{
-    kv::{parse_ttl, set_expiry},
+    kv::parse_ttl,
     openapi::describe::{
         Conditional, Fenced, FieldPath, MapPath, NumberFieldPath, Paged, Prefixed, Seen,
     },
@@ -15,6 +15,7 @@ use super::{
         conditions::answer_read,
         cursor::ListKind,
         idempotency,
+        outcome::set_expiry,
     },
 };
 use crate::{

@@ -59,8 +59,6 @@ use crate::{
     traces::RequestSpan,
 };
 
-/// The maximum time for the headers of a request. It also limits the pause between two requests.
-pub(super) const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size in bytes of the request line and headers together. hyper also allows at most 100 headers.
 const MAX_HEADER_BYTES: usize = 32 * 1_024;
 /// The maximum number of bytes that a connection buffers in each direction.
@@ -335,7 +333,7 @@ mod tests {
         let large = |_| async { Ok(Response::new(Body::from(vec![1; 1 << 20]))) };
         let near = ReadDeadline::new(near, Duration::from_millis(100));
         let closing = CancellationToken::new();
-        let serving = serve_connection(near, large, closing, HEADER_READ_TIMEOUT);
+        let serving = serve_connection(near, large, closing, Duration::from_secs(60));
         let served = tokio::spawn(serving);
         let request = b"GET /v1/kv/large HTTP/1.1\r\nhost: here\r\n\r\n";
         far.write_all(request)

@@ -14,13 +14,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     contacts::import::MAX_IMPORT_BYTES,
-    server::{HEADER_READ_TIMEOUT, client_address::TrustedProxies, cors::Cors, meter::Meter},
+    server::{client_address::TrustedProxies, cors::Cors, meter::Meter},
 };
 use crate::{
     config::NodeConfig,
     server::{DrainTimes, Tls},
     service::Service,
 };
+
+/// The maximum time for the headers of a request. It also limits the pause between two requests.
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The configurable limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,8 @@ use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Bearer, Collection, CollectionRules, EntityId, MAX_KEY_BYTES, Spread, register::Register,
+    Bearer, Collection, CollectionRules, EntityId, GrantId, MAX_KEY_BYTES, Spread,
+    register::Register,
 };
 
 /// The greatest length of the name of a grant, in characters.
@@ -99,53 +100,6 @@ impl TryFrom<u8> for Role {
 impl fmt::Display for Role {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
-    }
-}
-
-/// The public name of a grant: 64 random bits, written as 16 hexadecimal digits.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct GrantId(u64);
-
-impl GrantId {
-    /// Creates the id from its number.
-    #[must_use]
-    pub const fn from_u64(number: u64) -> Self {
-        Self(number)
-    }
-
-    /// Reads an id, in lower case. Returns `None` if the text is not an id.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-        if text.len() != 16 || !text.bytes().all(digit) {
-            return None;
-        }
-        u64::from_str_radix(text, 16).ok().map(Self)
-    }
-
-    /// Returns two bytes of the id. A counter distinguishes its writers by them.
-    #[must_use]
-    pub const fn digest(self) -> [u8; 2] {
-        let [first, second, ..] = self.0.to_be_bytes();
-        [first, second]
-    }
-
-    /// Returns the entity that stores the grant.
-    #[must_use]
-    pub fn entity_id(self) -> EntityId {
-        EntityId::new(Collection::Tokens, self.to_string()).expect("a key of 16 bytes is valid")
-    }
-}
-
-impl fmt::Display for GrantId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
-
-impl fmt::Debug for GrantId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

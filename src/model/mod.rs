@@ -11,11 +11,13 @@ mod counter;
 mod counts;
 mod expiry_index;
 mod grant;
+mod grant_id;
 mod index;
 mod instant;
 pub mod kv;
 pub mod map;
 mod message;
+mod message_id;
 pub(crate) mod offline_edit;
 mod partition;
 mod positions;
@@ -36,16 +38,17 @@ pub use collection::{
 pub use counter::{CountKey, Counter, Direction, Tally};
 pub use expiry_index::ExpiryRow;
 pub use grant::{
-    Grant, GrantDraft, GrantId, InvalidGrant, Limit, MAX_GRANT_NAME_CHARS, Role, closed_id,
-    closing, is_closed,
+    Grant, GrantDraft, InvalidGrant, Limit, MAX_GRANT_NAME_CHARS, Role, closed_id, closing,
+    is_closed,
 };
+pub use grant_id::GrantId;
 pub use index::{index_rows, index_version, indexed_entity, is_indexed};
 pub use instant::{read_instant, rfc3339};
 pub use kv::kv_json;
 pub use message::{
-    InvalidMessage, MAX_AUTHOR_BYTES, MAX_MESSAGE_BYTES, Message, MessageDraft, MessageId,
-    PostedUnder,
+    InvalidMessage, MAX_AUTHOR_BYTES, MAX_MESSAGE_BYTES, Message, MessageDraft, PostedUnder,
 };
+pub use message_id::MessageId;
 pub use offline_edit::{Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation};
 pub(crate) use partition::short_hash;
 pub use partition::{PartitionState, root_term, vector_term};

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use grapevine_crdt::{MAX_LEASE_BYTES, Timestamp};
 
-use super::{Caller, Page, PageRequest, Service, ServiceError, feed::Place};
+use super::{Caller, Page, PageRequest, Service, ServiceError, live::feed::Place};
 use crate::{
     api::{AcquireBody, Lease, LeaseState, Voter, Voters, VotersBody},
     lease::{HeldLease, LeaseError, Leasing, Token, Wanted},

@@ -8,31 +8,18 @@ mod address_book;
 mod audit;
 mod bundles;
 mod caller;
-mod card_reading;
-mod cards;
-mod changes;
-mod checkpoint_rows;
-mod checkpoints;
 mod cluster;
 mod commands;
-mod contacts;
 mod error;
-mod events;
-mod export;
-mod feed;
 mod fencing;
-mod group_cards;
-mod import;
 mod leases;
-mod listener;
+mod live;
 mod maps;
 mod offline;
 mod page;
 mod places;
-mod positions;
 mod preconditions;
 mod reader;
-mod reading;
 mod request;
 #[allow(
     clippy::module_inception,
@@ -46,13 +33,15 @@ mod topics;
 mod written;
 
 pub use activity::Activity;
-pub use address_book::ContactsRequest;
+pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard, ServedCard};
+pub use address_book::cards::AddressBook;
+pub use address_book::export::Export;
+pub use address_book::import::{
+    Import, ImportError, ImportFormat, ImportPermit, MAX_CARDS_PER_IMPORT,
+};
+pub use address_book::lists::ContactsRequest;
 pub use bundles::BundleImport;
 pub use caller::{AccessEnded, Caller};
-pub use card_reading::{CardEvent, Cards, CardsRequest, RenderCard, ServedCard};
-pub use cards::AddressBook;
-pub use checkpoint_rows::{Tidying, cut_at, holds, horizon, knows};
-pub use checkpoints::{Checkpoints, Remembering};
 pub use cluster::HealthCheck;
 pub use commands::{
     Command, ContactCommand, CounterCommand, EntryCommand, ExpiryCondition, KEY_COLLECTIONS,
@@ -61,19 +50,19 @@ pub use commands::{
     message_tag, photo_tag, value_tag,
 };
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
-pub use events::{ChangeItem, Changes, Event};
-pub use export::Export;
-pub use feed::Feed;
-pub use import::{Import, ImportError, ImportFormat, ImportPermit, MAX_CARDS_PER_IMPORT};
 pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};
-pub use listener::{Filter, Listener};
+pub use live::checkpoint_rows::{Tidying, cut_at, holds, horizon, knows};
+pub use live::checkpoints::{Checkpoints, Remembering};
+pub use live::events::{ChangeItem, Changes, Event};
+pub use live::feed::Feed;
+pub use live::listener::{Filter, Listener};
+pub use live::positions::Positions;
+pub use live::reading::{ChangesRead, PositionError, read_since};
 pub use maps::no_field;
 pub use page::{MAX_PAGE_LIMIT, MAX_SCANNED_PER_PAGE, PAGE_BYTES, Page, PageBuilder, PageRequest};
-pub use positions::Positions;
 pub use preconditions::{ListedTag, Preconditions, Tag, Tags};
 pub use reader::Reader;
 pub(crate) use reader::long_read;
-pub use reading::{ChangesRead, PositionError, read_since};
 pub use request::{ClientAddress, RequestId, RequestSource};
 pub use service::{Service, ServiceOptions};
 pub use session::Session;

@@ -13,8 +13,9 @@ use tokio::sync::{RwLock, RwLockReadGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Caller, Checkpoints, Feed, Remembering, RequestSource, ServiceError, audit,
-    commands::SharedCommits, import::MAX_IMPORTS, places::Places, session::Waiting,
+    Caller, Checkpoints, Feed, Remembering, RequestSource, ServiceError,
+    address_book::import::MAX_IMPORTS, audit, commands::SharedCommits, places::Places,
+    session::Waiting,
 };
 use crate::{
     access::{Admitted, Grants, Guard, Refusal},

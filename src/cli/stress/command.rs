@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::bail;
-use clap::{Args, ValueEnum};
+use clap::Args;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 use uuid::Uuid;
 
 use super::{
+    kind::Kind,
     ledger::Ledger,
     load::{Connection, Names},
     report::Report,
@@ -21,19 +22,6 @@ use crate::client::Client;
 
 /// How often the progress bar is updated.
 const DRAW_PERIOD: Duration = Duration::from_millis(200);
-
-/// A kind of data to write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(super) enum Kind {
-    /// Increment a few counters
-    Counter,
-    /// Store key-values
-    Kv,
-    /// Create and edit contacts
-    Contacts,
-    /// Post messages, with one topic for each connection
-    Topic,
-}
 
 /// Write as fast as the nodes accept, and check that no acknowledged write is missing
 ///

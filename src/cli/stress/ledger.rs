@@ -7,7 +7,7 @@ use std::{
 
 use hdrhistogram::Histogram;
 
-use super::command::Kind;
+use super::kind::Kind;
 use crate::client::ClientError;
 
 /// The longest latency that the histogram can record, in microseconds. Longer ones are recorded as this.

@@ -8,7 +8,7 @@ use tokio::{
 };
 
 use super::{
-    command::Kind,
+    kind::Kind,
     ledger::{Ledger, Place},
 };
 use crate::client::{Client, ClientError, Condition, ContactBody};

@@ -8,6 +8,7 @@
 //! afterwards.
 
 mod command;
+mod kind;
 mod ledger;
 mod load;
 mod report;

@@ -8,7 +8,7 @@ use std::{
 
 use serde::Serialize;
 
-use super::{command::Kind, ledger::Ledger, verify::Verdict};
+use super::{kind::Kind, ledger::Ledger, verify::Verdict};
 use crate::cli::terminal::output::{counted, shown};
 
 #[derive(Debug, Serialize)]

@@ -8,7 +8,7 @@ use std::{
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use super::{
-    command::Kind,
+    kind::Kind,
     ledger::{Counted, Held, Ledger, Place, Posted},
     load::Names,
 };

@@ -2,18 +2,16 @@
 
 use axum::http::StatusCode;
 
-use super::watch::read_filter;
+use super::watch::{read_filter, read_position};
 use crate::{
     api::ChangesPage,
     http::{
         openapi::describe::{Prefixed, Seen},
-        problem::Problem,
         request::{
             api_request::{Answer, ApiRequest, limit_of},
             body::json,
         },
     },
-    model::Since,
 };
 
 /// List the changes since a token
@@ -32,10 +30,4 @@ pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
         .state
         .changes(&request.caller, &request.session, filter, since, limit);
     json(StatusCode::OK, &changes.await?)
-}
-
-/// Parses the position from which a client continues. `field` names it in the problem.
-pub(super) fn read_position(field: &str, text: Option<&str>) -> Result<Option<Since>, Problem> {
-    let since = text.map(Since::from_text).transpose();
-    since.map_err(|error| Problem::malformed(field, error.to_string()))
 }

@@ -16,7 +16,7 @@ use axum::{
 use tokio::time::timeout;
 use utoipa::IntoParams;
 
-use super::{changes::read_position, events};
+use super::events;
 use crate::{
     http::{
         openapi::describe::{Prefixed, TopicPath},
@@ -183,4 +183,10 @@ struct LastEvent {
     /// since then.
     #[param(rename = "Last-Event-ID")]
     id: Option<String>,
+}
+
+/// Parses the position from which a client continues. `field` names it in the problem.
+pub(super) fn read_position(field: &str, text: Option<&str>) -> Result<Option<Since>, Problem> {
+    let since = text.map(Since::from_text).transpose();
+    since.map_err(|error| Problem::malformed(field, error.to_string()))
 }

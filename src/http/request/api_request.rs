@@ -7,7 +7,7 @@ use axum::{
     extract::{
         FromRequest, FromRequestParts, Path, Request, path::ErrorKind, rejection::PathRejection,
     },
-    http::{HeaderMap, HeaderName, request::Parts},
+    http::{HeaderMap, request::Parts},
     response::Response,
 };
 use serde::de::DeserializeOwned;
@@ -28,8 +28,6 @@ use crate::{
     },
 };
 
-/// The header with the session token.
-pub(in crate::http) const SESSION_TOKEN: HeaderName = HeaderName::from_static("grapevine-token");
 /// The maximum size, in bytes, of a place in a list. The longest is that of a conflict, with the id of a contact and
 /// the name of a group.
 const MAX_PLACE_BYTES: usize = 4_096;
@@ -204,7 +202,7 @@ pub(in crate::http) fn place_of(
 
 /// Returns the session token, if there is one.
 fn session_token(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
-    let mut values = headers.get_all(SESSION_TOKEN).iter();
+    let mut values = headers.get_all(body::SESSION_TOKEN).iter();
     let value = values
         .next()
         .map(|value| value.to_str().unwrap_or_default());

@@ -9,10 +9,7 @@ use axum::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{
-    api_request::SESSION_TOKEN,
-    cursor::{self, ListKind},
-};
+use super::cursor::{self, ListKind};
 use crate::{
     api::InvalidField,
     http::problem::{Problem, ProblemKind},
@@ -20,6 +17,9 @@ use crate::{
     service::{self, AccessEnded, ServiceError},
 };
 
+/// The header with the session token.
+pub(in crate::http) const SESSION_TOKEN: header::HeaderName =
+    header::HeaderName::from_static("grapevine-token");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// JSON Patch (RFC 6902), which is not a merge patch.

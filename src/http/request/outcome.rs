@@ -1,11 +1,14 @@
 //! The result of a write. It is the same for a single request and in a batch.
 
-use axum::http::StatusCode;
+use axum::{
+    http::{HeaderMap, HeaderValue, StatusCode},
+    response::Response,
+};
+use grapevine_crdt::Timestamp;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::{
-    api_request::Answer,
     body::{empty, json_bytes, to_json, with_token},
     conditions::set_tag,
 };
@@ -14,9 +17,13 @@ use crate::{
         Contact, Counter, Entry, FieldNumber, Message, Number, Photo, SetChange, Tally,
         TopicSettings,
     },
-    http::kv::set_expiry,
+    http::problem::Problem,
+    model::rfc3339,
     service::{Reply, ServiceError, Tag, message_tag},
 };
+
+/// The header with the time at which a value expires.
+const EXPIRES: &str = "grapevine-expires";
 
 /// The result of a write.
 pub(in crate::http) struct Outcome<'a> {
@@ -91,7 +98,7 @@ impl<'a> Outcome<'a> {
 }
 
 /// Answers a write. `token` is the new session token.
-pub(in crate::http) fn answer(reply: &Reply, token: &str) -> Answer {
+pub(in crate::http) fn answer(reply: &Reply, token: &str) -> Result<Response, Problem> {
     let outcome = Outcome::of(reply)?;
     let mut response = match outcome.value {
         None => empty(outcome.status),
@@ -107,4 +114,12 @@ pub(in crate::http) fn answer(reply: &Reply, token: &str) -> Answer {
         set_expiry(response.headers_mut(), *expires_ms);
     }
     Ok(with_token(response, token))
+}
+
+/// Sets the header with the time at which a value expires.
+pub(in crate::http) fn set_expiry(headers: &mut HeaderMap, expires_ms: Option<u64>) {
+    let expires = expires_ms.map(|expires| rfc3339(Timestamp::from_unix_ms(expires)));
+    if let Some(Ok(value)) = expires.map(HeaderValue::try_from) {
+        headers.insert(EXPIRES, value);
+    }
 }

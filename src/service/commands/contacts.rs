@@ -13,7 +13,7 @@ use crate::{
     model::{EntityId, Role, merged},
     service::{
         Caller, IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Session, Tag,
-        contacts::{no_contact, no_photo},
+        address_book::contacts::{no_contact, no_photo},
     },
     store::Edit,
 };

@@ -10,7 +10,9 @@ use super::{
 use crate::{
     contacts::{Contact, ContactDraft, ElementDraft, ElementKind, Entry, Region, edits},
     model::EntityId,
-    service::{IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, contacts::no_entry},
+    service::{
+        IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, address_book::contacts::no_entry,
+    },
     store::Edit,
 };
 

@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 use bytes::Bytes;
 use grapevine_crdt::Entity;
 
-use crate::model::{Collection, EntityId, PartitionId};
+use crate::model::{Collection, EntityId, PartitionId, Spread};
 use crate::store::{Rows, StoreError, Table, layout};
 
 /// The entities to list.
@@ -80,7 +80,11 @@ fn list_rows<R: Rows + ?Sized>(
     visit: &mut VisitRow<'_>,
 ) -> Result<(), StoreError> {
     let mut heads = BinaryHeap::new();
-    for partition in PartitionId::all() {
+    let partitions = match listing.collection.rules().spread {
+        Spread::OnePartition(number) => number..=number,
+        Spread::Groups { .. } | Spread::Keys => 0..=u8::MAX,
+    };
+    for partition in partitions.map(PartitionId::new) {
         let after = listing.after.filter(|after| *after >= listing.prefix);
         let from = after.unwrap_or(listing.prefix);
         let from = layout::collection_key(partition, listing.collection, from);

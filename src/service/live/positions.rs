@@ -13,12 +13,12 @@ use std::{
 
 use grapevine_crdt::ReplicaId;
 
-use super::{
-    checkpoint_rows::{cut_at, holds, horizon, knows},
-    reading::{ChangesRead, PositionError, read_since},
-};
 use crate::{
     model::{Cut, EntityId, Horizon, Moment, Origin, PartitionId, Position, Since},
+    service::{
+        live::checkpoint_rows::{cut_at, holds, horizon, knows},
+        live::reading::{ChangesRead, PositionError, read_since},
+    },
     store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError},
 };
 
@@ -56,12 +56,12 @@ impl Positions {
     }
 
     /// Returns the incarnation for which positions are given, if it has a checkpoint.
-    pub(super) fn incarnation(&self) -> Option<ReplicaId> {
+    pub(in crate::service) fn incarnation(&self) -> Option<ReplicaId> {
         self.moments().incarnation.map(|(replica, _)| replica)
     }
 
     /// Starts to give positions for `replica`, which has a checkpoint of the commit `group`.
-    pub(super) fn begin(&self, replica: ReplicaId, group: u64) {
+    pub(in crate::service) fn begin(&self, replica: ReplicaId, group: u64) {
         let mut moments = self.moments();
         if moments
             .incarnation

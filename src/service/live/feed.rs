@@ -23,15 +23,15 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    Positions, Service, ServiceError,
-    changes::change,
-    events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
-    topics::listed_message,
-};
 use crate::{
     clock::WallClock,
     model::{Collection, EntityId, Since, Topic, TopicEntity, read_topic_key},
+    service::{
+        Positions, Service, ServiceError,
+        live::changes::change,
+        live::events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
+        topics::listed_message,
+    },
     store::{Commit, Snapshot},
 };
 
@@ -50,10 +50,10 @@ const MAX_CHANGE_BYTES: usize = 1_048_576;
 const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// The receiver of the events for one listener.
-pub(super) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
+pub(in crate::service) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
 
 /// The place of one listener.
-pub(super) type Place = OwnedSemaphorePermit;
+pub(in crate::service) type Place = OwnedSemaphorePermit;
 
 /// The channels of the running task.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ impl Feed {
 
     /// Returns a place for a listener. If all are taken, the feed looks for listeners whose connection is dead, so that
     /// a place becomes free soon.
-    pub(super) fn place(&self) -> Result<Place, ServiceError> {
+    pub(in crate::service) fn place(&self) -> Result<Place, ServiceError> {
         let place = self.places.clone().try_acquire_owned();
         place.map_err(|_full| {
             self.is_full.store(true, Ordering::Relaxed);
@@ -120,12 +120,12 @@ impl Feed {
     }
 
     /// Subscribes to all changes of `service` from now on.
-    pub(super) fn watch(&self, service: &Service) -> Events {
+    pub(in crate::service) fn watch(&self, service: &Service) -> Events {
         self.with_channels(service, |channels| channels.watchers.subscribe())
     }
 
     /// Subscribes to the messages of a topic from now on.
-    pub(super) fn listen(&self, service: &Service, topic: &Topic) -> Events {
+    pub(in crate::service) fn listen(&self, service: &Service, topic: &Topic) -> Events {
         self.with_channels(service, |channels| {
             let channel = channels.topics.entry(topic.clone());
             let channel = channel.or_insert_with(|| broadcast::Sender::new(TOPIC_EVENTS));
@@ -286,13 +286,16 @@ impl Task {
 }
 
 /// Returns the position of a client that has received everything in `snapshot`.
-pub(super) fn position_at(positions: &Positions, snapshot: &Snapshot) -> Option<String> {
+pub(in crate::service) fn position_at(
+    positions: &Positions,
+    snapshot: &Snapshot,
+) -> Option<String> {
     let position = positions.at(snapshot);
     position.map(|position| Since::Position(position).to_text())
 }
 
 /// Returns a message as the listeners of its topic get it. Returns `None` if there is none, or if it cannot be read.
-pub(super) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeItem> {
+pub(in crate::service) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()??;
     let message = listed_message(snapshot, id, &entity).ok()??;
     Some(ChangeItem {
@@ -303,7 +306,11 @@ pub(super) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeI
 
 /// Returns a change as watching clients get it, with the entity as it is in `snapshot`. Returns `None` if the entity is
 /// not for users, or if it cannot be read.
-pub(super) fn change_item(snapshot: &Snapshot, id: &EntityId, now_ms: u64) -> Option<ChangeItem> {
+pub(in crate::service) fn change_item(
+    snapshot: &Snapshot,
+    id: &EntityId,
+    now_ms: u64,
+) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()?.unwrap_or_default();
     let mut change = change(id, &entity, now_ms, MAX_INLINE_BYTES)?;
     let mut json = serde_json::to_vec(&change).ok()?;

@@ -70,7 +70,9 @@ pub fn horizon<R: Rows + ?Sized>(rows: &R) -> Result<Horizon, StoreError> {
 }
 
 /// Returns the stored horizons, each with its entity.
-pub(super) fn horizons<R: Rows + ?Sized>(rows: &R) -> Result<Vec<(EntityId, Horizon)>, StoreError> {
+pub(in crate::service) fn horizons<R: Rows + ?Sized>(
+    rows: &R,
+) -> Result<Vec<(EntityId, Horizon)>, StoreError> {
     let [from, to] = Horizon::KEYS;
     let mut horizons = Vec::new();
     for id in held(rows, from, to)? {

@@ -17,7 +17,6 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use super::{Caller, Service, ServiceError, Session, Writes, Written, audit::Audited};
 use crate::{
     api::{CardReport, CardStatus, ImportCounts, InvalidField},
     contacts::{
@@ -27,13 +26,14 @@ use crate::{
         vcard::edit::{self, Holder},
     },
     model::{Collection, EntityId, PartitionId, Role},
+    service::{Caller, Service, ServiceError, Session, Writes, Written, audit::Audited},
     store::{BatchWriter, StoreError, WriteError},
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
 pub const MAX_CARDS_PER_IMPORT: usize = 500_000;
 /// The maximum number of imports that run at once.
-pub(super) const MAX_IMPORTS: usize = 4;
+pub(in crate::service) const MAX_IMPORTS: usize = 4;
 /// The number of cards in a batch: enough to share a commit, and few enough to let other writes through.
 const CARDS_AT_ONCE: usize = 512;
 /// A batch ends when its cards reach this size.

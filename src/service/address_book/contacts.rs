@@ -6,9 +6,6 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_crdt::{Entity, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
-};
 use crate::{
     api::{Conflict, ContactChange, FieldVersion},
     codec,
@@ -19,6 +16,9 @@ use crate::{
         photo,
     },
     model::{Collection, EntityId, rfc3339},
+    service::{
+        Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
+    },
 };
 
 /// The names of the known nodes, by the replica ids of their incarnations.
@@ -219,15 +219,15 @@ fn foreign_cursor() -> ServiceError {
     ServiceError::malformed("cursor", detail)
 }
 
-pub(super) fn no_contact() -> ServiceError {
+pub(in crate::service) fn no_contact() -> ServiceError {
     ServiceError::NotFound("there is no contact with this id".to_owned())
 }
 
-pub(super) fn no_entry(kind: ElementKind) -> ServiceError {
+pub(in crate::service) fn no_entry(kind: ElementKind) -> ServiceError {
     let list = kind.list();
     ServiceError::NotFound(format!("the contact has no entry with this id in {list}"))
 }
 
-pub(super) fn no_photo() -> ServiceError {
+pub(in crate::service) fn no_photo() -> ServiceError {
     ServiceError::NotFound("the contact has no photo".to_owned())
 }

@@ -5,10 +5,6 @@ use std::{sync::Arc, time::Duration};
 use grapevine_crdt::Entity;
 use serde_json::json;
 
-use super::{
-    Caller, Filter, PositionError, Positions, Service, ServiceError, Session, long_read,
-    maps::map_entry,
-};
 use crate::{
     api::{Change, ChangesPage},
     contacts::Contact,
@@ -18,6 +14,10 @@ use crate::{
         kv::{KeyValue, MAX_VALUE_BYTES},
         kv_json, read_topic_key,
         set::Member,
+    },
+    service::{
+        Caller, Filter, PositionError, Positions, Service, ServiceError, Session, long_read,
+        maps::map_entry,
     },
     store::{DeltaBudget, Snapshot},
 };
@@ -68,7 +68,7 @@ impl Service {
 
     /// Waits until this node holds what the client has already seen. Otherwise the client would get older data, and
     /// would never learn that something it saw was lost.
-    pub(super) async fn wait_for_position(
+    pub(in crate::service) async fn wait_for_position(
         &self,
         caller: &Caller,
         since: &Since,
@@ -120,7 +120,7 @@ const fn is_listed(collection: Collection) -> bool {
 
 /// Returns the change of an entity, with its current value. A key-value with more than `max_value_bytes` is shown
 /// without its bytes. Returns `None` if the entity is not for users.
-pub(super) fn change(
+pub(in crate::service) fn change(
     id: &EntityId,
     entity: &Entity,
     now_ms: u64,

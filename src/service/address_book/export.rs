@@ -7,7 +7,6 @@ use std::ops::ControlFlow;
 
 use grapevine_crdt::Entity;
 
-use super::{Caller, Service, ServiceError, Session};
 use crate::{
     api::ExportFormat,
     contacts::{
@@ -16,6 +15,7 @@ use crate::{
         export_card,
     },
     model::{Collection, EntityId},
+    service::{Caller, Service, ServiceError, Session},
     store::{Listing, Store, StoreError},
 };
 

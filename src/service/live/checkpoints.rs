@@ -12,17 +12,17 @@ use std::{convert::Infallible, sync::Arc};
 use grapevine_crdt::{FieldCell, ReplicaId};
 use tokio::sync::{Mutex, Notify};
 
-use super::{
-    activity::Activity,
-    checkpoint_rows::{Tidying, horizons},
-    positions::Positions,
-};
 use crate::{
     clock::WallClock,
     cluster::MemberList,
     model::{
         Checkpoint, Collection, EntityId, Horizon, Keeping, Kept, Moment, Origin, Position,
         SessionToken, remove_checkpoint,
+    },
+    service::{
+        activity::Activity,
+        live::checkpoint_rows::{Tidying, horizons},
+        live::positions::Positions,
     },
     store::{Edit, Snapshot, State, Store, StoreError, WriteError},
 };

@@ -9,14 +9,14 @@ use std::{collections::VecDeque, mem, ops::ControlFlow, sync::Arc};
 use grapevine_crdt::{Timestamp, VersionVector};
 use tokio::sync::broadcast::error::RecvError;
 
-use super::{
-    Caller, PositionError, Service, ServiceError,
-    events::{ChangeItem, Changes, Event},
-    feed::{Events, Place, change_item, message_item, position_at},
-    long_read,
-};
 use crate::{
     model::{Collection, EntityId, MessageId, Role, Since, Topic},
+    service::{
+        Caller, PositionError, Service, ServiceError,
+        live::events::{ChangeItem, Changes, Event},
+        live::feed::{Events, Place, change_item, message_item, position_at},
+        long_read,
+    },
     store::{DeltaBudget, Range, Snapshot, StoreError, list_within},
 };
 
@@ -372,13 +372,13 @@ impl Listener {
 
 impl Filter {
     /// Refuses a collection that the access token of `caller` does not allow.
-    pub(super) fn check(&self, caller: &Caller) -> Result<(), ServiceError> {
+    pub(in crate::service) fn check(&self, caller: &Caller) -> Result<(), ServiceError> {
         let collection = self.collection;
         collection.map_or(Ok(()), |collection| caller.check_collection(collection))
     }
 
     /// Returns a function that says whether `caller` asked for an entity and may see it.
-    pub(super) fn takes(&self, caller: &Caller) -> impl Fn(&EntityId) -> bool {
+    pub(in crate::service) fn takes(&self, caller: &Caller) -> impl Fn(&EntityId) -> bool {
         move |id| {
             self.collection
                 .is_none_or(|collection| collection == id.collection())

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use grapevine_crdt::Entity;
 
-use super::{
-    Caller, ContactCommand, Preconditions, PutGroupCard, Service, ServiceError, Session, Tag,
-    Write, commands::sent_tag,
-};
 use crate::{
     contacts::{
         cards::{AWAITED, SentGroup, group_of_card, group_tag, removed_members},
         search::{contact_with_uid, group_cards, group_members},
     },
     model::{Collection, EntityId, Role},
+    service::{
+        Caller, ContactCommand, Preconditions, PutGroupCard, Service, ServiceError, Session, Tag,
+        Write, commands::sent_tag,
+    },
 };
 
 /// How many contacts enter or leave a group in one commit.
@@ -24,7 +24,7 @@ type Membership = (String, String, bool);
 
 impl Service {
     /// Adds or replaces the card `name` of a group, and changes its members. Returns true if the card is new.
-    pub(super) async fn put_group_card(
+    pub(in crate::service) async fn put_group_card(
         &self,
         caller: &Caller,
         (id, name): (EntityId, &str),
@@ -84,7 +84,7 @@ impl Service {
     }
 
     /// Deletes the card of a group. Its members leave the group.
-    pub(super) async fn delete_group_card(
+    pub(in crate::service) async fn delete_group_card(
         &self,
         caller: &Caller,
         id: EntityId,
@@ -107,7 +107,7 @@ impl Service {
     }
 
     /// Adds a new contact to the groups whose cards wait for its `UID`.
-    pub(super) async fn join_groups(
+    pub(in crate::service) async fn join_groups(
         &self,
         caller: &Caller,
         contact: &str,
@@ -150,6 +150,6 @@ impl Service {
     }
 }
 
-pub(super) fn contact_id(key: String) -> Result<EntityId, ServiceError> {
+pub(in crate::service) fn contact_id(key: String) -> Result<EntityId, ServiceError> {
     EntityId::new(Collection::Contacts, key).map_err(|error| ServiceError::key("id", error))
 }

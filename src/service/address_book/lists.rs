@@ -5,9 +5,6 @@ use std::ops::ControlFlow;
 use grapevine_crdt::Entity;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{
-    Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
-};
 use crate::{
     api::Duplicates,
     codec,
@@ -16,6 +13,9 @@ use crate::{
         search::{Taken, list_contacts, list_duplicates, search},
     },
     model::{Collection, EntityId},
+    service::{
+        Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
+    },
 };
 
 /// A page of the address book that a client asks for.

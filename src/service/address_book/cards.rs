@@ -1,9 +1,5 @@
 //! The address book for programs that synchronize it as cards.
 
-use super::{
-    Caller, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError, Session, Tag,
-    Write, commands::PutCard, group_cards::contact_id,
-};
 use crate::{
     access::Admitted,
     contacts::{
@@ -15,6 +11,10 @@ use crate::{
         search::contact_with_uid,
     },
     model::{Collection, EntityId, PartitionId, Role, Since},
+    service::{
+        Caller, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError, Session,
+        Tag, Write, address_book::group_cards::contact_id, commands::PutCard,
+    },
     store::Snapshot,
 };
 
@@ -171,7 +171,7 @@ fn book_id() -> EntityId {
 }
 
 /// Returns the contact of the card `name`.
-pub(super) fn card_id(name: &str) -> Result<EntityId, ServiceError> {
+pub(in crate::service) fn card_id(name: &str) -> Result<EntityId, ServiceError> {
     let id = contact_of_card(name).ok_or_else(|| {
         let detail = format!(
             "a card needs a name of 1 to {MAX_CARD_NAME_BYTES} bytes without control characters"

@@ -11,9 +11,6 @@ use std::{
 
 use grapevine_crdt::Entity;
 
-use super::{
-    Caller, Positions, Service, ServiceError, Session, Tag, cards::card_id, group_cards::contact_id,
-};
 use crate::{
     contacts::{
         CardVersion,
@@ -24,6 +21,10 @@ use crate::{
         search::{group_cards, group_members},
     },
     model::{Collection, EntityId, Position, Since},
+    service::{
+        Caller, Positions, Service, ServiceError, Session, Tag, address_book::cards::card_id,
+        address_book::group_cards::contact_id,
+    },
     store::{DeltaBudget, Listing, Snapshot, Store},
 };
 
@@ -45,7 +46,7 @@ pub struct ServedCard<'a> {
 }
 
 impl<'a> ServedCard<'a> {
-    pub(super) fn read(
+    pub(in crate::service) fn read(
         snapshot: &'a Snapshot,
         id: &'a str,
         entity: &'a Entity,

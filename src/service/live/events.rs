@@ -54,7 +54,7 @@ pub struct ChangeItem {
 }
 
 impl Changes {
-    pub(super) fn new(items: Vec<ChangeItem>, position: Option<String>) -> Self {
+    pub(in crate::service) fn new(items: Vec<ChangeItem>, position: Option<String>) -> Self {
         Self {
             items,
             position,
@@ -62,7 +62,7 @@ impl Changes {
         }
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(in crate::service) const fn is_empty(&self) -> bool {
         self.items.is_empty() && self.position.is_none()
     }
 
@@ -79,15 +79,15 @@ impl Changes {
 
 /// An event that waits for its listeners.
 #[derive(Debug)]
-pub(super) struct WaitingEvent {
+pub(in crate::service) struct WaitingEvent {
     /// The number of the last commit in the event.
-    pub(super) group: u64,
+    pub(in crate::service) group: u64,
     held: Mutex<Held>,
 }
 
 impl WaitingEvent {
     /// Returns the event, or [`Event::Overflow`] if it waited too long.
-    pub(super) fn event(&self) -> Event {
+    pub(in crate::service) fn event(&self) -> Event {
         self.held.lock().expect(NOT_POISONED).event.clone()
     }
 }
@@ -120,14 +120,14 @@ impl Drop for Held {
 
 /// All waiting events.
 #[derive(Debug, Default)]
-pub(super) struct WaitingEvents {
+pub(in crate::service) struct WaitingEvents {
     all: Arc<AtomicUsize>,
     events: VecDeque<Weak<WaitingEvent>>,
 }
 
 impl WaitingEvents {
     /// Keeps an event until every listener has it. `group` is the number of its last commit.
-    pub(super) fn keep(&mut self, group: u64, event: Event) -> Arc<WaitingEvent> {
+    pub(in crate::service) fn keep(&mut self, group: u64, event: Event) -> Arc<WaitingEvent> {
         let held = Mutex::new(Held::new(event, &self.all));
         let event = Arc::new(WaitingEvent { group, held });
         self.events.push_back(Arc::downgrade(&event));
