@@ -1,8 +1,16 @@
 //! The servers for clients: HTTP, and Redis if the settings ask for it.
 
-use std::sync::Arc;
+use std::{
+    io,
+    sync::{Arc, LazyLock},
+    thread::available_parallelism,
+};
 
-use tokio::{net::TcpListener, task::JoinHandle};
+use tokio::{
+    net::TcpListener,
+    runtime::{Builder, Handle, Runtime},
+    task::JoinHandle,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -54,7 +62,7 @@ impl Servers {
                 meter,
             };
             let stopped = stopping.clone().cancelled_owned();
-            running.push(tokio::spawn(redis::serve(listener, state, stopped)));
+            running.push(redis_runtime().spawn(redis::serve(listener, state, stopped)));
         }
         let state = HttpState::new(service, HttpLimits::from(&config))
             .allowing(config.cors_origins)
@@ -74,6 +82,24 @@ impl Servers {
         self.stopping.cancel();
         for running in self.running {
             let _panicked = running.await;
+        }
+    }
+}
+
+/// Returns the threads that serve Redis clients: one for every two processors. A command is so short that more threads
+/// would mostly wake each other. And a long command delays neither HTTP clients nor peers.
+fn redis_runtime() -> Handle {
+    static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        let processors = available_parallelism().map_or(1, usize::from);
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(processors.div_ceil(2));
+        builder.thread_name("redis-worker").enable_all().build()
+    });
+    match &*RUNTIME {
+        Ok(runtime) => runtime.handle().clone(),
+        Err(error) => {
+            tracing::warn!(%error, "Redis clients share the threads of the other clients");
+            Handle::current()
         }
     }
 }
