@@ -1,5 +1,6 @@
 // The commands of docs/redis.md with ioredis, on two nodes of one cluster: redis_clients.cjs URL URL
 const assert = require("node:assert/strict");
+const { readFileSync } = require("node:fs");
 const { Redis } = require("ioredis");
 
 async function main(here, there) {
@@ -35,6 +36,14 @@ async function main(here, there) {
   const heard = new Promise((resolve) => other.on("message", (channel, message) => resolve([channel, message])));
   await node.publish("io-news", "hello");
   assert.deepEqual(await heard, ["io-news", "hello"]);
+  assert.equal(await other.psubscribe("io-*"), 2);
+  assert.equal(await other.unsubscribe("io-news"), 1);
+  await assert.rejects(node.watch("io"), /not supported/);
+  const words = (answer) => (typeof answer !== "object" ? [answer] : (answer.flat?.() ?? Object.entries(answer)).flatMap(words));
+  for (const line of readFileSync("tests/data/redis/tour.txt", "utf8").trim().split("\n")) {
+    const [command, pattern] = line.split(" => ");
+    assert.match(words(await node.call(...command.split(" "))).join(" "), new RegExp(`^(${pattern})$`, "s"), line);
+  }
   console.log("ioredis: every command works");
   node.disconnect();
   other.disconnect();

@@ -1,5 +1,6 @@
 """Every command of docs/redis.md with redis-py, on two nodes of one cluster: redis_clients.py URL URL"""
 
+import re
 import sys
 import time
 
@@ -59,7 +60,21 @@ def check(node):
     refused(lambda: node.lpush("list", "a"), "unknown command")
 
 
+def words(answer):
+    return " ".join(map(words, answer)) if isinstance(answer, list) else str(answer)
+
+
+def tour(node):
+    node.response_callbacks.clear()
+    with open("tests/data/redis/tour.txt") as lines:
+        for line in lines:
+            command, pattern = line.strip().split(" => ")
+            answer = words(node.execute_command(*command.split()))
+            assert re.fullmatch(pattern, answer, re.DOTALL), (line, answer)
+
+
 def main(here, there):
+    tour(redis.Redis.from_url(here, protocol=2, decode_responses=True))
     for protocol in (2, 3):
         check(redis.Redis.from_url(here, protocol=protocol, decode_responses=True))
     publisher = redis.Redis.from_url(here, decode_responses=True)
@@ -74,6 +89,10 @@ def main(here, there):
             assert message["data"] == "hello", message
             heard.add(message["type"])
     assert heard == {"message", "pmessage"}, heard
+    subscriber.unsubscribe()
+    while subscriber.channels and time.monotonic() < deadline:
+        subscriber.get_message(timeout=0.2)
+    assert not subscriber.channels
     print(f"redis-py {redis.__version__}: every command works")
 
 

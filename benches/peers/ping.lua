@@ -1,0 +1,2 @@
+-- Asks for nothing. This shows what HTTP and the load tool cost.
+wrk.path = "/ping"
