@@ -1,11 +1,17 @@
 //! Places for requests that wait. A client gets at most as many as it leaves free, so no client takes them all.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Mutex};
+use std::{collections::BTreeMap, net::IpAddr, sync::Mutex, time::Duration};
 
 use super::Caller;
 use crate::{access::Admitted, model::GrantId};
 
 const NOT_POISONED: &str = "no holder of the lock panics";
+
+/// Returns the least time between two wake-ups of so many `clients` that wait for changes: a millisecond for every 32 of
+/// them. If each commit woke thousands, they would take the processors from the clients that write.
+pub(super) const fn pause_for(clients: usize) -> Duration {
+    Duration::from_millis(clients as u64 / 32)
+}
 
 /// A client is known by its access token, or by its address if it needs no token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +54,16 @@ impl Places {
             taken.insert(client, own + 1);
             Place(self, client)
         })
+    }
+}
+
+impl Place<'_> {
+    /// Waits for a moment if many places are taken: see [`pause_for`].
+    pub(super) async fn pause(&self) {
+        let pause = pause_for(self.0.taken.lock().expect(NOT_POISONED).values().sum());
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
     }
 }
 

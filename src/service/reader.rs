@@ -77,7 +77,7 @@ impl Service {
     ) -> Result<Counter, ServiceError> {
         let deadline = Instant::now() + wait;
         let mut commits = self.store.changes();
-        let Some(_place) = self.counting.take(caller) else {
+        let Some(place) = self.counting.take(caller) else {
             let detail = "too many requests wait for counters of this node; try again";
             return Err(ServiceError::Overloaded(detail.to_owned()));
         };
@@ -87,7 +87,10 @@ impl Service {
             if counter.value >= least {
                 return Ok(counter);
             }
-            let changed = timeout_at(deadline, commits.changed());
+            let changed = timeout_at(deadline, async {
+                place.pause().await;
+                commits.changed().await
+            });
             let changed = self.unless_closing(changed).await?;
             if !matches!(changed, Ok(Ok(()))) {
                 let (value, expected) = (counter.value, least);

@@ -90,7 +90,7 @@ impl Service {
         if lacking(&self.store.snapshot()) == 0 {
             return Ok(());
         }
-        let Some(_place) = self.waiting.places.take(caller) else {
+        let Some(place) = self.waiting.places.take(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
             return Err(behind(detail.to_owned()));
         };
@@ -110,7 +110,7 @@ impl Service {
             }
             self.waiting.ask(&*self.cluster);
             tokio::select! {
-                Ok(()) = commits.changed() => {}
+                Ok(()) = commits.changed() => place.pause().await,
                 () = self.closing.cancelled() => return Err(ServiceError::closing()),
                 () = sleep_until(deadline.min(now + ASK_PERIOD)) => {}
             }

@@ -18,6 +18,7 @@ mod expiry;
 mod fencing;
 mod hostile_requests;
 mod kv;
+mod listeners;
 mod lists;
 mod live;
 mod maps;

@@ -1174,8 +1174,9 @@ export class LocalCopy extends EventTarget {
 
   async #sync() {
     try {
-      // Counts that were sent cannot be joined any more, even if the request failed.
-      if (!this.state.isOnline) await this.#client.request("GET", "/healthz");
+      // Counts that were sent cannot be joined any more, even if the request failed. So a node must answer first.
+      const holdsBack = !this.state.isOnline && (await this.edits()).some((edit) => edit.collection === "counters");
+      if (holdsBack) await this.#client.request("GET", "/healthz");
       while (await this.#send());
       const areWhole = await Promise.all(this.#collections.map((collection) => this.#receive(collection)));
       const partial = this.#collections.filter((_, place) => !areWhole[place]);

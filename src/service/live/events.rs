@@ -51,6 +51,8 @@ pub struct ChangeItem {
     pub id: EntityId,
     /// The JSON of an [`api::Change`](crate::api::Change), or of an [`api::Message`](crate::api::Message).
     pub json: Bytes,
+    /// The commit after which the entity was read.
+    pub(super) group: u64,
 }
 
 impl Changes {
@@ -161,7 +163,7 @@ mod tests {
         let id = EntityId::new(Collection::Kv, "key").expect("a valid key");
         let event = |size: usize| {
             let (id, json) = (id.clone(), vec![b'1'; size].into());
-            let changes = Changes::new(vec![ChangeItem { id, json }], None);
+            let changes = Changes::new(vec![ChangeItem { id, json, group: 0 }], None);
             Event::Changes(Arc::new(changes))
         };
         let first = waiting.keep(1, event(1_000));

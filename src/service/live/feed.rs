@@ -19,7 +19,7 @@ use std::{
 use bytes::Bytes;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, broadcast, mpsc},
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +30,7 @@ use crate::{
         Positions, Service, ServiceError,
         live::changes::change,
         live::events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
+        places::pause_for,
         topics::listed_message,
     },
     store::{Commit, Snapshot},
@@ -43,6 +44,8 @@ const WATCH_EVENTS: usize = 1_024;
 const TOPIC_EVENTS: usize = 256;
 /// How often watching clients get a new position, while data changes.
 const POSITION_PERIOD: Duration = Duration::from_secs(1);
+/// Changes that wait for the end of a pause are sent once they have this size.
+const MAX_UNSENT_BYTES: usize = 1_048_576;
 /// The largest key-value that is sent with its bytes.
 const MAX_INLINE_BYTES: usize = 65_536;
 /// A larger change is sent without its value.
@@ -142,6 +145,9 @@ impl Feed {
                 waiting: WaitingEvents::default(),
                 clock: service.clock.clone(),
                 positions: Arc::clone(service.checkpoints.positions()),
+                unsent: Vec::new(),
+                unsent_bytes: 0,
+                paused_until: Instant::now(),
                 unsent_position: None,
                 is_full: self.is_full.clone(),
                 extra_beats: 0,
@@ -169,6 +175,10 @@ struct Task {
     waiting: WaitingEvents,
     clock: Arc<dyn WallClock>,
     positions: Arc<Positions>,
+    /// The changes that the watching clients get when the pause ends, and their size.
+    unsent: Vec<ChangeItem>,
+    unsent_bytes: usize,
+    paused_until: Instant,
     /// The last commit whose position was not sent to the watching clients yet.
     unsent_position: Option<Arc<Snapshot>>,
     is_full: Arc<AtomicBool>,
@@ -194,11 +204,16 @@ impl Task {
                     Some(commit) => self.take(&commit),
                     None => break,
                 },
+                () = sleep_until(self.paused_until), if !self.unsent.is_empty() => {}
                 _ = positions.tick() => {
+                    self.send_changes();
                     self.send_position();
                     self.find_dead_connections();
                 }
                 _ = beats.tick() => self.beat(),
+            }
+            if self.paused_until <= Instant::now() || self.unsent_bytes >= MAX_UNSENT_BYTES {
+                self.send_changes();
             }
         }
         // The listeners now find their channels closed. The next listener starts a new task.
@@ -213,7 +228,6 @@ impl Task {
         let snapshot = &commit.snapshot;
         let is_watched = channels.watchers.receiver_count() > 0;
         let now_ms = self.clock.unix_ms();
-        let mut all = Vec::new();
         let mut topics: BTreeMap<Topic, Vec<ChangeItem>> = BTreeMap::new();
         for id in commit.ids.iter() {
             if id.collection() == Collection::Topics
@@ -224,7 +238,8 @@ impl Task {
                 topics.entry(topic).or_default().push(message);
             }
             if is_watched && let Some(change) = change_item(snapshot, id, now_ms) {
-                all.push(change);
+                self.unsent_bytes += change.json.len();
+                self.unsent.push(change);
             }
         }
         let mut keep = |items, position| {
@@ -237,11 +252,22 @@ impl Task {
                 let _no_listener = channel.send(keep(messages, position));
             }
         }
-        if !all.is_empty() {
-            let _no_listener = channels.watchers.send(keep(all, None));
-        }
         if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
             self.unsent_position = Some(snapshot.clone());
+        }
+    }
+
+    /// Sends the changes to the watching clients. If they are many, a pause begins, in which further changes gather.
+    fn send_changes(&mut self) {
+        let Some(group) = self.unsent.last().map(|last| last.group) else {
+            return;
+        };
+        let changes = Changes::new(std::mem::take(&mut self.unsent), None);
+        self.unsent_bytes = 0;
+        let event = self.waiting.keep(group, Event::Changes(Arc::new(changes)));
+        if let Some(channels) = &*self.channels.lock().expect(NOT_POISONED) {
+            let watchers = channels.watchers.send(event).unwrap_or(0);
+            self.paused_until = Instant::now() + pause_for(watchers);
         }
     }
 
@@ -286,10 +312,7 @@ impl Task {
 }
 
 /// Returns the position of a client that has received everything in `snapshot`.
-pub(in crate::service) fn position_at(
-    positions: &Positions,
-    snapshot: &Snapshot,
-) -> Option<String> {
+fn position_at(positions: &Positions, snapshot: &Snapshot) -> Option<String> {
     let position = positions.at(snapshot);
     position.map(|position| Since::Position(position).to_text())
 }
@@ -300,6 +323,7 @@ pub(in crate::service) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Op
     let message = listed_message(snapshot, id, &entity).ok()??;
     Some(ChangeItem {
         id: id.clone(),
+        group: snapshot.group(),
         json: Bytes::from(serde_json::to_vec(&message).ok()?),
     })
 }
@@ -320,6 +344,7 @@ pub(in crate::service) fn change_item(
     }
     Some(ChangeItem {
         id: id.clone(),
+        group: snapshot.group(),
         json: json.into(),
     })
 }

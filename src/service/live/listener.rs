@@ -10,11 +10,11 @@ use grapevine_crdt::{Timestamp, VersionVector};
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::{
-    model::{Collection, EntityId, MessageId, Role, Since, Topic},
+    model::{Collection, EntityId, MessageId, Position, Role, Since, Topic},
     service::{
         Caller, PositionError, Service, ServiceError,
         live::events::{ChangeItem, Changes, Event},
-        live::feed::{Events, Place, change_item, message_item, position_at},
+        live::feed::{Events, Place, change_item, message_item},
         long_read,
     },
     store::{DeltaBudget, Range, Snapshot, StoreError, list_within},
@@ -59,14 +59,40 @@ enum Subject {
     Messages(Topic),
 }
 
+/// The commit up to which a listener has everything. A snapshot would keep old pages and memtables in use for as long as
+/// the client listens.
+struct Sent {
+    group: u64,
+    position: Option<Position>,
+    /// The vector of the partition, if the client listens to a topic.
+    vector: VersionVector,
+}
+
+impl Sent {
+    fn at(snapshot: &Snapshot, subject: &Subject, service: &Service) -> Self {
+        let vector = match subject {
+            Subject::Everything(_) => VersionVector::default(),
+            Subject::Messages(topic) => snapshot
+                .state()
+                .partition(topic.settings_id().partition())
+                .vector
+                .clone(),
+        };
+        Self {
+            group: snapshot.group(),
+            position: service.checkpoints.positions().at(snapshot),
+            vector,
+        }
+    }
+}
+
 /// A client that listens to changes. Its rights are checked again while it listens.
 pub struct Listener {
     service: Arc<Service>,
     caller: Caller,
     subject: Subject,
     events: Events,
-    /// Everything up to this snapshot was sent.
-    sent: Arc<Snapshot>,
+    sent: Sent,
     /// Whether a change from the feed was sent already. Until then, skipped events can be read from the store again.
     is_live: bool,
     missed: Missed,
@@ -91,13 +117,14 @@ impl Service {
         let place = self.feed.place()?;
         let events = self.feed.watch(&self);
         let (sent, _) = self.checkpoints.now().await?;
+        let subject = Subject::Everything(filter);
         let mut listener = Listener {
-            subject: Subject::Everything(filter),
+            sent: Sent::at(&sent, &subject, &self),
+            subject,
             missed: since.map_or(Missed::Nothing, Missed::Changes),
             service: self,
             caller,
             events,
-            sent,
             is_live: false,
             first: None,
             _place: place,
@@ -146,13 +173,14 @@ impl Service {
             },
             (None, None) => Missed::Nothing,
         };
+        let subject = Subject::Messages(topic);
         let mut listener = Listener {
-            subject: Subject::Messages(topic),
+            sent: Sent::at(&sent, &subject, &self),
+            subject,
             missed,
             service: self,
             caller,
             events,
-            sent,
             is_live: false,
             first: None,
             _place: place,
@@ -167,8 +195,12 @@ impl Service {
 impl Listener {
     /// Returns changes with the position up to which everything was sent.
     fn up_to_here(&self, items: Vec<ChangeItem>) -> Changes {
-        let positions = self.service.checkpoints.positions();
-        Changes::new(items, position_at(positions, &self.sent))
+        Changes::new(
+            items,
+            self.sent
+                .position
+                .map(|position| Since::Position(position).to_text()),
+        )
     }
 
     /// Waits for the next event. [`Event::Overflow`] and [`Event::End`] are the last.
@@ -187,7 +219,8 @@ impl Listener {
                 Err(_logged) => return Event::End,
             }
             match self.events.recv().await {
-                Ok(waiting) if waiting.group <= self.sent.group() => {}
+                Ok(waiting) if waiting.group <= self.sent.group => {}
+                Ok(_) if self.caller.check_valid().is_err() => return Event::End,
                 Ok(waiting) => match waiting.event() {
                     Event::Changes(changes) if !changes.items.is_empty() => {
                         self.is_live = true;
@@ -195,7 +228,6 @@ impl Listener {
                             return Event::Changes(changes);
                         }
                     }
-                    _ if self.caller.check_valid().is_err() => return Event::End,
                     event => return event,
                 },
                 Err(RecvError::Lagged(_)) if !self.is_live => {
@@ -216,31 +248,30 @@ impl Listener {
             Subject::Everything(filter) => filter.takes(&self.caller),
             Subject::Messages(_) => return Some(changes),
         };
-        if changes.items.iter().all(|item| takes(&item.id)) {
+        let takes = |item: &ChangeItem| item.group > self.sent.group && takes(&item.id);
+        if changes.items.iter().all(takes) {
             return Some(changes);
         }
-        let items = changes.items.iter().filter(|item| takes(&item.id));
+        let items = changes.items.iter().filter(|item| takes(item));
         let items: Vec<ChangeItem> = items.cloned().collect();
         (!items.is_empty()).then(|| Arc::new(Changes::new(items, None)))
     }
 
     /// Treats everything since the last sent snapshot as missed.
     async fn read_again(&mut self) -> Result<(), ServiceError> {
-        let (before, now) = (self.sent.clone(), self.service.store.snapshot());
+        let now = self.service.store.snapshot();
         self.missed = match &self.subject {
             Subject::Everything(_) => {
-                let position = self.service.checkpoints.positions().at(&before);
-                let position = position.ok_or(PositionError::Gone)?;
+                let position = self.sent.position.ok_or(PositionError::Gone)?;
                 Missed::Changes(Since::Position(position))
             }
             Subject::Messages(topic) => {
-                let partition = topic.settings_id().partition();
-                let seen = before.state().partition(partition).vector.clone();
+                let seen = self.sent.vector.clone();
                 let (snapshot, topic) = (now.clone(), topic.clone());
                 long_read(move || Ok(missed_messages(&snapshot, &topic, seen)?)).await?
             }
         };
-        self.sent = now;
+        self.sent = Sent::at(&now, &self.subject, &self.service);
         Ok(())
     }
 
@@ -280,7 +311,7 @@ impl Listener {
             Since::Page(_) => self.missed = Missed::Changes(since),
             // The next read has the changes that arrived in the meantime.
             Since::Position(sent) if sent != position => self.missed = Missed::Changes(since),
-            Since::Position(_) => self.sent = snapshot,
+            Since::Position(_) => self.sent = Sent::at(&snapshot, &self.subject, &self.service),
         }
         Ok(Changes::new(items, Some(since.to_text())))
     }

@@ -1,0 +1,86 @@
+//! Listeners cost other clients little, and hear nothing after their rights have ended.
+
+use std::sync::Arc;
+
+use reqwest::Response;
+use serde_json::json;
+use tokio::time::timeout;
+
+use crate::{
+    access::world::{World, token_of},
+    support::{
+        answers::{expect, send},
+        server::TestServer,
+        wait::{DEADLINE, eventually},
+    },
+};
+
+/// Reads a stream until it has `last`, or ends.
+async fn read_until(stream: &mut Response, last: &str) -> String {
+    let mut text = String::new();
+    while !text.contains(last)
+        && let Ok(Some(chunk)) = timeout(DEADLINE, stream.chunk())
+            .await
+            .expect("it comes in time")
+    {
+        text += &String::from_utf8_lossy(&chunk);
+    }
+    text
+}
+
+#[tokio::test]
+async fn a_listener_keeps_no_old_data_in_use() {
+    let server =
+        TestServer::start_tuned(DEADLINE, |options| options.idle_apply_after_ms = 600_000).await;
+    // The first listener makes the node write a checkpoint.
+    let _streams = [server.get("/v1/watch").await, server.get("/v1/watch").await];
+    let old = Arc::downgrade(&server.store.snapshot());
+    send(server.request("PUT", "/v1/kv/a").body("1")).await;
+    eventually("the snapshot is freed", async || {
+        (old.strong_count() == 0).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn each_of_many_listeners_gets_exactly_the_changes_since_it_began() {
+    let server = TestServer::start().await;
+    let mut streams = Vec::new();
+    for number in 0..200 {
+        streams.push(server.get("/v1/watch").await);
+        send(
+            server
+                .request("PUT", &format!("/v1/kv/item-{number}"))
+                .body("1"),
+        )
+        .await;
+    }
+    for (number, stream) in streams.iter_mut().enumerate() {
+        assert_eq!(
+            read_until(stream, "item-199")
+                .await
+                .matches("{\"collection\"")
+                .count(),
+            200 - number
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_listener_gets_nothing_that_is_written_after_its_token_was_revoked() {
+    let world = World::set(|_| {}).await;
+    let admin = world.first().await;
+    let made = world.token(&admin, json!({"role": "read"})).await;
+    let mut stream = send(world.ask(0, &token_of(&made), "GET", "/v1/topics/news/stream")).await;
+    assert_eq!(stream.status(), 200);
+    let path = format!("/v1/tokens/{}", made["id"].as_str().expect("an id"));
+    assert_eq!(world.status(&admin, "DELETE", &path).await, 204);
+    let post = world.ask(0, &admin, "POST", "/v1/topics/news/messages");
+    expect(
+        send(post.json(&json!({"author": "ann", "body": "private"}))).await,
+        201,
+    )
+    .await;
+    assert!(!read_until(&mut stream, "private").await.contains("private"));
+    world.close().await;
+}
