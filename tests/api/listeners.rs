@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use grapevine::service::{Event, Filter, RequestSource, Service, ServiceOptions};
 use reqwest::Response;
 use serde_json::json;
 use tokio::time::timeout;
@@ -43,26 +44,47 @@ async fn a_listener_keeps_no_old_data_in_use() {
 }
 
 #[tokio::test]
-async fn each_of_many_listeners_gets_exactly_the_changes_since_it_began() {
+async fn a_listener_among_thousands_gets_exactly_the_changes_since_it_began() {
     let server = TestServer::start().await;
-    let mut streams = Vec::new();
-    for number in 0..200 {
-        streams.push(server.get("/v1/watch").await);
-        send(
-            server
-                .request("PUT", &format!("/v1/kv/item-{number}"))
-                .body("1"),
-        )
-        .await;
+    let service = Arc::new(Service::new(
+        server.store.clone(),
+        server.cluster.clone(),
+        ServiceOptions::default(),
+    ));
+    let caller = service
+        .admit(None, RequestSource::local())
+        .expect("access is open");
+    let watch = async || {
+        let listener = Arc::clone(&service)
+            .watch(caller.clone(), Filter::default(), None)
+            .await;
+        listener.expect("there is a place")
+    };
+    let mut others = Vec::new();
+    for _ in 0..8_000 {
+        others.push(watch().await);
     }
-    for (number, stream) in streams.iter_mut().enumerate() {
-        assert_eq!(
-            read_until(stream, "item-199")
+    let keys = ["a", "b", "c", "d", "e"];
+    let mut listeners = Vec::new();
+    for key in keys {
+        listeners.push(watch().await);
+        send(server.request("PUT", &format!("/v1/kv/{key}")).body("1")).await;
+    }
+    for (first, mut listener) in listeners.into_iter().enumerate() {
+        let mut heard = Vec::new();
+        while heard.len() < keys.len() - first {
+            match timeout(DEADLINE, listener.next())
                 .await
-                .matches("{\"collection\"")
-                .count(),
-            200 - number
-        );
+                .expect("it comes in time")
+            {
+                Event::Changes(changes) => {
+                    heard.extend(changes.items.iter().map(|item| item.id.key().to_owned()));
+                }
+                Event::Heartbeat => {}
+                Event::Overflow | Event::End => panic!("the stream ended after {heard:?}"),
+            }
+        }
+        assert_eq!(heard, keys[first..]);
     }
 }
 
