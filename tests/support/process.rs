@@ -145,7 +145,7 @@ impl NodeProcess {
         kib.expect("the status has the memory") / 1_024
     }
 
-    /// What the node has logged so far.
+    /// The log of the node so far.
     pub(crate) fn logged(&self) -> String {
         fs::read_to_string(&self.log).expect("the log can be read")
     }

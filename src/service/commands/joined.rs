@@ -15,7 +15,7 @@ pub(super) struct Joined {
     place: usize,
     /// The index of the write that it is a part of.
     write: usize,
-    /// What it adds to the counter.
+    /// The amount that it adds to the counter.
     change: i128,
 }
 

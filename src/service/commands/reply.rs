@@ -89,7 +89,7 @@ pub enum Reply {
     Keys(Vec<KeyReply>),
     /// The result of an edit that was made offline.
     Merged {
-        /// What happened to the edit.
+        /// The outcome of the edit.
         fate: Fate,
         /// The new version of the entity, for the client's next edit.
         version: EntityVersion,

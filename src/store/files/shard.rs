@@ -32,7 +32,7 @@ struct Row {
     newest: Version,
 }
 
-/// What a group wrote to a row.
+/// The value that a group wrote to a row.
 #[derive(Debug)]
 pub(super) struct Version {
     group: u64,

@@ -124,9 +124,9 @@ pub(super) enum Shown<'a> {
 /// How much a command must know of a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Needed {
-    /// What the key shows.
+    /// Only the value that the key shows.
     Shown,
-    /// What all collections hold.
+    /// The entities of all collections.
     All,
     /// The same, but not the value if there is nothing else. The command reads the value when it changes it.
     Others,
