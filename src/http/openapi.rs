@@ -175,6 +175,7 @@ fn complete(path: &str, method: &str, operation: &mut Value) {
     let reads = method == "get" || asks;
     let conditional = takes("If-None-Match");
     let in_session = takes("Grapevine-Token");
+    let fenced = takes("Grapevine-Lease");
     let body = &operation["requestBody"]["content"];
     let (has_body, has_json) = (body.is_object(), body["application/json"].is_object());
     let guarded = !OPEN.contains(&path);
@@ -192,10 +193,11 @@ fn complete(path: &str, method: &str, operation: &mut Value) {
             json!({"description": "Not changed: it still has the entity tag of `If-None-Match`"});
         responses.insert("304".to_owned(), unchanged);
     }
-    let expected: [(u16, bool); 11] = [
+    let expected: [(u16, bool); 12] = [
         (400, path.starts_with("/v1/")),
         (401, guarded),
         (403, guarded),
+        (409, fenced),
         (412, conditional),
         (413, has_body),
         (415, has_json),

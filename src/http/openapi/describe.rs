@@ -61,7 +61,7 @@ pub(in crate::http) struct CsvMap {
 #[into_params(parameter_in = Path)]
 pub(in crate::http) struct CounterPath {
     /// The name of the counter: 1 to 1,024 bytes without control characters.
-    #[param(example = "visits", min_length = 1, max_length = 256)]
+    #[param(example = "visits", min_length = 1, max_length = 1024)]
     name: String,
 }
 
@@ -70,7 +70,7 @@ pub(in crate::http) struct CounterPath {
 #[into_params(parameter_in = Path)]
 pub(in crate::http) struct WriterPath {
     /// The name of the writer, such as a kiosk: 1 to 128 bytes without control characters.
-    #[param(example = "kiosk-7", min_length = 1, max_length = 32)]
+    #[param(example = "kiosk-7", min_length = 1, max_length = 128)]
     writer: String,
 }
 
@@ -82,7 +82,7 @@ pub(in crate::http) struct KeyPath {
     #[param(
         example = "greetings/hello",
         min_length = 1,
-        max_length = 256,
+        max_length = 1024,
         allow_reserved
     )]
     key: String,
@@ -96,7 +96,7 @@ pub(in crate::http) struct NumberPath {
     #[param(
         example = "stock/apples",
         min_length = 1,
-        max_length = 256,
+        max_length = 1024,
         allow_reserved
     )]
     key: String,
@@ -107,7 +107,7 @@ pub(in crate::http) struct NumberPath {
 #[into_params(parameter_in = Path)]
 pub(in crate::http) struct MapPath {
     /// The key of the map: 1 to 1,024 bytes.
-    #[param(example = "settings-ada", min_length = 1, max_length = 256)]
+    #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
     map: String,
 }
 
@@ -116,10 +116,10 @@ pub(in crate::http) struct MapPath {
 #[into_params(parameter_in = Path)]
 pub(in crate::http) struct FieldPath {
     /// The key of the map: 1 to 1,024 bytes.
-    #[param(example = "settings-ada", min_length = 1, max_length = 256)]
+    #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
     map: String,
     /// The name of the field: at most 1,024 bytes.
-    #[param(example = "theme", min_length = 1, max_length = 256)]
+    #[param(example = "theme", min_length = 1, max_length = 1024)]
     field: String,
 }
 
@@ -128,10 +128,10 @@ pub(in crate::http) struct FieldPath {
 #[into_params(parameter_in = Path)]
 pub(in crate::http) struct NumberFieldPath {
     /// The key of the map: 1 to 1,024 bytes.
-    #[param(example = "settings-ada", min_length = 1, max_length = 256)]
+    #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
     map: String,
     /// The name of the field: at most 1,024 bytes.
-    #[param(example = "visits", min_length = 1, max_length = 256)]
+    #[param(example = "visits", min_length = 1, max_length = 1024)]
     field: String,
 }
 
@@ -140,7 +140,7 @@ pub(in crate::http) struct NumberFieldPath {
 #[into_params(parameter_in = Path)]
 pub(in crate::http) struct SetPath {
     /// The key of the set: 1 to 512 bytes.
-    #[param(example = "online", min_length = 1, max_length = 128)]
+    #[param(example = "online", min_length = 1, max_length = 512)]
     set: String,
 }
 
@@ -149,10 +149,10 @@ pub(in crate::http) struct SetPath {
 #[into_params(parameter_in = Path)]
 pub(in crate::http) struct MemberPath {
     /// The key of the set: 1 to 512 bytes.
-    #[param(example = "online", min_length = 1, max_length = 128)]
+    #[param(example = "online", min_length = 1, max_length = 512)]
     set: String,
     /// The member.
-    #[param(example = "ada", min_length = 1, max_length = 256)]
+    #[param(example = "ada", min_length = 1)]
     member: String,
 }
 
@@ -164,7 +164,7 @@ pub(in crate::http) struct TopicPath {
     #[param(
         example = "news",
         min_length = 1,
-        max_length = 32,
+        max_length = 128,
         pattern = "^[^/\\x00-\\x1f\\x7f-\\x9f]+$"
     )]
     topic: String,
@@ -187,7 +187,7 @@ pub(in crate::http) struct Paged {
 #[into_params(parameter_in = Query)]
 pub(in crate::http) struct Prefixed {
     /// List only the keys that begin with this text.
-    #[param(example = "gr", max_length = 1024)]
+    #[param(example = "gr")]
     prefix: Option<String>,
 }
 
