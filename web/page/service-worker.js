@@ -30,14 +30,20 @@ async function page(request) {
   return Promise.race([fresh, late]).catch(() => kept);
 }
 
+// The page is the first of `files`, and is stored last. So a copy that has the page is complete, and the next visit
+// repeats a copy that was interrupted.
 async function keep(version, files) {
-  if (await caches.has(version)) return;
-  const responses = await Promise.all(files.map((name) => fetch(name)));
-  const html = await responses[0].clone().text();
-  const isWhole = responses.every((response) => response.ok && !response.headers.get("Cache-Control")?.includes("no-store"));
-  // Another version may have started meanwhile. The next visit keeps that one.
-  if (!isWhole || !html.includes(`${FILES}${version}/`)) return;
-  const cache = await caches.open(version);
-  await Promise.all(responses.map((response, place) => cache.put(files[place], response)));
-  for (const name of await caches.keys()) if (name !== version) await caches.delete(name);
+  if (!(await caches.match("/", { cacheName: version }))) {
+    const responses = await Promise.all(files.map((name) => fetch(name)));
+    const [html, ...parts] = responses;
+    const isWhole = responses.every(({ ok, headers }) => ok && !headers.get("Cache-Control")?.includes("no-store"));
+    // Another version may have started meanwhile. The next visit keeps that one.
+    if (!isWhole || !(await html.clone().text()).includes(`${FILES}${version}/`)) return;
+    const cache = await caches.open(version);
+    await Promise.all(parts.map((response, place) => cache.put(files[place + 1], response)));
+    await cache.put("/", html);
+  }
+  // The names are in the order of their creation. A tab with an old version must not delete a newer one.
+  const names = await caches.keys();
+  for (const name of names.slice(0, Math.max(names.indexOf(version), 0))) await caches.delete(name);
 }

@@ -57,7 +57,7 @@ async function fill(grapevine) {
 
 /** Waits until the browser can open the page without its node. @param {import("playwright-core").Page} page */
 function isKept(page) {
-  return until(() => page.evaluate(async () => (await caches.keys()).length > 0), "the page is kept");
+  return until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is kept");
 }
 
 /**
@@ -228,6 +228,7 @@ test("offline edits on both sides of one contact are merged, and the person sees
   const { page, context, errors } = await visit(browser, urls[0]);
   await page.getByRole("option").filter({ hasText: "Grace Hopper" }).waitFor();
   await isKept(page);
+  await isCopied(page, "contacts", "both");
   await context.setOffline(true);
   await page.reload();
   await page.getByRole("option").filter({ hasText: "Grace Hopper" }).click();
@@ -261,6 +262,32 @@ test("offline edits on both sides of one contact are merged, and the person sees
     const { title, nickname, organization, conflicts } = await grapevine.contacts.get("both");
     return [title, nickname, organization, conflicts].join() === "Admiral,Amazing Grace,Navy,1";
   }, "both edits are merged");
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
+test("the next visit completes a copy of the page that was interrupted", async () => {
+  const { page, context, errors } = await visit(browser, urls[0]);
+  await isKept(page);
+  // The next copy fails at one file, as on a full disk.
+  const [worker] = context.serviceWorkers();
+  await worker.evaluate(async () => {
+    for (const name of await caches.keys()) await caches.delete(name);
+    const { put } = Cache.prototype;
+    Cache.prototype.put = async function (name, response) {
+      if (!String(name).endsWith("/main.js")) return put.call(this, name, response);
+      Cache.prototype.put = put;
+      Object.assign(globalThis, { hasFailed: true });
+      throw new Error("the disk is full");
+    };
+  });
+  await page.reload();
+  await until(() => worker.evaluate(() => "hasFailed" in globalThis), "the copy fails");
+  await page.reload();
+  await isKept(page);
+  await context.setOffline(true);
+  await page.reload();
+  await page.getByText("Offline", { exact: true }).waitFor();
   assert.deepEqual(errors, []);
   await context.close();
 });
