@@ -152,6 +152,8 @@ fn list(out: &mut Vec<u8>, kind: char, items: &[Answer], protocol: Protocol) {
 
 fn string(out: &mut Vec<u8>, bytes: &[u8]) {
     line(out, '$', bytes.len());
+    // Otherwise the line break would double the buffer of a large value.
+    out.reserve(bytes.len() + 2);
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
 }

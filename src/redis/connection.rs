@@ -167,11 +167,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             has_answered = true;
             if let Some((place, arguments)) = take(&mut self.client, arguments, &mut group) {
                 self.run(&mut group).await?;
-                let answer = alone(&mut self.client, place, &arguments).await;
+                let answer = alone(&mut self.client, place, &arguments, &mut group).await;
                 self.put((Some(place), answer));
                 if self.out.len() > SMALL_BYTES {
                     self.flush().await?;
                 }
+                group.give_way().await;
             }
             if group.len() == MAX_GROUP {
                 self.run(&mut group).await?;
@@ -196,6 +197,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             if self.out.len() > SMALL_BYTES {
                 self.flush().await?;
             }
+            group.give_way().await;
         }
         Ok(())
     }
@@ -286,8 +288,13 @@ fn add(
     None
 }
 
-/// Runs a command that runs alone.
-async fn alone(client: &mut Client, place: Place, arguments: &[Bytes]) -> Answer {
+/// Runs a command that runs alone. `group` is empty.
+async fn alone(
+    client: &mut Client,
+    place: Place,
+    arguments: &[Bytes],
+    group: &mut Group,
+) -> Answer {
     let shared = Arc::clone(&client.shared);
     let _turn = match COMMANDS[place].run {
         Run::Alone(Alone::Keys | Alone::DbSize | Alone::Members | Alone::HashScan) => {
@@ -303,7 +310,7 @@ async fn alone(client: &mut Client, place: Place, arguments: &[Bytes]) -> Answer
         Run::Alone(Alone::HashScan) => client.hscan(arguments).await,
         Run::Alone(Alone::SetScan) => client.sscan(arguments).await,
         Run::Alone(Alone::Members) => client.smembers(arguments).await,
-        Run::Alone(Alone::Exec) => exec(client).await,
+        Run::Alone(Alone::Exec) => exec(client, group).await,
         Run::Alone(Alone::Subscribe) => client.subscribe(arguments, false).await,
         Run::Alone(Alone::PatternSubscribe) => client.subscribe(arguments, true).await,
         Run::Data(_) => Err(RedisError::SYNTAX),
@@ -312,12 +319,11 @@ async fn alone(client: &mut Client, place: Place, arguments: &[Bytes]) -> Answer
 }
 
 /// `EXEC`: runs the commands since `MULTI` in one commit, with nothing in between.
-async fn exec(client: &mut Client) -> Result<Answer, RedisError> {
+async fn exec(client: &mut Client, group: &mut Group) -> Result<Answer, RedisError> {
     let transaction = client.transaction.take();
     let mut transaction = transaction.ok_or(RedisError::new("ERR EXEC without MULTI"))?;
-    let mut group = Group::default();
     for (place, arguments) in transaction.finish()? {
-        let _none_runs_alone = add(client, place, arguments, &mut group);
+        let _none_runs_alone = add(client, place, arguments, group);
     }
     let mut answers = group.run_some(&client.service, client.caller()).await;
     let full = "ERR not tried, because the commands before it are too large for one commit";

@@ -81,6 +81,8 @@ pub(super) struct Group {
     writes: VecDeque<Result<Write, ServiceError>>,
     /// Whether any of it changes data.
     has_changes: bool,
+    /// Whether the last read reached [`MAX_READ_BYTES`].
+    has_read_much: bool,
 }
 
 impl Group {
@@ -130,9 +132,17 @@ impl Group {
         answers
     }
 
+    /// Gives other clients their turn after a large read. Send its answers first: until then, no limit counts their memory.
+    pub(super) async fn give_way(&mut self) {
+        if std::mem::take(&mut self.has_read_much) {
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Answers all commands that wait with an error.
     pub(super) fn refuse(&mut self, answers: &mut Vec<Answered>, error: &RedisError) {
         self.writes.clear();
+        self.has_changes = false;
         while !self.steps.is_empty() {
             self.answer(answers, Err(error.clone()));
         }
@@ -160,9 +170,7 @@ impl Group {
                 _ => Err(ServiceError::internal("only keys are read")),
             }));
         }
-        if bytes >= MAX_READ_BYTES {
-            tokio::task::yield_now().await;
-        }
+        self.has_read_much = bytes >= MAX_READ_BYTES;
         Ok(results)
     }
 
