@@ -12,7 +12,7 @@ use std::{
 use redb::{BackendError, StorageBackend, backends::FileBackend};
 
 /// The number of bytes after which they are synced.
-const PIECE_BYTES: usize = 1024 * 1024;
+const PIECE_BYTES: usize = 256 * 1024;
 
 /// A file that syncs itself after every [`PIECE_BYTES`].
 #[derive(Debug)]
