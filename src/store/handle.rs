@@ -21,7 +21,8 @@ use super::{
         batch::Batch,
         publication::Publication,
         queued_write::{GiveUpIncarnation, Incarnation, PeerOperation, QueuedWrite},
-        writer::{Job, OpenStorage, Storage, Writer},
+        writer::{OpenStorage, Storage, Writer},
+        writer_thread::{Job, WriterThread},
     },
 };
 use crate::{
@@ -42,6 +43,16 @@ pub enum WriteError<E> {
     Store(#[from] StoreError),
 }
 
+/// The thread that decides and commits a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommitThread {
+    /// The writer thread. The calling thread is free meanwhile.
+    Writer,
+    /// The calling thread, if the writer thread is idle, the disk is fast and the memtable has space. Otherwise the writer
+    /// thread. This is faster, but the calling thread waits for the disk: it must not be one that serves peers.
+    Caller,
+}
+
 /// An open store. Cheap to clone; all clones are one store. The store closes soon after the last clone is
 /// dropped. [`Store::close`] waits until it is closed.
 #[derive(Clone, Debug)]
@@ -56,6 +67,7 @@ struct Inner {
     directory: PathBuf,
     queue: mpsc::Sender<Job>,
     queue_wait: Duration,
+    writer: WriterThread,
     publication: Arc<Publication>,
     clock: Arc<WatchedClock>,
     closed: watch::Receiver<bool>,
@@ -102,8 +114,8 @@ impl Store {
         let flusher = Flusher::start(publication.clone(), data, base, alarm)?;
         let (closed, is_closed) = watch::channel(false);
         let clock = Arc::new(WatchedClock::new(clock));
-        Writer {
-            queue: receiver,
+        let writer = Writer {
+            commit_time: Duration::ZERO,
             publication: publication.clone(),
             clock: clock.clone(),
             opener,
@@ -113,8 +125,8 @@ impl Store {
             has_space: true,
             reopened_at: None,
             closed,
-        }
-        .start()?;
+        };
+        let writer = WriterThread::start(writer, receiver)?;
         Ok(Self {
             inner: Arc::new(Inner {
                 identity,
@@ -122,6 +134,7 @@ impl Store {
                 directory,
                 queue,
                 queue_wait,
+                writer,
                 publication,
                 clock,
                 closed: is_closed,
@@ -220,10 +233,27 @@ impl Store {
         T: Send + 'static,
         F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
     {
+        self.write_batch_on(CommitThread::Writer, make).await
+    }
+
+    /// Like [`Self::write_batch`], on the given thread.
+    pub async fn write_batch_on<T, F>(&self, thread: CommitThread, make: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
+    {
         let (reply, answer) = oneshot::channel();
         let spans = WriteSpans::begin();
-        let batch = Batch::new(make, reply, spans.clone());
-        self.enqueue_local(Box::new(batch)).await?;
+        let batch: Box<dyn QueuedWrite> = Box::new(Batch::new(make, reply, spans.clone()));
+        let committed =
+            if thread == CommitThread::Caller && self.queue().0 == 0 && !self.has_ended() {
+                self.inner.writer.try_commit(batch)
+            } else {
+                Err(batch)
+            };
+        if let Err(batch) = committed {
+            self.enqueue_local(batch).await?;
+        }
         let value = answer.await.map_err(|_gone| StoreError::Closed)??;
         spans.durable();
         Ok(value)

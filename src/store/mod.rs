@@ -30,7 +30,7 @@ pub use crate::model::{Outcome, PartitionState, root_term, vector_term};
 pub use error::{StoreError, is_no_space};
 pub(crate) use files::disk::make_directory;
 pub use files::recovery::STORE_FILES;
-pub use handle::{Store, WriteError};
+pub use handle::{CommitThread, Store, WriteError};
 pub use kernel::{
     Changes, Collected, Edit, Group, HistoryLimits, MAX_ENTITY_BYTES, MAX_MERGED_BYTES, WriteBatch,
 };

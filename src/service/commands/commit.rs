@@ -79,6 +79,8 @@ impl Service {
 
     /// Makes writes that belong to no session, in one durable commit: as many as fit. Returns the replies to those, and
     /// the other writes. There is always at least one reply.
+    ///
+    /// A thread of the first caller's runtime may wait for the disk, so that runtime should not serve peers.
     pub async fn write_some(
         &self,
         caller: &Caller,

@@ -1,6 +1,7 @@
-//! Hands the requests of all clients without a session to the writer thread together.
+//! Commits the requests of all clients without a session together.
 //!
-//! So the two threads wake each other once for a commit, and not once for each request. And the requests can share the
+//! One task gathers the requests that have arrived. It makes a small commit on its own thread, which then waits for the
+//! disk (`docs/decisions/redis-commits.md`). It hands a large one to the writer thread. The requests can share the
 //! writes of [hot keys](super::hot_keys). Each request still has its own limits, and nothing comes between its writes.
 
 use tokio::sync::{mpsc, oneshot};
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     service::ServiceError,
-    store::{BatchWriter, Store, StoreError},
+    store::{BatchWriter, CommitThread, Store, StoreError},
 };
 
 /// The greatest number of requests in a commit, and in the queue. Further clients wait.
@@ -21,6 +22,10 @@ const MAX_REQUESTS: usize = 1_024;
 /// A commit takes no more requests once it has read and written about this many bytes, or has run this many writes.
 const MAX_BYTES: usize = 4 * 1_024 * 1_024;
 const MAX_WRITES: usize = 4_096;
+/// A commit of more writes goes to the writer thread, so that this thread can read the next ones meanwhile.
+const MAX_OWN_WRITES: usize = 256;
+/// How often the connections may read more requests before a commit.
+const MAX_GATHER_ROUNDS: usize = 16;
 
 type Request = (Vec<Result<Write, ServiceError>>, Context);
 type Client = oneshot::Sender<Result<Made, ServiceError>>;
@@ -51,9 +56,13 @@ impl SharedCommits {
 async fn keep_committing(store: Store, mut queue: mpsc::Receiver<(Request, Client)>) {
     let mut waiting = Vec::new();
     while !waiting.is_empty() || queue.recv_many(&mut waiting, MAX_REQUESTS).await > 0 {
+        let thread = gather(&mut queue, &mut waiting).await;
         let (requests, clients): (Vec<_>, Vec<_>) = waiting.drain(..).unzip();
         let mut clients = clients.into_iter();
-        match store.write_batch(|batch| run(requests, batch)).await {
+        match store
+            .write_batch_on(thread, |batch| run(requests, batch))
+            .await
+        {
             Ok((made, rest)) => {
                 for (made, client) in made.into_iter().zip(clients.by_ref()) {
                     let _gone = client.send(Ok(made));
@@ -68,6 +77,26 @@ async fn keep_committing(store: Store, mut queue: mpsc::Receiver<(Request, Clien
             }
         }
     }
+}
+
+/// Lets the connections run as long as they bring more requests. Returns the thread for their commit.
+async fn gather(
+    queue: &mut mpsc::Receiver<(Request, Client)>,
+    waiting: &mut Vec<(Request, Client)>,
+) -> CommitThread {
+    for _ in 0..MAX_GATHER_ROUNDS {
+        tokio::task::yield_now().await;
+        let before = waiting.len();
+        waiting.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(MAX_REQUESTS - before));
+        let writes = waiting.iter().map(|((writes, _), _)| writes.len());
+        if writes.sum::<usize>() > MAX_OWN_WRITES {
+            return CommitThread::Writer;
+        }
+        if waiting.len() == before {
+            break;
+        }
+    }
+    CommitThread::Caller
 }
 
 /// Runs requests until the commit is large enough. Returns their results, and the other requests.

@@ -16,7 +16,7 @@ use super::fixture::{
 };
 use crate::{
     model::{Claim, Frontier, Op},
-    store::{Outcome, Store, StoreError, StoreOptions, WriteError},
+    store::{CommitThread, Outcome, Store, StoreError, StoreOptions, WriteError},
 };
 
 /// Blocks the writer inside an edit until the sender is dropped. All writes that arrive in the meantime are
@@ -341,5 +341,40 @@ async fn an_incarnation_that_another_process_uses_is_given_up() -> TestResult {
         second,
         "the second request comes too early"
     );
+    Ok(())
+}
+
+/// Writes a key, on the calling thread if the store allows it. Returns true if it did.
+async fn put_here(store: Store) -> Result<bool, WriteError<String>> {
+    let caller = std::thread::current().id();
+    let written = store.write_batch_on(CommitThread::Caller, move |batch| {
+        let is_here = std::thread::current().id() == caller;
+        batch.write(&kv("here"), |edit| Ok((register(&edit, b"1"), is_here)))
+    });
+    written.await?
+}
+
+#[tokio::test]
+async fn a_caller_commits_by_itself_only_while_the_writer_thread_is_idle() -> TestResult {
+    let directory = tempdir()?;
+    let store = open(options(directory.path()))?;
+    let mut commits = store.subscribe(4);
+    assert!(put_here(store.clone()).await?);
+    assert_eq!(get(&store.snapshot(), "here"), Some(b"1".to_vec()));
+    assert_eq!(commits.try_recv()?.len(), 1);
+
+    let (held, release) = hold_writer(&store).await;
+    let queued = tokio::spawn(put_here(store.clone()));
+    until(|| store.queue().0 == 1).await;
+    drop(release);
+    held.await??;
+    assert!(!queued.await??);
+
+    store.close().await;
+    let refused = put_here(store).await;
+    assert!(matches!(
+        refused,
+        Err(WriteError::Store(StoreError::Closed))
+    ));
     Ok(())
 }

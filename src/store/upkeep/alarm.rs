@@ -12,7 +12,7 @@ use std::{
 
 use tokio::sync::mpsc::WeakSender;
 
-use crate::store::writing::writer::Job;
+use crate::store::writing::writer_thread::Job;
 
 /// An open file has failed.
 const FAILED: u8 = 1;

@@ -194,12 +194,7 @@ impl Publication {
     /// pause before each group. So writes become a little slower early, and do not stop later.
     pub(in crate::store) fn wait_for_space(&self) -> Result<(), Fault> {
         let mut held = self.held();
-        let is_behind = held.frozen.is_some();
-        let pause = pause_at(if is_behind {
-            held.active.percent(&self.limits)
-        } else {
-            0
-        });
+        let pause = self.pause(&held);
         if !pause.is_zero() || held.active.is_full(&self.limits) {
             Counters::add(&self.counters.waits_for_space, 1);
         }
@@ -213,6 +208,21 @@ impl Publication {
             held = self.space.wait(held).expect(NOT_POISONED);
         }
         held.flusher_failed.clone().map_or(Ok(()), Err)
+    }
+
+    /// Returns true if [`Self::wait_for_space`] would wait or fail now.
+    pub(in crate::store) fn delays_writes(&self) -> bool {
+        let held = self.held();
+        !self.pause(&held).is_zero()
+            || held.active.is_full(&self.limits)
+            || held.flusher_failed.is_some()
+    }
+
+    fn pause(&self, held: &Held) -> Duration {
+        match held.frozen {
+            Some(_) => pause_at(held.active.percent(&self.limits)),
+            None => Duration::ZERO,
+        }
     }
 
     /// Returns the failure that ended the flusher, if there is one.
@@ -339,13 +349,21 @@ impl Publication {
     ) -> mpsc::Receiver<Arc<[CommitRecord]>> {
         let (sender, receiver) = mpsc::channel(capacity);
         let mut subscribers = self.subscribers.lock().expect(NOT_POISONED);
+        subscribers.retain(|subscriber| !subscriber.is_closed());
         subscribers.push(sender);
         receiver
     }
 
     /// Sends local commits to the subscribers, without waiting. A full channel misses them.
-    pub(in crate::store) fn send_to_subscribers(&self, records: &Arc<[CommitRecord]>) {
+    pub(in crate::store) fn send_to_subscribers(
+        &self,
+        records: impl FnOnce() -> Arc<[CommitRecord]>,
+    ) {
         let mut subscribers = self.subscribers.lock().expect(NOT_POISONED);
+        let records = (!subscribers.is_empty()).then(records);
+        let Some(records) = records.filter(|records| !records.is_empty()) else {
+            return;
+        };
         subscribers.retain(|subscriber| match subscriber.try_send(records.clone()) {
             Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => true,
             Err(mpsc::error::TrySendError::Closed(_)) => false,

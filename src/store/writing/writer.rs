@@ -1,4 +1,4 @@
-//! The writer: the only thread that decides and commits writes.
+//! The writer: it decides and commits all writes, one group at a time.
 //!
 //! It takes the waiting writes from its queue as a group, and decides each one against the state that
 //! includes the writes before it. Then it appends the group to the write-ahead log as one record. Only when that
@@ -11,11 +11,10 @@
 
 use std::{
     sync::Arc,
-    thread,
     time::{Duration, Instant},
 };
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
@@ -48,19 +47,13 @@ const MAX_GROUP_BYTES: usize = 4 * 1024 * 1024;
 /// The shortest time between two attempts to reopen failed files, even if the options say less.
 const SHORTEST_RETRY: Duration = Duration::from_millis(1);
 
-/// An entry of the queue.
-pub(in crate::store) enum Job {
-    /// A write for the next group.
-    QueuedWrite(Box<dyn QueuedWrite>),
-    /// Wakes the writer, so that it checks the alarm for failed files.
-    Wake,
-    /// Accept no more writes, and end when the queue is empty.
-    Close,
-}
+/// The disk counts as fast while a commit takes less than this on average.
+const FAST_COMMIT: Duration = Duration::from_millis(1);
 
-/// The data of the writer thread.
+/// The state of the writer.
 pub(in crate::store) struct Writer {
-    pub(in crate::store) queue: mpsc::Receiver<Job>,
+    /// The moving average of the time that the write-ahead log needs for a group.
+    pub(in crate::store) commit_time: Duration,
     pub(in crate::store) publication: Arc<Publication>,
     pub(in crate::store) clock: Arc<WatchedClock>,
     pub(in crate::store) opener: Opener,
@@ -110,30 +103,19 @@ struct Committed {
 }
 
 impl Writer {
-    /// Starts the thread.
-    pub(in crate::store) fn start(self) -> Result<(), StoreError> {
-        thread::Builder::new()
-            .name("store-writer".to_owned())
-            .spawn(move || self.run())
-            .map(drop)
-            .map_err(StoreError::Thread)
+    /// Returns true if the next commit will probably be short: the disk is fast, and the memtable has space.
+    pub(super) fn is_quick(&self) -> bool {
+        matches!(self.storage, Storage::Open(_))
+            && self.commit_time < FAST_COMMIT
+            && !self.publication.delays_writes()
     }
 
-    fn run(mut self) {
-        while let Some(job) = self.queue.blocking_recv() {
-            match job {
-                Job::QueuedWrite(write) => self.commit_group(write),
-                Job::Wake => {}
-                Job::Close => self.queue.close(),
-            }
-            if self.opener.alarm.is_raised() {
-                self.answer_alarm();
-            }
-        }
-        self.end();
-    }
-
-    fn commit_group(&mut self, first: Box<dyn QueuedWrite>) {
+    /// Commits `first`, and as many writes from `more` as fit in the group.
+    pub(super) fn commit_group(
+        &mut self,
+        first: Box<dyn QueuedWrite>,
+        more: &mut dyn FnMut() -> Option<Box<dyn QueuedWrite>>,
+    ) {
         if let Err(fault) = self.prepare_storage() {
             first.complete(Err(&|| fault.lasting()));
             return;
@@ -160,7 +142,7 @@ impl Writer {
             local.resize(local.len() + write_batch.steps() - before, write.is_local());
             writes.push(write);
             if writes.len() < MAX_GROUP_STEPS && write_batch.bytes() < MAX_GROUP_BYTES {
-                next = self.next_write();
+                next = more();
             }
         }
         Counters::add(&self.publication.counters.steps, writes.len() as u64);
@@ -203,18 +185,6 @@ impl Writer {
         }
     }
 
-    /// Returns the next write in the queue, if there is one.
-    fn next_write(&mut self) -> Option<Box<dyn QueuedWrite>> {
-        loop {
-            match self.queue.try_recv() {
-                Ok(Job::QueuedWrite(write)) => return Some(write),
-                Ok(Job::Wake) => {}
-                Ok(Job::Close) => self.queue.close(),
-                Err(_empty) => return None,
-            }
-        }
-    }
-
     /// Makes the group durable and then visible. After an error it is not visible, and may or may not be
     /// durable.
     fn commit<R: crate::store::Rows + ?Sized>(
@@ -232,9 +202,9 @@ impl Writer {
         let began = Instant::now();
         let chain = storage.wal.append(&group, mark.chain, applied)?;
         let histograms = &self.publication.counters.histograms;
-        histograms
-            .commit_seconds
-            .observe(began.elapsed().as_secs_f64());
+        let took = began.elapsed();
+        self.commit_time = (self.commit_time * 7 + took) / 8;
+        histograms.commit_seconds.observe(took.as_secs_f64());
         histograms.commit_steps.observe(f64::from(steps));
         let mark = Mark {
             number,
@@ -253,10 +223,8 @@ impl Writer {
             ids: committed.ids.into(),
             snapshot: self.publication.snapshot(),
         });
-        let records = records(committed.group, &committed.local);
-        if !records.is_empty() {
-            self.publication.send_to_subscribers(&records);
-        }
+        self.publication
+            .send_to_subscribers(|| records(committed.group, &committed.local));
         self.publication.send_change();
     }
 
@@ -299,7 +267,7 @@ impl Writer {
         self.opener.alarm.retry_after(period);
     }
 
-    fn answer_alarm(&mut self) {
+    pub(super) fn answer_alarm(&mut self) {
         let failed = self.opener.alarm.lower();
         match &self.storage {
             Storage::Open(_) if failed => {
@@ -452,7 +420,7 @@ impl Writer {
     }
 
     /// Writes the memtable to `data.redb` and closes the files.
-    fn end(self) {
+    pub(super) fn end(self) {
         if let Storage::Open(OpenStorage { wal, flusher }) = self.storage {
             drop(flusher.end(true));
             drop(wal);

@@ -44,6 +44,9 @@ const LEAST_MOVE_MS: u64 = 1_000;
 /// The approximate size of a frame of pushes. A larger group commit is split.
 const PUSH_FRAME_BYTES: usize = 256 * 1024;
 
+/// The most local commits that wait to be pushed, each of at most about 4 MiB. Peers get the others by pulls.
+const MAX_COMMITS_WAITING: usize = 512;
+
 /// Requests from the layers above.
 #[derive(Debug)]
 pub(super) enum Control {
@@ -74,7 +77,6 @@ pub struct MemberListRead {
 pub(super) struct Sources {
     pub(super) control: mpsc::Receiver<Control>,
     pub(super) inbound: mpsc::Receiver<Inbound>,
-    pub(super) commits: mpsc::Receiver<Arc<[CommitRecord]>>,
     pub(super) applied: mpsc::Receiver<Event>,
     pub(super) done: mpsc::Receiver<Event>,
 }
@@ -84,6 +86,8 @@ pub(super) struct EventLoop {
     pub(super) engine: Engine,
     pub(super) rng: StdRng,
     pub(super) peers: Peers,
+    /// The local commits, while a peer is up. Without peers, a commit need not wake this task.
+    pub(super) commits: Option<mpsc::Receiver<Arc<[CommitRecord]>>>,
     pub(super) steps: mpsc::Sender<PendingOp>,
     /// Operations that did not fit into `steps`. While there are any, no messages are read from the links, so
     /// this holds at most the operations of one event.
@@ -134,6 +138,10 @@ impl EventLoop {
         let shared = Arc::clone(&self.shared);
         let steps = self.steps.clone();
         loop {
+            if self.probed.is_empty() {
+                self.commits = None;
+            }
+            let committed = async { self.commits.as_mut()?.recv().await };
             tokio::select! {
                 biased;
                 () = shared.stopping.cancelled() => break,
@@ -141,7 +149,7 @@ impl EventLoop {
                 Some(control) = sources.control.recv() => self.control(control),
                 Some(event) = sources.applied.recv() => self.step(event, None),
                 Some(event) = sources.done.recv() => self.step(event, None),
-                Some(records) = sources.commits.recv() => self.step(Event::Committed(records), None),
+                Some(records) = committed => self.step(Event::Committed(records), None),
                 Ok(place) = steps.reserve(), if !self.backlog.is_empty() => {
                     if let Some(step) = self.backlog.pop_front() {
                         place.send(step);
@@ -152,7 +160,7 @@ impl EventLoop {
                 }
             }
         }
-        while let Ok(records) = sources.commits.try_recv() {
+        while let Some(Ok(records)) = self.commits.as_mut().map(mpsc::Receiver::try_recv) {
             self.step(Event::Committed(records), None);
         }
         self.peers.finish();
@@ -271,6 +279,9 @@ impl EventLoop {
                     .peers
                     .open(link, ours, base_ms, sealed_with, info, sender)
                 {
+                    // The engine reads the store after this, so the peer hears of every commit.
+                    self.commits
+                        .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
                     self.epochs += 1;
                     let probed = Probed::new(self.epochs);
                     self.probed.insert(replica, probed);

@@ -51,9 +51,6 @@ use crate::{
 /// The most messages, of all links, that wait for the event loop.
 const MAX_INBOUND_WAITING: usize = 256;
 
-/// The most local commits that wait to be pushed, each of at most about 4 MiB. Peers get the others by pulls.
-const MAX_COMMITS_WAITING: usize = 512;
-
 /// The most requests from the layers above that wait.
 const MAX_CONTROL_WAITING: usize = 256;
 
@@ -119,7 +116,6 @@ impl Driver {
             store: store.identity().store_id,
             ..config.engine.clone()
         });
-        let commits = store.subscribe(MAX_COMMITS_WAITING);
         let clocks = Clocks::new(config.max_clock_skew_ms);
         let shared = Arc::new(Shared {
             config,
@@ -159,11 +155,11 @@ impl Driver {
             changes: changes_sender,
             commands: Vec::new(),
             clock_is_off: false,
+            commits: None,
         };
         tasks.spawn(event_loop.run(Sources {
             control,
             inbound,
-            commits,
             applied,
             done,
         }));
