@@ -864,7 +864,7 @@ export class Leadership {
 
 /**
  * @typedef {object} SubscriptionOptions
- * @property {(isConnected: boolean) => void} [onState] Called when the connection to a node begins or ends.
+ * @property {(isConnected: boolean) => void} [onState] Called when the connection to a node begins or ends, and if the first one fails.
  * @property {(error: GrapevineError) => void} [onError] Called with the error that ends the subscription, such as a missing right.
  * @property {boolean} [whenHidden] Whether a hidden page stays connected. Browsers allow six connections to a server with
  *   HTTP/1.1, so by default a hidden page disconnects. It gets what it missed when it is shown again.
@@ -904,7 +904,8 @@ export class Subscription {
    */
   async #run(begin, deliver) {
     const { onState = () => {}, whenHidden = false } = this.#options;
-    let isConnected = false;
+    /** @type {boolean | undefined} */
+    let isConnected;
     const tell = (/** @type {boolean} */ now) => {
       if (isConnected !== now) onState(now);
       isConnected = now;
@@ -1342,7 +1343,7 @@ export class LocalCopy extends EventTarget {
         () => true,
       );
       if (signal.aborted) return;
-      if (this.#isDue && !failed) continue;
+      if (this.#isDue) continue;
       const woken = new Promise((resolve) => (this.#wake = () => resolve(undefined)));
       pause = failed ? Math.min(pause * 2, MAX_RETRY_MS) : 1_000;
       await (failed ? Promise.race([woken, sleep(pause, signal).catch(() => {})]) : woken);

@@ -69,13 +69,30 @@ export function mayOpen(view) {
 /** The answer to a wrong access token. The page asks nothing after it, because nodes lock out who tries too often. */
 let refusal = /** @type {unknown} */ (undefined);
 
-/** Returns the state of the cluster. */
+/** The request for the first access token. The node can refuse other requests before the token arrives here. */
+let closing = /** @type {Promise<unknown> | undefined} */ (undefined);
+
+/** Creates the first access token, and uses it from now on. */
+export function createFirstToken() {
+  const created = grapevine.tokens.createFirst().then(({ token }) => {
+    localStorage.setItem("token", token);
+    grapevine.token = token;
+    return token;
+  });
+  closing = created.catch(() => {});
+  return created;
+}
+
+/** Returns the state of the cluster. @returns {ReturnType<typeof grapevine.cluster.status>} */
 export async function readStatus() {
   if (refusal) throw refusal;
+  const { token } = grapevine;
   try {
     return await grapevine.cluster.status();
   } catch (error) {
     if (/** @type {GrapevineError} */ (error).status === 401) {
+      await closing;
+      if (token !== grapevine.token) return readStatus();
       refusal = error;
       copy?.close();
     }

@@ -14,7 +14,7 @@ const MAX_PAGES = 50;
 
 /**
  * @template T
- * @typedef {{ cursor: string | null, start: number, count: number, items?: T[], isRead?: boolean, isOld?: boolean }} Part
+ * @typedef {{ cursor: string | null, start: number, count: number, items?: T[], isRead?: boolean, isOld?: boolean, turn?: number }} Part
  */
 
 /** The rows that were read so far. @template T */
@@ -25,6 +25,9 @@ class Rows {
   #tell;
   /** @type {Set<Part<T>>} */
   #reading = new Set();
+  #turns = 0;
+  /** The first and the last row that are shown. */
+  shown = [0, 0];
   isDone = false;
   /** @type {unknown} */
   error;
@@ -57,8 +60,9 @@ class Rows {
     if (!this.isDone && !this.error && !last.isRead) this.#load(last);
   }
 
-  /** Reads everything again that is shown between two rows. The rest stays until it is shown and read again. @param {number} first @param {number} last */
-  refresh(first, last) {
+  /** Reads everything again that is shown. The rest stays until it is shown and read again. */
+  refresh() {
+    const [first, last] = this.shown;
     this.error = undefined;
     for (const part of this.#parts) {
       const isShown = part.start <= last && part.start + part.count >= first;
@@ -71,11 +75,13 @@ class Rows {
   async #load(part, again) {
     if (this.#reading.has(part) && !again) return;
     this.#reading.add(part);
+    const turn = ++this.#turns;
     try {
       const { items, next } = await this.#read(part.cursor);
       const place = this.#parts.indexOf(part);
-      if (place < 0) return;
-      Object.assign(part, { items, count: items.length, isRead: true, isOld: false });
+      // A later read may have been answered first.
+      if (place < 0 || turn < (part.turn ?? 0)) return;
+      Object.assign(part, { items, count: items.length, isRead: true, isOld: false, turn });
       this.error = undefined;
       // If the page ends elsewhere than before, the pages after it begin elsewhere too.
       if (this.#parts[place + 1]?.cursor !== next) {
@@ -117,7 +123,9 @@ export function useRows(read, inputs) {
       shown.current = rows;
       draw((count) => count + 1);
     });
+    const stop = onChange(() => rows.refresh());
     return () => {
+      stop();
       isCurrent = false;
     };
   }, inputs);
@@ -148,9 +156,7 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
   const offset = top * speed;
   const first = Math.max(0, Math.floor(offset / height) - MARGIN);
   const last = Math.min(rows.length, Math.ceil((offset + seen) / height) + MARGIN);
-  const view = useRef([first, last]);
-  view.current = [first, last];
-  useEffect(() => onChange(() => rows.refresh(view.current[0], view.current[1])), [rows]);
+  rows.shown = [first, last];
   if (last + AHEAD > rows.length) rows.more();
 
   const move = (/** @type {KeyboardEvent} */ event) => {

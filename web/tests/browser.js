@@ -40,6 +40,7 @@ export async function visit(browser, url, { width = 1300, height = 800, ...optio
   /** Goes to a view, and waits until it has its data. @param {string} view */
   const show = async (view) => {
     await page.goto(`${new URL(url).origin}/#/${view}`);
+    await page.locator("main").waitFor();
     for (let quiet = 0; quiet < 3; quiet = pending.size ? 0 : quiet + 1)
       await page.evaluate(() => new Promise(requestAnimationFrame));
   };

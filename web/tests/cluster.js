@@ -24,7 +24,22 @@ export class Cluster {
     const cluster = new Cluster(await mkdtemp(join(tmpdir(), "grapevine-")));
     spawnSync(program, ["secret", "new", "--out", join(cluster.directory, "secret")]);
     for (let number = 1; number <= count; number++) await cluster.add(`node-${number}`);
+    for (const { url, name } of cluster.nodes) {
+      await until(async () => {
+        /** @type {{ members: { alive: boolean }[] }} */
+        const { members } = await (await fetch(`${url}/v1/cluster`)).json();
+        return members.filter(({ alive }) => alive).length === count;
+      }, `${name} knows the others`);
+    }
+    await cluster.agreed();
     return cluster;
+  }
+
+  /** Waits until the nodes agree, so that it does not matter which one is asked. */
+  async agreed() {
+    const answer = await fetch(`${this.nodes[0].url}/v1/cluster/convergence?wait=20s`);
+    const text = await answer.text();
+    if (!answer.ok) throw new Error(text);
   }
 
   /** @param {string} name @param {string[]} settings */
@@ -164,3 +179,6 @@ export async function until(holds, what, seconds = 30) {
   }
   throw new Error(`did not happen in ${seconds} s: ${what}`);
 }
+
+/** Lets so much time pass that a node knows which edit came first: it does not know how long a request was on its way. */
+export const later = () => new Promise((resolve) => setTimeout(resolve, 1_500));

@@ -1,5 +1,5 @@
 // Access tokens: who may do what.
-import { grapevine } from "../data.js";
+import { createFirstToken, grapevine } from "../data.js";
 import { t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, nameOfCollection, tell, useAction, useData } from "../ui.js";
 import { useState } from "../vendor/hooks.js";
@@ -12,13 +12,7 @@ export function Access() {
   const [secret, setSecret] = useState("");
   const { run, error: failure } = useAction();
   const isOpen = !grapevine.token && data?.items.length === 0;
-  const first = async () => {
-    const { token } = await grapevine.tokens.createFirst();
-    setSecret(token);
-    localStorage.setItem("token", token);
-    grapevine.token = token;
-    reload();
-  };
+  const first = () => createFirstToken().then(created);
   const revoke = async (/** @type {import("../../client/client.js").AccessToken} */ { id, name }) => {
     const question = t.access.confirmRevoke(name || id);
     if (await ask(question, { help: t.access.confirmRevokeHelp, yes: t.access.revoke }))

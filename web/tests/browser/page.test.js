@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../client/client.js";
 import { barriers, startBrowser, visit } from "../browser.js";
-import { Cluster, until } from "../cluster.js";
+import { Cluster, later, until } from "../cluster.js";
 
 /** @type {Cluster} */
 let cluster;
@@ -18,10 +18,12 @@ let grapevine;
 let urls;
 
 before(async () => {
-  [cluster, browser] = await Promise.all([Cluster.start(3), startBrowser()]);
+  cluster = await Cluster.start(3);
+  browser = await startBrowser();
   urls = cluster.nodes.map((node) => node.url);
   grapevine = new Grapevine({ nodes: urls });
   await fill(grapevine);
+  await cluster.agreed();
 });
 after(async () => {
   await browser?.close();
@@ -61,7 +63,7 @@ function isKept(page) {
 }
 
 /**
- * Waits until the browser has a copy of an entity.
+ * Waits until the browser has a copy of an entity; of a set, exactly one member.
  * @param {import("playwright-core").Page} page @param {string} collection @param {string} key
  */
 function isCopied(page, collection, key) {
@@ -76,7 +78,7 @@ function isCopied(page, collection, key) {
     request.result.close();
     return all.result;
   };
-  return until(async () => (await page.evaluate(count, [collection, key])) > 0, `the browser has ${key}`);
+  return until(async () => (await page.evaluate(count, [collection, key])) === 1, `the browser has ${key}`);
 }
 
 const VIEWS = [
@@ -121,6 +123,7 @@ for (const { other, ...look } of LOOKS) {
 test("the first load is below 80 kB and quick", async () => {
   const { page, context } = await visit(browser, urls[0]);
   await page.getByText("Nguyễn Thị Hoa").waitFor();
+  await until(() => page.evaluate(() => performance.getEntriesByName("first-contentful-paint").length), "the first paint");
   const { bytes, ms } = await page.evaluate(() => {
     const loaded = /** @type {PerformanceResourceTiming[]} */ (performance.getEntriesByType("resource"));
     const files = [...loaded.filter(({ name }) => name.includes("/web/")), ...performance.getEntriesByType("navigation")];
@@ -139,7 +142,7 @@ test("a person adds, finds, edits, deletes and restores a contact with the keybo
   const { page, context, errors } = await visit(browser, urls[0]);
   await page.getByText("Nguyễn Thị Hoa").waitFor();
   await page.keyboard.press("n");
-  await page.getByLabel("Name", { exact: true }).waitFor();
+  await page.getByLabel("Name", { exact: true }).and(page.locator(":focus")).waitFor();
   await page.keyboard.type("Søren Kierkegaard");
   await page.keyboard.press("Enter");
   await page.getByRole("heading", { name: "Søren Kierkegaard" }).waitFor();
@@ -248,6 +251,7 @@ test("offline edits on both sides of one contact are merged, and the person sees
       return rows.length === 1 && rows[0].includes(name);
     }, `${words} finds ${name}`);
   }
+  await later();
   await grapevine.contacts.patch("both", { title: "Admiral", organization: "Navy" });
   // A second tab and a restart lose nothing.
   await page.close();
@@ -456,6 +460,7 @@ test("two people change a map, one of them offline, and settle the field that bo
   await page.getByLabel("Value").fill("Bergen");
   await page.keyboard.press("Enter");
   await page.getByText("2 edits wait").waitFor();
+  await later();
   await grapevine.maps.set("ship", "name", "Eastern Light");
   await context.setOffline(false);
   await page.locator(".card", { hasText: "Southern Light" }).getByRole("button", { name: "Keep this one" }).click();
@@ -488,6 +493,17 @@ test("a number under a key is counted", async () => {
   await show("keys/id/stock");
   await page.getByRole("button", { name: "Add", exact: true }).click();
   await until(async () => (await (await grapevine.kv.get("stock"))?.text()) === "41", "the number is counted");
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
+test("an empty list shows its first row by itself", async () => {
+  const { page, context, errors } = await visit(browser, `${urls[0]}/#/counters`);
+  await page.getByRole("listbox").waitFor();
+  await page.getByRole("searchbox").fill("newest");
+  await page.getByRole("listbox").waitFor({ state: "detached" });
+  await grapevine.counters.increment("newest");
+  await page.getByRole("option").filter({ hasText: "newest" }).waitFor();
   assert.deepEqual(errors, []);
   await context.close();
 });

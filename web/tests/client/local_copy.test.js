@@ -3,7 +3,7 @@ import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
 import { after, before, beforeEach, test } from "node:test";
 import { Grapevine, LocalCopy } from "../../client/client.js";
-import { Cluster, Link, until } from "../cluster.js";
+import { Cluster, Link, later, until } from "../cluster.js";
 
 /** @type {Cluster} */
 let cluster;
@@ -30,10 +30,6 @@ const open = async (options = {}) => {
   copies.push(copy);
   return copy;
 };
-/** Lets so much time pass that a node knows which edit came first: it does not know how long a request was on its way. */
-const later = () => new Promise((resolve) => setTimeout(resolve, 1_500));
-/** Waits until the nodes agree, so that it does not matter which one is asked. */
-const agreed = () => new Grapevine({ nodes: cluster.nodes[0].url }).request("GET", "/v1/cluster/convergence?wait=20s");
 const disconnect = () => links.forEach((link) => link.set("cut"));
 const connect = () => links.forEach((link) => link.set("open"));
 
@@ -42,6 +38,7 @@ test("edits that were made without a network survive a restart, and are merged o
   await client().contacts.put("ada", { name: "Ada Byron", phones: [{ id: "home", number: "+44 20 7946 0000" }] });
   await client().counters.increment("visits", 2);
   await until(async () => (await copy.get("counters", "visits"))?.value === 2, "the copy has the data");
+  await until(() => copy.get("contacts", "ada"), "the copy has the contact");
   disconnect();
   await until(() => !copy.state.isOnline, "the copy notices that it is alone");
   await copy.edit({ collection: "contacts", key: "ada", op: "patch", patch: { title: "Countess", phones: { home: null } } });
@@ -67,7 +64,7 @@ test("edits that were made without a network survive a restart, and are merged o
   links[1].set("open");
   await reopened.sync();
   connect();
-  await agreed();
+  await cluster.agreed();
   assert.equal(reopened.state.waiting, 0);
   assert.deepEqual(await reopened.outcomes(), []);
   const ada = await client().contacts.get("ada");
@@ -87,7 +84,7 @@ test("an edit that lost against a later one is told, and stays as a conflict", a
   await new Grapevine({ nodes: cluster.nodes[0].url }).contacts.patch("grace", { title: "Admiral" });
   connect();
   await copy.sync();
-  await agreed();
+  await cluster.agreed();
   const [outcome] = await copy.outcomes();
   assert.equal(outcome.status, "applied");
   assert.deepEqual(
@@ -123,7 +120,7 @@ test("maps and sets are changed without a network, field by field and member by 
   await other.sets.add("online", "hedy");
   connect();
   await copy.sync();
-  await agreed();
+  await cluster.agreed();
   assert.deepEqual(await client().maps.get("profile"), { size: 12, theme: "blue" });
   assert.deepEqual(await client().maps.get("new"), { size: { width: 3 } });
   assert.deepEqual((await client().sets.members("online")).items, ["ada", "hedy", "joan"]);
@@ -150,7 +147,7 @@ test("two edits of one field, one after the other, make no conflict", async () =
     await copy.edit({ collection: "contacts", key: "alan", op: "patch", patch: { title } }, read);
     await copy.sync();
   }
-  await agreed();
+  await cluster.agreed();
   const alan = await client().contacts.get("alan");
   assert.deepEqual([alan.title, alan.conflicts], ["Professor", 0]);
 });
@@ -159,7 +156,7 @@ test("two copies in one browser send an edit once", async () => {
   const [one, other] = [await open({ name: "shared" }), await open({ name: "shared" })];
   for (let count = 0; count < 5; count++) await one.edit({ collection: "counters", key: "shared", op: "increment", by: 1 });
   await Promise.all([one.sync(), other.sync()]);
-  await agreed();
+  await cluster.agreed();
   assert.equal((await client().counters.get("shared")).value, 5);
   await until(async () => (await other.get("counters", "shared"))?.value === 5, "the other copy shows it");
 });
@@ -172,7 +169,7 @@ test("an edit that no node accepts is told, and does not hold up the others", as
   await copy.edit({ collection: "kv", key: "good", op: "put", text: "good" });
   connect();
   await copy.sync();
-  await agreed();
+  await cluster.agreed();
   assert.deepEqual(
     (await copy.outcomes()).map(({ status }) => status),
     ["gone", "rejected"],
@@ -199,7 +196,7 @@ test("a lost value is told even if the first answer was lost", async () => {
   await new Grapevine({ nodes: cluster.nodes[0].url }).contacts.patch("hedy", { title: "Inventor" });
   links.forEach((link) => link.set("deaf"));
   await assert.rejects(copy.sync());
-  await agreed();
+  await cluster.agreed();
   connect();
   await copy.sync();
   const [outcome] = await copy.outcomes();
@@ -232,6 +229,6 @@ test("counts without a network become one edit, so that the counter takes them a
   connect();
   await until(async () => (await copy.edits()).length === 0, "the edits are sent");
   assert.deepEqual(await copy.outcomes(), []);
-  await agreed();
+  await cluster.agreed();
   assert.equal((await client().request("GET", "/v1/counters/guests")).value, 1_100);
 });

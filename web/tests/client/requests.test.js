@@ -22,7 +22,8 @@ const client = (options = {}) => new Grapevine({ nodes: links.map((link) => link
 
 test("a read goes to the next node when one is cut off, silent or loses its answers", async () => {
   const grapevine = client({ timeoutMs: 300 });
-  await grapevine.kv.put("greeting", "hello");
+  await client().kv.put("greeting", "hello");
+  await cluster.agreed();
   for (const state of /** @type {const} */ (["cut", "silent", "deaf"])) {
     for (const link of links) {
       link.set(state);
