@@ -9,6 +9,11 @@ pub const MAX_DATAGRAM_BYTES: usize = 65_507;
 
 const VERSION: u8 = 1;
 
+/// The most compressed blocks in a message. chitchat unpacks any number of them, each to as much as 64 KiB.
+const MAX_BLOCKS: usize = 128;
+/// Every compressed block has these bytes: the part of the magic number that all versions of zstd share.
+const ZSTD_MAGIC: [u8; 3] = [0xb5, 0x2f, 0xfd];
+
 /// A datagram could not be decoded. No state changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -39,6 +44,14 @@ pub fn decode(datagram: &[u8]) -> Result<ChitchatMessage, DatagramError> {
     let (version, mut rest) = datagram.split_first().ok_or(DatagramError::Empty)?;
     if *version != VERSION {
         return Err(DatagramError::Version(*version));
+    }
+    let blocks = rest
+        .windows(ZSTD_MAGIC.len())
+        .filter(|it| *it == ZSTD_MAGIC);
+    if blocks.count() > MAX_BLOCKS {
+        return Err(DatagramError::Garbage(
+            "too many compressed blocks".to_owned(),
+        ));
     }
     let message = ChitchatMessage::deserialize(&mut rest)
         .map_err(|error| DatagramError::Garbage(error.to_string()))?;
@@ -74,6 +87,22 @@ mod tests {
         assert!(matches!(decode(&longer), Err(DatagramError::Trailing(1))));
         let torn = &good[..good.len() - 1];
         assert!(matches!(decode(torn), Err(DatagramError::Garbage(_))));
+    }
+
+    #[test]
+    fn a_message_with_too_many_compressed_blocks_is_refused() {
+        // A block with an empty frame of zstd.
+        let block = [1, 9, 0, 0x28, 0xb5, 0x2f, 0xfd, 0x20, 0, 1, 0, 0];
+        let ack = |blocks| {
+            [
+                &[VERSION, 0x53, 0xb0, 0, 2][..],
+                &block.repeat(blocks),
+                &[0],
+            ]
+            .concat()
+        };
+        assert!(decode(&ack(128)).is_ok());
+        assert!(decode(&ack(129)).is_err());
     }
 
     proptest! {

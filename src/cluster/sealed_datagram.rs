@@ -62,8 +62,8 @@ pub(super) enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SealedDatagram {
     pub(super) kind: Kind,
-    /// In a message, the token that the receiver gave out for the sender's address. In an answer, the process
-    /// id of the node that is answered.
+    /// In a message, the token that the receiver gave out for the sender's address. In an answer, the first
+    /// 8 bytes of the process id, and the number, of the datagram that is answered.
     pub(super) proof: Token,
     /// The token with which the receiver can prove its own address later.
     pub(super) offer: Token,

@@ -19,7 +19,10 @@
 //!
 //! This module does no I/O. Random values are passed in.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use super::{
     datagram::MAX_DATAGRAM_BYTES,
@@ -39,6 +42,9 @@ const MAX_ADDRESSES: usize = 4_096;
 
 /// The most messages that wait for a token. At most one waits for each address.
 const MAX_WAITING: usize = 64;
+
+/// The most datagrams for which an answer is accepted.
+const MAX_UNANSWERED: usize = 1_024;
 
 /// The context for deriving the next token key from the current one.
 const NEXT_KEY_CONTEXT: &str = "grapevine 2026 gossip tokens, next key";
@@ -82,6 +88,9 @@ pub(super) struct Sealer {
     /// The tokens that prove our address to other nodes, by the address of the other node.
     tokens: BTreeMap<SocketAddr, Token>,
     windows: BTreeMap<ProcessId, Window>,
+    /// The last messages and greetings of this process, as an answer names them. One answer to each is accepted: the
+    /// answer to a recording has a token for the address of the attacker.
+    unanswered: BTreeSet<Token>,
     waiting: BTreeMap<SocketAddr, Vec<u8>>,
 }
 
@@ -95,6 +104,7 @@ impl Sealer {
             number: 0,
             tokens: BTreeMap::new(),
             windows: BTreeMap::new(),
+            unanswered: BTreeSet::new(),
             waiting: BTreeMap::new(),
         }
     }
@@ -157,17 +167,21 @@ impl Sealer {
                 }
                 Ok(Incoming::Message(sealed_datagram.body))
             }
+            Kind::Message if self.has_received(id) => Err(SealError::Repeated),
             Kind::Message | Kind::Greeting => {
                 let answer = SealedDatagram {
                     kind: Kind::Answer,
-                    proof: id.process,
+                    proof: answer_proof(id),
                     offer: self.token(from),
                     sent_to: sealed_datagram.sent_to,
                     body: Vec::new(),
                 };
                 Ok(Incoming::Unproven(self.close(&answer)))
             }
-            Kind::Answer if sealed_datagram.proof == self.random.process => {
+            Kind::Answer => {
+                if !self.unanswered.remove(&sealed_datagram.proof) {
+                    return Err(SealError::Repeated);
+                }
                 self.mark_received(id)?;
                 let at = canonical(sealed_datagram.sent_to);
                 self.learn(at, sealed_datagram.offer);
@@ -176,8 +190,6 @@ impl Sealer {
                     message.map(|message| (at, self.message(at, sealed_datagram.offer, message)));
                 Ok(Incoming::Token(datagram))
             }
-            // The answer is for an earlier process of this node.
-            Kind::Answer => Err(SealError::Repeated),
         }
     }
 
@@ -186,6 +198,11 @@ impl Sealer {
         if let Some(keys) = self.keyring.changed() {
             self.seals = seals(&keys);
         }
+    }
+
+    fn has_received(&self, id: DatagramId) -> bool {
+        let window = self.windows.get(&id.process).copied();
+        window.is_some_and(|mut copy| !copy.take(id.number))
     }
 
     fn mark_received(&mut self, id: DatagramId) -> Result<(), SealError> {
@@ -238,6 +255,12 @@ impl Sealer {
             number: self.number,
         };
         self.number += 1;
+        if sealed_datagram.kind != Kind::Answer {
+            self.unanswered.insert(answer_proof(id));
+            if self.unanswered.len() > MAX_UNANSWERED {
+                self.unanswered.pop_first();
+            }
+        }
         let seal = self.seals.iter().flatten().next();
         seal.map_or_else(Vec::new, |seal| seal.close(id, sealed_datagram))
     }
@@ -247,6 +270,13 @@ impl std::fmt::Debug for Sealer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Sealer").finish_non_exhaustive()
     }
+}
+
+/// Names the datagram that an answer is for: half of its process id, and its number.
+fn answer_proof(id: DatagramId) -> Token {
+    let mut proof = id.process;
+    proof[8..].copy_from_slice(&id.number.to_be_bytes());
+    proof
 }
 
 fn seals(keys: &[Option<SecretKeys>]) -> Vec<Option<Seal>> {

@@ -425,18 +425,14 @@ async fn a_recorded_handshake_or_datagram_is_refused() {
         (ann.gossip_totals().repeated > repeated).then_some(())
     })
     .await;
-    eve.send_to(&recorded, ann.peer_addr())
-        .await
-        .expect("the request is sent");
-    let answered = timeout(DEADLINE, eve.recv(&mut buffer)).await;
-    let answered = answered
-        .expect("Ann may ask for a proof of the address")
-        .expect("bound");
-    assert!(
-        answered <= recorded.len(),
-        "{answered} of {}",
-        recorded.len()
-    );
+    let repeated = ann.gossip_totals().repeated;
+    eventually("they are dropped from another address too", async || {
+        let sent = eve.send_to(&recorded, ann.peer_addr()).await;
+        sent.expect("the request is sent");
+        (ann.gossip_totals().repeated > repeated).then_some(())
+    })
+    .await;
+    assert!(eve.try_recv(&mut buffer).is_err(), "Eve gets no answer");
     assert_eq!(ann.gossip_totals().received, received_before);
     close(vec![ann, bob]).await;
 }

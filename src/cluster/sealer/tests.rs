@@ -80,7 +80,7 @@ fn a_recorded_datagram_is_refused_by_the_same_another_and_a_restarted_node() {
         Ok(Incoming::Unproven(answer)) => assert!(answer.len() <= recorded.len()),
         other => panic!("{other:?}"),
     };
-    refused(&mut bob, EVE);
+    assert_eq!(bob.take(EVE, &recorded), Err(SealError::Repeated));
     refused(&mut sealer(2, &[7]).0, EVE);
     // The same node after a restart: all its random values are new.
     refused(&mut sealer(3, &[7]).0, ANN);
@@ -230,4 +230,20 @@ fn a_node_does_not_answer_its_own_datagram() {
         panic!("ann has no token for bob yet");
     };
     assert_eq!(ann.take(BOB, &greeting).ok(), Some(Incoming::Token(None)));
+}
+
+#[test]
+fn the_answer_to_a_recorded_greeting_does_not_replace_a_token() {
+    let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
+    let Outgoing::AfterToken(greeting) = ann.prepare(BOB, b"syn".to_vec()) else {
+        panic!("ann has no token for bob yet");
+    };
+    for from in [ANN, EVE] {
+        let Ok(Incoming::Unproven(answer)) = bob.take(from, &greeting) else {
+            panic!("a greeting is answered");
+        };
+        assert_eq!(ann.take(BOB, &answer).is_ok(), from == ANN);
+    }
+    let next = now(ann.prepare(BOB, b"next".to_vec()));
+    assert_eq!(message(bob.take(ANN, &next)), b"next");
 }
