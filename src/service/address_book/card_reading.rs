@@ -48,16 +48,21 @@ pub struct ServedCard<'a> {
 impl<'a> ServedCard<'a> {
     pub(in crate::service) fn read(
         snapshot: &'a Snapshot,
+        caller: &Caller,
         id: &'a str,
         entity: &'a Entity,
     ) -> Result<Self, ServiceError> {
         let group = group_of_card(entity);
         let members = group.map(|group| group_members(snapshot, &group));
+        let mut members = members.transpose()?;
+        if let Some(members) = members.as_mut().filter(|_| caller.limit().is_some()) {
+            members.retain(|member| contact_id(member.clone()).is_ok_and(|id| caller.may_see(&id)));
+        }
         Ok(Self {
             snapshot,
             id,
             entity,
-            members: members.transpose()?,
+            members,
             tag: OnceCell::new(),
         })
     }
@@ -163,6 +168,7 @@ pub struct Cards {
 
 /// The text that is not returned yet.
 struct Output {
+    caller: Caller,
     render: RenderCard,
     piece: Vec<u8>,
     has_ended: bool,
@@ -200,7 +206,7 @@ impl Output {
         if !entity.is_visible() {
             return self.add(CardEvent::Missing(name));
         }
-        match ServedCard::read(snapshot, id, entity) {
+        match ServedCard::read(snapshot, &self.caller, id, entity) {
             Ok(card) => self.add(CardEvent::Card(name, &card)),
             Err(error) => {
                 self.failure = Some(error);
@@ -383,6 +389,7 @@ impl Service {
             caller: caller.clone(),
             source,
             output: Output {
+                caller: caller.clone(),
                 render,
                 piece: Vec::new(),
                 has_ended: false,

@@ -6,7 +6,7 @@ use crate::{
         CardVersion,
         cards::{
             BOOK_KEY, MAX_CARD_NAME_BYTES, SentCard, SentGroup, book_name, contact_of_card,
-            group_of_card,
+            group_of_card, has_uid,
         },
         search::contact_with_uid,
     },
@@ -70,7 +70,7 @@ impl Service {
                 "there is no card with this name".to_owned(),
             ));
         }
-        let card = ServedCard::read(&reader.snapshot, id.key(), &entity)?;
+        let card = ServedCard::read(&reader.snapshot, caller, id.key(), &entity)?;
         Ok((card.tag(), card.text(version)))
     }
 
@@ -111,6 +111,17 @@ impl Service {
             sent: SentCard::read(card)?,
             merges: self.merges_cards,
         };
+        if let Some(uid) = put.sent.uid()
+            && caller.limit().is_some()
+            && !has_uid(
+                id.key(),
+                &self.store.snapshot().entity(&id)?.unwrap_or_default(),
+                uid,
+            )
+        {
+            // A new `UID` is a second name of the contact, which no prefix limits.
+            caller.check_all(Collection::Contacts, "")?;
+        }
         if let Some(uid) = put.sent.uid()
             && let Some(other) = contact_with_uid(&*self.store.snapshot(), uid)?
             && other != id.key()

@@ -32,6 +32,7 @@ impl Service {
         preconditions: Preconditions,
     ) -> Result<bool, ServiceError> {
         caller.require(Role::Write)?;
+        caller.check_all(Collection::Contacts, "")?;
         let snapshot = self.store.snapshot();
         let entity = snapshot.entity(&id)?.unwrap_or_default();
         let before = group_of_card(&entity);
@@ -91,6 +92,7 @@ impl Service {
         entity: &Entity,
         preconditions: Preconditions,
     ) -> Result<(), ServiceError> {
+        caller.check_all(Collection::Contacts, "")?;
         let group = group_of_card(entity).unwrap_or_default();
         let held = group_members(&*self.store.snapshot(), &group)?;
         let tag = Tag::named(group_tag(entity, &held).to_text());
