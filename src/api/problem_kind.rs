@@ -88,7 +88,7 @@ problem_kinds! {
     /// Some live members do not have the same data yet.
     NotConverged: GATEWAY_TIMEOUT, "not-converged", "The live members do not hold the same data yet", false;
     /// A counter did not reach the expected value in time.
-    NotReached: GATEWAY_TIMEOUT, "not-reached", "The counter did not reach the value in time", false;
+    NotReached: CONFLICT, "not-reached", "The counter did not reach the value in time", false;
     /// The node has not yet received the writes of the session. Nothing was written.
     Behind: SERVICE_UNAVAILABLE, "behind", "Your earlier writes have not reached this node yet", false;
     /// The client's position is so old that the deletions since then were garbage-collected.

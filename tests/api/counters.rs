@@ -369,11 +369,11 @@ async fn a_read_can_wait_until_a_counter_reaches_a_value() {
         json!({"name": "visits", "value": 3})
     );
     let late = server.get("/v1/counters/visits?at-least=4&wait=1ms").await;
-    let problem = expect_problem(late, 504, Some("at-least")).await;
+    let problem = expect_problem(late, 409, Some("at-least")).await;
     assert_eq!(problem["value"], 3);
     expect_problem(
         server.get("/v1/counters/visits?at-least=4").await,
-        504,
+        409,
         Some("at-least"),
     )
     .await;

@@ -143,7 +143,7 @@ export class GrapevineError extends Error {
 
   /** Whether another node, or the same one later, may give another answer. */
   get isTemporary() {
-    return (this.status === 0 || this.status >= 500) && !["not-converged", "not-reached"].includes(this.kind);
+    return (this.status === 0 || this.status >= 500) && this.kind !== "not-converged";
   }
 }
 
