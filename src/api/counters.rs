@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Number, Value, json};
 use utoipa::ToSchema;
 
 /// A counter.
@@ -13,6 +14,17 @@ pub struct Counter {
     pub name: String,
     /// The exact value. It may need more than 64 bits, because separated nodes count independently.
     pub value: i128,
+}
+
+impl Counter {
+    /// Returns the counter for changes, batches and dumps. A value that does not fit in 64 bits is a string of digits there,
+    /// because [`Value`] has no larger integers.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        let number = Number::from_i128(self.value);
+        let value = number.map_or_else(|| self.value.to_string().into(), Value::Number);
+        json!({ "name": self.name, "value": value })
+    }
 }
 
 /// The amount to add or subtract.

@@ -99,7 +99,10 @@ async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
     }))?;
     let everything = client.everything();
     dumping.all(Kind::Contact, everything.contacts()).await?;
-    dumping.all(Kind::Counter, everything.counters()).await?;
+    let mut counters = client.counters().list("");
+    while let Some(counter) = counters.next().await? {
+        dumping.item(Kind::Counter, counter.to_json())?;
+    }
     dumping.key_values().await?;
     dumping.all(Kind::Map, everything.maps()).await?;
     dumping.sets().await?;

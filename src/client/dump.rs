@@ -31,12 +31,6 @@ impl Everything<'_> {
         self.list("/v1/contacts")
     }
 
-    /// Lists all counters: `{"name", "value"}`.
-    #[must_use]
-    pub fn counters(&self) -> List<Value> {
-        self.list("/v1/counters")
-    }
-
     /// Lists all keys, without their values: `{"key", "content_type", "size", "updated_at", "expires_at"?}`.
     #[must_use]
     pub fn keys(&self) -> List<Value> {

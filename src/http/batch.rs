@@ -267,7 +267,10 @@ fn result(reply: Result<Reply, ServiceError>) -> Result<WriteResult, ServiceErro
         }
     };
     let outcome = Outcome::of(&reply)?;
-    let value = outcome.value.map(serde_json::to_value).transpose();
+    let value = match &reply {
+        Reply::Counter(counter) => Ok(Some(counter.to_json())),
+        _ => outcome.value.map(serde_json::to_value).transpose(),
+    };
     Ok(WriteResult {
         status: outcome.status.as_u16(),
         etag: outcome.tag.map(|tag| tag.to_string()),

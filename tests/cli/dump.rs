@@ -2,8 +2,9 @@
 
 use std::{fs, path::Path, process::Output};
 
+use grapevine::client::{ClientOptions, Condition};
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::support::{
     client::NodeClient,
@@ -156,4 +157,42 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
         "{}",
         complaint(&refused)
     );
+}
+
+#[tokio::test]
+async fn counters_beyond_63_bits_and_maps_beyond_one_request_are_loaded_and_dumped_exactly() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let [from, to] =
+        ["from", "to"].map(|name| NodeProcess::start(Start::new(name, directory.path(), &[])));
+    let client = ClientOptions::default()
+        .node(&from.url())
+        .and_then(ClientOptions::connect)
+        .expect("the address is valid");
+    client
+        .counters()
+        .decrement_once("a", u64::MAX, "a")
+        .await
+        .expect("it counts");
+    client
+        .counters()
+        .increment_once("b", u64::MAX, "b")
+        .await
+        .expect("it counts");
+    let many = Value::from(vec![json!({}); 50_000]);
+    let part = |name: &str| Map::from_iter([(name.to_owned(), many.clone())]);
+    let maps = client.maps();
+    maps.put("m", &part("a"), None, &Condition::None)
+        .await
+        .expect("a part fits");
+    maps.patch("m", &part("b"), &Condition::None)
+        .await
+        .expect("a part fits");
+    let [first, second] = ["first", "second"].map(|name| directory.path().join(name));
+    dump(&from, &first);
+    report(&load(&to, &first));
+    dump(&to, &second);
+    let items = items(&second);
+    assert_eq!(items[0]["counter"]["value"], "-18446744073709551615");
+    assert_eq!(items[1]["counter"]["value"], u64::MAX);
+    assert!(items[2]["map"]["fields"] == json!({"a": many, "b": many}));
 }

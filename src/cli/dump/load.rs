@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clap::Args;
-use serde_json::Value;
+use serde_json::{Map, Number, Value};
 use tokio::{
     sync::{Semaphore, mpsc},
     task::{JoinSet, spawn_blocking},
@@ -194,10 +194,13 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
     match kind {
         Kind::Contact => everything.put_contact(name, item).await?,
         Kind::Counter => {
-            let value = item["value"]
-                .as_i64()
-                .context("value must be a whole number")?;
-            let by = value.unsigned_abs();
+            let value = match &item["value"] {
+                Value::String(digits) => digits.parse().ok(),
+                other => other.as_number().and_then(Number::as_i128),
+            };
+            let value = value.context("value must be a whole number")?;
+            let by =
+                u64::try_from(value.unsigned_abs()).context("value must be within ±(2^64 - 1)")?;
             if value > 0 {
                 client.counters().increment_once(name, by, key).await?;
             } else if value < 0 {
@@ -220,8 +223,7 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
                 .as_object()
                 .context("the fields are missing")?;
             if let Some(ttl_s) = lifetime_s(item)? {
-                let condition = Condition::None;
-                client.maps().put(name, fields, ttl_s, &condition).await?;
+                put_map(client, name, fields, ttl_s).await?;
             }
         }
         Kind::Set => {
@@ -241,6 +243,30 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
             let key = format!("load/{name}");
             client.topics().post_once(topic, author, body, &key).await?;
         }
+    }
+    Ok(())
+}
+
+/// Stores a map. One that is too large for a request is sent field by field.
+async fn put_map(
+    client: &Client,
+    key: &str,
+    fields: &Map<String, Value>,
+    ttl_s: Option<u64>,
+) -> Result<(), ClientError> {
+    let (maps, always) = (client.maps(), &Condition::None);
+    match maps.put(key, fields, ttl_s, always).await {
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 413) => {}
+        whole => return whole.map(drop),
+    }
+    let mut parts = fields
+        .clone()
+        .into_iter()
+        .map(|field| Map::from_iter([field]));
+    maps.put(key, &parts.next().unwrap_or_default(), ttl_s, always)
+        .await?;
+    for part in parts {
+        maps.patch(key, &part, always).await?;
     }
     Ok(())
 }

@@ -130,7 +130,7 @@ pub(in crate::service) fn change(
         Collection::Contacts => Contact::read(id.key(), entity).map(|contact| json!(contact)),
         Collection::Counters => entity
             .is_visible()
-            .then(|| json!(Counter::read(id.key(), entity))),
+            .then(|| Counter::read(id.key(), entity).to_json()),
         Collection::Kv => {
             KeyValue::read(entity, now_ms).map(|value| kv_json(&value, max_value_bytes))
         }
