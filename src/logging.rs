@@ -10,9 +10,8 @@ use std::{
     sync::{Mutex, OnceLock},
 };
 
-use tracing_subscriber::{
-    EnvFilter, Registry, fmt, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _,
-};
+use tracing::subscriber::set_global_default;
+use tracing_subscriber::{EnvFilter, Registry, fmt, layer::SubscriberExt as _, reload};
 
 use crate::config::{LogConfig, LogFormat, log_filter};
 
@@ -50,12 +49,13 @@ impl Logging {
         let (filter, handle) = reload::Layer::new(self.filter);
         let filtered = tracing_subscriber::registry().with(filter);
         let lines = fmt::layer().with_writer(|| Lines);
+        // Records of the `log` crate stay out: the WebSocket library writes whole messages there.
         let started = match self.format {
             LogFormat::Human => {
                 let lines = lines.with_ansi(io::stderr().is_terminal());
-                filtered.with(lines).try_init()
+                set_global_default(filtered.with(lines))
             }
-            LogFormat::Json => filtered.with(lines.json().flatten_event(true)).try_init(),
+            LogFormat::Json => set_global_default(filtered.with(lines.json().flatten_event(true))),
         };
         if started.is_ok() {
             let now = Mutex::new(first.clone());

@@ -13,6 +13,7 @@ pub(super) mod held_response;
 pub(super) mod http2;
 pub(super) mod meter;
 pub(super) mod metered_body;
+mod progress;
 pub(super) mod request_id;
 
 use std::{
@@ -127,7 +128,7 @@ async fn connection(accepted: Accepted, answering: Answering, headers_within: Du
     let answering = Arc::new(answering);
     let answer = move |request| answer(Arc::clone(&answering), request);
     match accepted.open().await {
-        Some(Opened::Http2(stream)) => http2::serve(stream, answer, closing).await,
+        Some(Opened::Http2(stream)) => http2::serve(stream, answer, closing, headers_within).await,
         Some(Opened::AsExpected(stream)) => {
             serve_connection(stream, answer, closing, headers_within).await;
         }
@@ -200,6 +201,9 @@ async fn answer(
         // The rest of the body may take any time to arrive.
         place.waits();
     }
+    if request.headers().contains_key(header::UPGRADE) {
+        request.extensions_mut().insert(Arc::clone(place));
+    }
     let timing = state.meter.begin(request.method(), request.uri().path());
     let span = RequestSpan::begin(timing.method(), timing.route(), request.headers());
     let mut response;
@@ -236,7 +240,9 @@ async fn answer(
         let headers = response.headers_mut();
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
-    if is_small(&response) {
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        place.asked();
+    } else if is_small(&response) {
         place.waits();
     }
     Ok(response)
@@ -256,7 +262,8 @@ impl Answering {
             if is_spooled || body.is_end_stream() {
                 return Body::new(body);
             }
-            let (body, reserved) = meter(&self.request_memory, body);
+            let is_public = caller.is_none_or(Caller::is_public);
+            let (body, reserved) = meter(self.request_memory.reservation(is_public), body);
             reservation = Some(reserved);
             Body::new(body)
         });

@@ -45,6 +45,9 @@ pub(super) const RULES: CollectionRules = CollectionRules {
 pub const EXPIRY_TAG: u8 = 10;
 /// The greatest length of the name of a field, in bytes.
 pub const MAX_FIELD_BYTES: usize = 1_024;
+/// The maximum number of arrays and objects inside each other in a value. Lists and dumps add levels, and many parsers
+/// stop at 128.
+const MAX_DEPTH: usize = 64;
 
 /// The first character of the attributes that are fields.
 const FIELD: &str = "=";
@@ -71,6 +74,17 @@ pub enum InvalidMap {
     /// The text after `$base64` cannot be decoded.
     #[error("{BASE64} must be padded base64 (RFC 4648, section 4)")]
     Base64,
+    /// The value is nested too deeply.
+    #[error("a value must have at most {MAX_DEPTH} levels of arrays and objects")]
+    Deep,
+}
+
+fn depth(json: &Value) -> usize {
+    match json {
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        _ => 0,
+    }
 }
 
 /// The value of a field.
@@ -93,6 +107,7 @@ impl FieldValue {
                 let bytes = STANDARD.decode(text).map_err(|_| InvalidMap::Base64)?;
                 Ok(Self::Bytes(bytes))
             }
+            json if depth(&json) > MAX_DEPTH => Err(InvalidMap::Deep),
             json => Ok(Self::Json(json)),
         }
     }

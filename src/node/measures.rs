@@ -50,7 +50,7 @@ fn of_store(store: &Store, out: &mut Exposition) {
     let stats = store.stats();
     out.count(
         "grapevine_store_steps",
-        "Local writes and writes from peers that the writer thread has processed",
+        "Local writes and writes from peers that the writer has processed",
         stats.steps,
     );
     out.count(

@@ -21,7 +21,7 @@ use crate::{
     lease::Leasing,
     redis::{self, RedisLimits, RedisState},
     secret::Keyring,
-    server::{Tls, TlsError},
+    server::{Tls, TlsError, max_connections},
     service::{Checkpoints, Service, ServiceOptions},
     store::Store,
 };
@@ -118,6 +118,8 @@ pub(super) fn service(
         checkpoints: Some(checkpoints),
         leasing: Some(leasing),
         peers: Some(keyring),
+        // A listener is never idle, so listeners must not get all connections.
+        max_listeners: config.max_listeners.min(max_connections() * 15 / 16),
         ..ServiceOptions::from(config)
     };
     Service::new(store, cluster, options)

@@ -106,32 +106,37 @@ async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<
             Event::Heartbeat => continue,
             Event::Overflow | Event::End => break,
         };
-        for item in &changes.items {
+        for item in changes.items.iter().filter(|item| is_about(&subject, item)) {
+            // The message is copied only when there is a place for it.
+            let Ok(place) = sender.reserve().await else {
+                return;
+            };
             if let Some((channel, body)) = message(&subject, item) {
-                let subject = subject.clone();
-                let delivery = Delivery::Message {
-                    subject,
+                place.send(Delivery::Message {
+                    subject: subject.clone(),
                     channel,
                     body,
-                };
-                if sender.send(delivery).await.is_err() {
-                    return;
-                }
+                });
             }
         }
     }
     let _gone = sender.send(Delivery::End).await;
 }
 
-/// Returns the channel and the text of a message, if a change is one that the subscription is about.
+/// Returns true if a change is in a channel of the subscription.
+fn is_about(subject: &Subject, item: &ChangeItem) -> bool {
+    let Subject::Pattern(pattern) = subject else {
+        return true;
+    };
+    let parts = item.id.key().split_once('/');
+    parts.is_some_and(|(channel, _)| matches(pattern, channel.as_bytes()))
+}
+
+/// Returns the channel and the text of a change that is a message.
 fn message(subject: &Subject, item: &ChangeItem) -> Option<(String, String)> {
     let message: Message = match subject {
         Subject::Channel(_) => serde_json::from_slice(&item.json).ok()?,
-        Subject::Pattern(pattern) => {
-            let (channel, _) = item.id.key().split_once('/')?;
-            if !matches(pattern, channel.as_bytes()) {
-                return None;
-            }
+        Subject::Pattern(_) => {
             let change: Change = serde_json::from_slice(&item.json).ok()?;
             serde_json::from_value(change.value?).ok()?
         }

@@ -103,6 +103,11 @@ impl Client {
         }
     }
 
+    /// Returns true if anybody could be this client: it has no access token, or that of a public web page.
+    pub(super) fn is_public(&self) -> bool {
+        self.caller().ok().is_none_or(Caller::is_public)
+    }
+
     /// Returns the client with its rights, if it was let in.
     pub(super) fn caller(&self) -> Result<&Caller, RedisError> {
         self.caller.as_ref().ok_or_else(|| self.refused.clone())

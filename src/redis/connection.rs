@@ -89,6 +89,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             if self.client.subscriptions.is_empty() {
                 self.slot.waits();
+            } else {
+                self.slot.asked();
             }
             let late = async {
                 match deadline {
@@ -116,7 +118,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 () = closing.cancelled() => return Ok(()),
             }
-            self.slot.asked();
+            // A stranger cannot keep its place by reading slowly.
+            if !self.client.is_public() {
+                self.slot.asked();
+            }
             self.count_memory().await;
         }
     }
@@ -136,7 +141,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let memory = &self.client.shared.memory;
         let (reservation, reserved) = self
             .reserved
-            .get_or_insert_with(|| (memory.reservation(), 0));
+            .get_or_insert_with(|| (memory.reservation(self.client.is_public()), 0));
         let more = u32::try_from(held.saturating_sub(*reserved)).unwrap_or(u32::MAX);
         *reserved = held.max(*reserved);
         if !reservation.try_take(more) {
@@ -217,11 +222,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.out.clear();
         } else {
             let out = std::mem::take(&mut self.out);
-            let pending = self
-                .client
-                .shared
-                .answers
-                .reserve(out.len(), self.slot.cut_off());
+            let answers = match self.client.caller() {
+                Ok(_) => &self.client.shared.answers,
+                Err(_) => &self.client.shared.answers_to_strangers,
+            };
+            let pending = answers.reserve(out.len(), self.slot.cut_off());
             let pending = pending.await.map_err(io::Error::other)?;
             for chunk in out.chunks(SMALL_BYTES) {
                 self.stream.write_all(chunk).await?;

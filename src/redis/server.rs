@@ -67,6 +67,7 @@ pub(super) struct Shared {
     pub(super) limits: RedisLimits,
     pub(super) meter: Arc<Meter>,
     pub(super) answers: Answers,
+    pub(super) answers_to_strangers: Answers,
     pub(super) memory: RequestMemory,
     pub(super) cursors: Cursors,
     /// The long answers that are being made.
@@ -92,6 +93,7 @@ pub async fn serve(listener: TcpListener, state: RedisState, shutdown: impl Futu
         limits,
         meter,
         answers: Answers::default(),
+        answers_to_strangers: Answers::for_strangers(),
         memory: RequestMemory::default(),
         cursors: Cursors::default(),
         long_answers: Semaphore::new(MAX_LONG_ANSWERS),

@@ -88,7 +88,7 @@ pub(super) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Answer,
     client.transaction = Some(Transaction {
         commands: Vec::new(),
         bytes: 0,
-        memory: Some(client.shared.memory.reservation()),
+        memory: Some(client.shared.memory.reservation(client.is_public())),
     });
     Ok(Answer::OK)
 }

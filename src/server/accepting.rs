@@ -30,6 +30,8 @@ use crate::config::NodeConfig;
 /// The maximum number of open connections of clients. To accept one more, the connection that has been idle longest is
 /// closed.
 const MAX_CONNECTIONS: usize = 16_384;
+/// The least number of open files that a node keeps for itself. It needs about 20 without any peer.
+const MIN_OWN_FILES: usize = 48;
 /// The maximum time in which a slow client must read each 64 KiB of its response.
 const READ_WITHIN: Duration = Duration::from_secs(60);
 /// How long a node that shuts down still answers on open connections.
@@ -194,8 +196,8 @@ impl Server {
 }
 
 /// Raises the limit on open files as far as the system allows, and returns how many connections clients may have. They
-/// leave a fifth of the files to the store and the peers.
-fn max_connections() -> usize {
+/// leave a fifth of the files, and at least [`MIN_OWN_FILES`], to the store and the peers.
+pub(crate) fn max_connections() -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
@@ -203,7 +205,10 @@ fn max_connections() -> usize {
     }
     let files = getrlimit(Resource::Nofile).current;
     let files = files.and_then(|files| usize::try_from(files).ok());
-    files.map_or(MAX_CONNECTIONS, |files| MAX_CONNECTIONS.min(files / 5 * 4))
+    files.map_or(MAX_CONNECTIONS, |files| {
+        let own = MIN_OWN_FILES.max(files / 5);
+        files.saturating_sub(own).clamp(1, MAX_CONNECTIONS)
+    })
 }
 
 impl Accepted {

@@ -9,11 +9,17 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
+
+/// How often a new connection without a slot looks for an idle one.
+const RETRY_PERIOD: Duration = Duration::from_millis(100);
 
 /// The open connections. Cheap to clone.
 #[derive(Clone)]
@@ -50,11 +56,14 @@ impl Connections {
     /// Returns a slot for a connection that `cut_off` closes. Waits only if all other connections are busy
     /// with a request.
     pub(crate) async fn enter(&self, cut_off: CancellationToken) -> Place {
-        let slots = Arc::clone(&self.slots);
-        if slots.available_permits() == 0 {
-            self.cut_idlest();
-        }
-        let slot = slots.acquire_owned().await.ok();
+        let slot = loop {
+            if self.slots.available_permits() == 0 {
+                self.cut_idlest();
+            }
+            if let Ok(slot) = timeout(RETRY_PERIOD, self.slots.clone().acquire_owned()).await {
+                break slot.ok();
+            }
+        };
         let idle = Arc::new(Idle {
             since_ms: AtomicU64::new(self.now_ms()),
             cut_off,
@@ -133,5 +142,18 @@ mod tests {
         assert!(!tokens[0].is_cancelled() && !tokens[2].is_cancelled());
         drop((busy, new));
         assert!(connections.held().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_becomes_idle_makes_space_for_one_that_waits() {
+        let connections = Connections::new(1);
+        let busy = connections.enter(CancellationToken::new()).await;
+        busy.asked();
+        let ends = async move {
+            busy.waits();
+            let closed = timeout(Duration::from_secs(30), busy.cut_off().cancelled());
+            closed.await.expect("the idle connection is closed");
+        };
+        tokio::join!(connections.enter(CancellationToken::new()), ends);
     }
 }

@@ -12,7 +12,7 @@ mod socket;
 mod tls;
 
 pub use accepting::DrainTimes;
-pub(crate) use accepting::{Accepted, Opened, Server};
+pub(crate) use accepting::{Accepted, Opened, Server, max_connections};
 pub(crate) use connections::Place;
 #[cfg(test)]
 pub(crate) use read_deadline::ReadDeadline;

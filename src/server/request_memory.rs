@@ -18,6 +18,9 @@ use tokio::{
 /// The maximum size in bytes of all requests of a server: 256 MiB.
 const MAX_REQUESTS_BYTES: usize = 256 * 1024 * 1024;
 
+/// The same for clients without an access token or with a public one. They cannot take the memory of the others.
+const MAX_PUBLIC_BYTES: usize = 32 * 1024 * 1024;
+
 /// How long a request waits for memory.
 const MEMORY_WAIT: Duration = Duration::from_secs(1);
 
@@ -32,7 +35,10 @@ pub(crate) type Waiting =
 
 /// The memory budget. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestMemory(Arc<Semaphore>);
+pub(crate) struct RequestMemory {
+    private: Arc<Semaphore>,
+    public: Arc<Semaphore>,
+}
 
 impl Default for RequestMemory {
     fn default() -> Self {
@@ -42,13 +48,21 @@ impl Default for RequestMemory {
 
 impl RequestMemory {
     pub(crate) fn new(bytes: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes)))
+        Self {
+            private: Arc::new(Semaphore::new(bytes)),
+            public: Arc::new(Semaphore::new(MAX_PUBLIC_BYTES)),
+        }
     }
 
     /// Returns the reservation of a new request. It holds nothing yet.
-    pub(crate) fn reservation(&self) -> Reservation {
+    pub(crate) fn reservation(&self, is_public: bool) -> Reservation {
+        let budget = if is_public {
+            &self.public
+        } else {
+            &self.private
+        };
         Reservation {
-            budget: self.0.clone(),
+            budget: budget.clone(),
             held: Mutex::new(None),
         }
     }

@@ -28,6 +28,7 @@ impl Service {
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
         caller.require(Role::Read)?;
         caller.require_everything()?;
+        caller.check_sees_cluster()?;
         let since = since.map(Cut::from_text).transpose();
         let since = since.map_err(|error| ServiceError::malformed("since", error.to_string()))?;
         let pieces = Export::new(

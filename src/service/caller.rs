@@ -90,9 +90,15 @@ impl Caller {
         }
     }
 
+    /// Returns true if the token is one for public web pages, which everybody may know.
+    #[must_use]
+    pub fn is_public(&self) -> bool {
+        matches!(&self.admitted, Admitted::By(grant) if grant.role() == Role::Add)
+    }
+
     /// Refuses to show the state of the cluster to a token for public web pages.
     pub fn check_sees_cluster(&self) -> Result<(), ServiceError> {
-        if matches!(&self.admitted, Admitted::By(grant) if grant.role() == Role::Add) {
+        if self.is_public() {
             let detail = "a token with the role add does not show the state of the cluster";
             return Err(self.refuse(None, detail.to_owned()));
         }

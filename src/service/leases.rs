@@ -161,7 +161,7 @@ impl Service {
         check_lease(&caller, Role::Read, &name)?;
         self.leasing()?;
         Ok(LeaseListener {
-            _place: self.feed.place()?,
+            _place: self.feed.place(&caller)?,
             service: self,
             caller,
             name,

@@ -1,6 +1,11 @@
 //! Places for requests that wait. A client gets at most as many as it leaves free, so no client takes them all.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Mutex, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use super::Caller;
 use crate::{access::Admitted, model::GrantId};
@@ -20,44 +25,44 @@ enum Client {
     Address(IpAddr),
 }
 
-/// A limited number of places.
-#[derive(Debug)]
+/// A limited number of places. Clones share them.
+#[derive(Clone, Debug)]
 pub(super) struct Places {
     limit: usize,
-    taken: Mutex<BTreeMap<Client, usize>>,
+    taken: Arc<Mutex<BTreeMap<Client, usize>>>,
 }
 
 /// A place, which is free again when this is dropped.
-pub(super) struct Place<'a>(&'a Places, Client);
+pub(super) struct Place(Places, Client);
 
 impl Places {
     pub(super) fn new(limit: usize) -> Self {
         Self {
             limit,
-            taken: Mutex::default(),
+            taken: Arc::default(),
         }
     }
 
     /// Takes a place, unless the client has its share already.
-    pub(super) fn take(&self, caller: &Caller) -> Option<Place<'_>> {
+    pub(super) fn take(&self, caller: &Caller) -> Option<Place> {
         self.take_for(match &caller.admitted {
             Admitted::By(grant) => Client::Token(grant.id()),
             Admitted::Open => Client::Address(caller.source.client.ip()),
         })
     }
 
-    fn take_for(&self, client: Client) -> Option<Place<'_>> {
+    fn take_for(&self, client: Client) -> Option<Place> {
         let mut taken = self.taken.lock().expect(NOT_POISONED);
         let own = taken.get(&client).copied().unwrap_or(0);
         let free = self.limit - taken.values().sum::<usize>();
         (own < free).then(|| {
             taken.insert(client, own + 1);
-            Place(self, client)
+            Place(self.clone(), client)
         })
     }
 }
 
-impl Place<'_> {
+impl Place {
     /// Waits for a moment if many places are taken: see [`pause_for`].
     pub(super) async fn pause(&self) {
         let pause = pause_for(self.0.taken.lock().expect(NOT_POISONED).values().sum());
@@ -67,7 +72,7 @@ impl Place<'_> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Place {
     fn drop(&mut self) {
         let mut taken = self.0.taken.lock().expect(NOT_POISONED);
         if let Some(own @ 2..) = taken.remove(&self.1) {

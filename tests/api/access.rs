@@ -3,6 +3,7 @@
 
 mod bad_tokens;
 mod first_token;
+mod harm;
 mod limits;
 mod pages;
 mod public;

@@ -29,3 +29,4 @@ mod secrets;
 mod torn;
 #[cfg(feature = "otlp")]
 mod traces;
+mod unread;

@@ -4,6 +4,7 @@
 use std::{
     future::Future,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -26,6 +27,9 @@ const HEADERS: [(HeaderName, HeaderValue); 3] = [
         HeaderValue::from_static("no"),
     ),
 ];
+
+/// The connection takes a large event in pieces of this size.
+const PIECE_BYTES: usize = 64 * 1_024;
 
 /// Tells a browser to reconnect after 3 s.
 const COME_BACK: &[u8] = b"retry: 3000\n\n";
@@ -109,7 +113,13 @@ struct Events(Option<Next>);
 fn next(mut listener: Listener, name: &'static str) -> Next {
     Box::pin(async move {
         let bytes = match listener.next().await {
-            Event::Changes(changes) => changes.encoded(|changes| encode(changes, name)),
+            Event::Changes(changes) if changes.are_large() => {
+                return send_each(pieces(changes, name), next(listener, name)).await;
+            }
+            Event::Changes(changes) => changes.encoded(|| {
+                let pieces: Vec<_> = pieces(changes.clone(), name).collect();
+                pieces.concat().into()
+            }),
             Event::Heartbeat => HEARTBEAT,
             Event::Overflow => return Step::last(Bytes::from_static(OVERFLOW)),
             Event::End => return Step::end(),
@@ -118,24 +128,33 @@ fn next(mut listener: Listener, name: &'static str) -> Next {
     })
 }
 
-/// Encodes changes as events. The position is the id of the last event, so a client gets the changes and their position
+/// Sends the pieces one by one, and goes on with `then`.
+fn send_each(mut pieces: impl Iterator<Item = Bytes> + Send + 'static, then: Next) -> Next {
+    match pieces.next() {
+        Some(piece) => Box::pin(async move { Step::more(piece, send_each(pieces, then)) }),
+        None => then,
+    }
+}
+
+/// Encodes changes as events, without a copy of their JSON.
+///
+/// The position is the id of the last event, so a client gets the changes and their position
 /// together. If there are no changes, only the id is sent. A browser shows no event for it, but stores it, and sends it
 /// as `Last-Event-ID` when it reconnects.
-fn encode(changes: &Changes, name: &str) -> Bytes {
-    let mut bytes = Vec::new();
-    for item in &changes.items {
-        if !bytes.is_empty() {
-            bytes.push(b'\n');
-        }
-        bytes.extend_from_slice(format!("event: {name}\ndata: ").as_bytes());
-        bytes.extend_from_slice(&item.json);
-        bytes.push(b'\n');
-    }
-    if let Some(position) = &changes.position {
-        bytes.extend_from_slice(format!("id: {position}\n").as_bytes());
-    }
-    bytes.push(b'\n');
-    bytes.into()
+fn pieces(changes: Arc<Changes>, name: &'static str) -> impl Iterator<Item = Bytes> {
+    let line_end = if changes.items.is_empty() { "" } else { "\n" };
+    let end = match &changes.position {
+        Some(position) => format!("{line_end}id: {position}\n\n"),
+        None => format!("{line_end}\n"),
+    };
+    let events = (0..changes.items.len()).flat_map(move |place| {
+        let gap = if place == 0 { "" } else { "\n\n" };
+        let json = &changes.items[place].json;
+        let mut pieces = vec![Bytes::from(format!("{gap}event: {name}\ndata: "))];
+        pieces.extend(json.chunks(PIECE_BYTES).map(|piece| json.slice_ref(piece)));
+        pieces
+    });
+    events.chain([end.into()])
 }
 
 impl HttpBody for Events {

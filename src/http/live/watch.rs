@@ -3,7 +3,7 @@
 //! Both send server-sent events; `/v1/watch` can also be a WebSocket. The stream gives positions, from which
 //! a client can continue on any node.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::Bytes,
@@ -28,6 +28,7 @@ use crate::{
         topics::read_time,
     },
     model::{Collection, Since, Topic},
+    server::Place,
     service::{Event, Filter, Listener},
 };
 
@@ -77,6 +78,7 @@ pub(in crate::http) async fn watch(
         Some(since) => Some(since),
         None => read_position("since", parameters.text("since"))?,
     };
+    let place = request.parts().extensions.get::<Arc<Place>>().cloned();
     let is_upgrade = request.headers().contains_key(header::UPGRADE);
     let upgrade = is_upgrade.then_some(upgrade).transpose();
     let upgrade =
@@ -90,7 +92,11 @@ pub(in crate::http) async fn watch(
         .max_message_size(MAX_CLIENT_MESSAGE_BYTES)
         .max_frame_size(MAX_CLIENT_MESSAGE_BYTES)
         .read_buffer_size(MAX_CLIENT_MESSAGE_BYTES)
-        .on_upgrade(move |socket| send_events(socket, listener)))
+        .on_upgrade(async move |socket| {
+            // The socket keeps the place of its connection.
+            let _place = place;
+            send_events(socket, listener).await;
+        }))
 }
 
 /// Reads the collection and the prefix that a client asks for.
@@ -124,14 +130,17 @@ async fn send_events(mut socket: WebSocket, mut listener: Listener) {
                 event = &mut next => break event,
                 received = socket.recv() => match received {
                     Some(Ok(Message::Close(_)) | Err(_)) | None => return,
+                    // The library would answer by itself, but keep any number of answers that the client does not read.
+                    Some(Ok(Message::Ping(bytes))) => if !send(&mut socket, Message::Pong(bytes)).await {
+                        return;
+                    },
                     Some(Ok(_)) => {}
                 },
             }
         };
         let is_last = matches!(event, Event::Overflow | Event::End);
         for message in messages(&event) {
-            let sent = timeout(MAX_SEND_TIME, socket.send(message)).await;
-            if !matches!(sent, Ok(Ok(()))) {
+            if !send(&mut socket, message).await {
                 return;
             }
         }
@@ -139,6 +148,14 @@ async fn send_events(mut socket: WebSocket, mut listener: Listener) {
             return;
         }
     }
+}
+
+/// Sends a message. Returns false if the client has left, or does not read it in time.
+async fn send(socket: &mut WebSocket, message: Message) -> bool {
+    matches!(
+        timeout(MAX_SEND_TIME, socket.send(message)).await,
+        Ok(Ok(()))
+    )
 }
 
 /// Returns the WebSocket messages of an event: a change as its JSON, a position as `{"position": token}`.

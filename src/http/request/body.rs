@@ -9,7 +9,10 @@ use axum::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::cursor::{self, ListKind};
+use super::{
+    cursor::{self, ListKind},
+    json::check_size,
+};
 use crate::{
     api::InvalidField,
     http::problem::{Problem, ProblemKind},
@@ -130,6 +133,7 @@ pub(in crate::http) fn parse<T: DeserializeOwned>(
     {
         return Err(Problem::invalid("body", "the body must be a JSON object"));
     }
+    check_size(bytes)?;
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     let not_json = |error: &serde_json::Error| {
         Problem::malformed("body", format!("the body is not JSON: {error}"))

@@ -13,8 +13,36 @@ use serde_json::{Map, Number, Value};
 
 use crate::http::problem::Problem;
 
+/// The maximum number of values in a body. Parsed, each takes about 64 bytes, however short its text is.
+const MAX_VALUES: usize = 1_000_000;
+/// An object takes as much memory as this many values.
+const VALUES_PER_OBJECT: usize = 10;
+
+/// Refuses JSON that would take too much memory when it is parsed.
+pub(super) fn check_size(bytes: &[u8]) -> Result<(), Problem> {
+    let (mut values, mut is_text) = (0, false);
+    let mut bytes = bytes.iter();
+    while let Some(byte) = bytes.next() {
+        match (byte, is_text) {
+            (b'"', _) => is_text = !is_text,
+            (b'\\', true) => _ = bytes.next(),
+            (b',' | b'[', false) => values += 1,
+            (b'{', false) => values += VALUES_PER_OBJECT,
+            _ => {}
+        }
+    }
+    if values > MAX_VALUES {
+        let detail = format!(
+            "the body has more than {MAX_VALUES} JSON values (an object counts as {VALUES_PER_OBJECT}); send it in parts"
+        );
+        return Err(Problem::too_large(detail).about("body"));
+    }
+    Ok(())
+}
+
 /// Parses `bytes`.
 pub(in crate::http) fn read(bytes: &[u8]) -> Result<Value, Problem> {
+    check_size(bytes)?;
     let twice = Cell::new(None);
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     let value = Unique(&twice).deserialize(&mut deserializer);

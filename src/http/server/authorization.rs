@@ -147,8 +147,11 @@ impl Authorization {
         let Some(encoded) = encoded else {
             return Ok(None);
         };
+        let client = self.state.proxies.client(peer, headers);
         let is_private = self.state.tls.is_some()
-            || peer.ip().to_canonical().is_loopback()
+            || [peer.ip(), client.ip()]
+                .iter()
+                .all(|ip| ip.to_canonical().is_loopback())
             || self.state.proxies.received_by_tls(peer, headers);
         if !is_private {
             let detail = "passwords are accepted only over https://, because anyone on the network could read them";

@@ -9,10 +9,13 @@ use axum::{
 };
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::sleep,
+};
 use tokio_util::sync::CancellationToken;
 
-use super::MAX_HEADER_BYTES;
+use super::{MAX_HEADER_BYTES, progress::Progress};
 
 /// The maximum number of requests that a connection has in progress.
 const MAX_STREAMS: u32 = 100;
@@ -24,12 +27,28 @@ const MAX_RESPONSE_BUFFER_BYTES: usize = 64 * 1_024;
 const PING_PERIOD: Duration = Duration::from_secs(20);
 
 /// Serves one connection until its client closes it, or until `closing` is cancelled and all its requests are answered.
-pub(super) async fn serve<S, A, F>(stream: S, answer: A, closing: CancellationToken)
-where
+/// A client that makes the node wait for `patience` is asked to leave, and is disconnected a little later.
+pub(super) async fn serve<S, A, F>(
+    stream: S,
+    answer: A,
+    closing: CancellationToken,
+    patience: Duration,
+) where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     A: Fn(Request<Incoming>) -> F,
     F: Future<Output = Result<Response<Body>, Infallible>> + Send + 'static,
 {
+    let progress = Progress::new();
+    let requests = progress.clone();
+    let answer = move |request| {
+        let (watched, answered) = (requests.begin(), answer(with_host(request)));
+        async move { Ok::<_, Infallible>(answered.await?.map(|body| watched.with(body))) }
+    };
+    let stalled = async |limit: Duration| {
+        while let Some(left) = limit.checked_sub(progress.waited()) {
+            sleep(left).await;
+        }
+    };
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_concurrent_streams(MAX_STREAMS)
@@ -39,16 +58,16 @@ where
         .max_send_buf_size(MAX_RESPONSE_BUFFER_BYTES)
         .keep_alive_interval(PING_PERIOD)
         .keep_alive_timeout(PING_PERIOD)
-        .serve_connection(
-            TokioIo::new(stream),
-            service_fn(|request| answer(with_host(request))),
-        );
+        .serve_connection(TokioIo::new(stream), service_fn(answer));
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        () = closing.cancelled() => {
+        _ = closing.run_until_cancelled(stalled(patience)) => {
             connection.as_mut().graceful_shutdown();
-            connection.await
+            tokio::select! {
+                ended = connection => ended,
+                () = stalled(patience + patience / 10) => return,
+            }
         }
     };
     if let Err(error) = ended {
@@ -64,4 +83,60 @@ fn with_host<B>(mut request: Request<B>) -> Request<B> {
         request.headers_mut().insert(HOST, host);
     }
     request
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use axum::body::Bytes;
+    use http_body_util::BodyExt as _;
+    use hyper::client::conn::http2::Builder;
+    use tokio::{io::duplex, sync::mpsc, time::timeout};
+
+    use super::*;
+    use crate::http::request::streamed::relayed;
+
+    const PATIENCE: Duration = Duration::from_secs(2);
+    const DEADLINE: Duration = Duration::from_secs(30);
+
+    #[tokio::test]
+    async fn a_quiet_stream_stays_open_and_silent_or_stalled_clients_are_disconnected() {
+        let start = |body: Body| {
+            let (near, far) = duplex(4_096);
+            let body = Mutex::new(Some(body));
+            let answer = move |_| {
+                let body = body.lock().expect("no panic").take();
+                async move { Ok(Response::new(body.expect("there is one request"))) }
+            };
+            (
+                tokio::spawn(serve(near, answer, CancellationToken::new(), PATIENCE)),
+                far,
+            )
+        };
+        let (events, stream) = mpsc::channel(8);
+        let (listening, far) = start(relayed(stream));
+        let mut builder = Builder::new(TokioExecutor::new());
+        let handshake = builder
+            .initial_stream_window_size(16)
+            .handshake(TokioIo::new(far));
+        let (mut client, connection) = handshake.await.expect("it speaks HTTP/2");
+        tokio::spawn(connection);
+        let request = Request::get("https://here/")
+            .body(Body::empty())
+            .expect("a request");
+        let mut response = client.send_request(request).await.expect("a response");
+
+        let (silent, _far) = start(Body::empty());
+        assert!(timeout(DEADLINE, silent).await.is_ok());
+        for _ in 0..8 {
+            events
+                .send(Bytes::from_static(&[0; 100]))
+                .await
+                .expect("the stream is open");
+        }
+        assert!(matches!(response.frame().await, Some(Ok(_))));
+        assert!(!listening.is_finished());
+        assert!(timeout(DEADLINE, listening).await.is_ok());
+    }
 }

@@ -14,16 +14,16 @@ use std::{
 use axum::body::{Bytes, HttpBody};
 use hyper::body::Frame;
 
-use crate::server::{RequestMemory, Reservation, Waiting};
+use crate::server::{Reservation, Waiting};
 
 /// Returns `body`, which now reserves memory as it arrives, and the reservation. The memory is free again
 /// when all clones of the reservation are dropped.
 pub(in crate::http) fn meter<B>(
-    memory: &RequestMemory,
+    memory: Reservation,
     body: B,
 ) -> (MeteredBody<B>, Arc<BodyReservation>) {
     let reservation = Arc::new(BodyReservation {
-        memory: memory.reservation(),
+        memory,
         abandoned: AtomicBool::new(false),
     });
     let body = MeteredBody {
@@ -125,20 +125,23 @@ mod tests {
     use axum::body::Body;
 
     use super::*;
-    use crate::http::request::body;
+    use crate::{http::request::body, server::RequestMemory};
 
     #[tokio::test]
     async fn bodies_wait_for_memory_and_are_refused_without_it() {
         let request_memory = RequestMemory::new(1_000);
-        let (first, reservation) = meter(&request_memory, Body::from(vec![1; 600]));
+        let (first, reservation) =
+            meter(request_memory.reservation(false), Body::from(vec![1; 600]));
         let read = body::read(Body::new(first), 10_000).await;
         assert_eq!(read.expect("the budget is large enough").len(), 600);
         // The first body keeps its memory until its request is answered.
-        let (second, _reservation) = meter(&request_memory, Body::from(vec![2; 600]));
+        let (second, _reservation) =
+            meter(request_memory.reservation(false), Body::from(vec![2; 600]));
         let refused = body::read(Body::new(second), 10_000).await;
         let problem = refused.expect_err("the budget is used up");
         assert_eq!(problem.status().as_u16(), 503);
-        let (third, _reservation) = meter(&request_memory, Body::from(vec![3; 600]));
+        let (third, _reservation) =
+            meter(request_memory.reservation(false), Body::from(vec![3; 600]));
         let third = tokio::spawn(body::read(Body::new(third), 10_000));
         tokio::task::yield_now().await;
         drop(reservation);

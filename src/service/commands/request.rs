@@ -1,4 +1,4 @@
-//! The writes of one request, as the writer thread runs them.
+//! The writes of one request, as the writer runs them.
 
 use super::{
     Reply, Write,

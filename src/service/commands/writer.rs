@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The approximate size limit for all entities that one request reads to change them. All other writes wait meanwhile,
-/// because there is only one writer thread.
+/// because there is only one writer.
 pub(super) const MAX_READ_BYTES: usize = 256 * 1_024 * 1_024;
 /// The approximate size of a cell without its value.
 const MIN_CELL_BYTES: usize = 64;

@@ -19,6 +19,8 @@ use crate::model::EntityId;
 const MAX_WAITING_BYTES: usize = 64 * 1_024 * 1_024;
 /// The maximum number of waiting events.
 const MAX_WAITING_EVENTS: usize = 65_536;
+/// The memory that changes may take for each listener.
+const MAX_SMALL_BYTES: usize = 64 * 1_024;
 const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// What a listener gets next.
@@ -68,9 +70,15 @@ impl Changes {
         self.items.is_empty() && self.position.is_none()
     }
 
+    /// Returns true if the changes are too large for each listener to have its own copy.
+    #[must_use]
+    pub fn are_large(&self) -> bool {
+        self.bytes() > MAX_SMALL_BYTES
+    }
+
     /// Returns the changes as a protocol sends them. `encode` runs once for all listeners.
-    pub fn encoded(&self, encode: impl FnOnce(&Self) -> Bytes) -> Bytes {
-        self.encoded.get_or_init(|| encode(self)).clone()
+    pub fn encoded(&self, encode: impl FnOnce() -> Bytes) -> Bytes {
+        self.encoded.get_or_init(encode).clone()
     }
 
     /// Returns the approximate size in memory: the JSON, and a copy of it in the encoding of the protocol.

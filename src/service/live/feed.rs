@@ -10,7 +10,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -27,10 +27,10 @@ use crate::{
     clock::WallClock,
     model::{Collection, EntityId, Since, Topic, TopicEntity, read_topic_key},
     service::{
-        Positions, Service, ServiceError,
+        Caller, Positions, Service, ServiceError,
         live::changes::change,
         live::events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
-        places::pause_for,
+        places::{Places, pause_for},
         topics::listed_message,
     },
     store::{Commit, Snapshot},
@@ -50,7 +50,10 @@ const MAX_UNSENT_BYTES: usize = 1_048_576;
 const MAX_INLINE_BYTES: usize = 65_536;
 /// A larger change is sent without its value.
 const MAX_CHANGE_BYTES: usize = 1_048_576;
-const NOT_POISONED: &str = "no holder of the lock panics";
+/// The maximum number of listeners that hold a large page of missed changes.
+const MAX_CATCHING_UP: usize = 128;
+/// One of so many places is kept for clients other than public web pages.
+const KEPT_PLACE_OF: usize = 10;
 
 /// The receiver of the events for one listener.
 pub(in crate::service) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
@@ -65,11 +68,18 @@ struct Channels {
     topics: BTreeMap<Topic, broadcast::Sender<Arc<WaitingEvent>>>,
 }
 
+/// Locks the channels. A panic of the task leaves them valid.
+fn lock(channels: &Mutex<Option<Channels>>) -> MutexGuard<'_, Option<Channels>> {
+    channels.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Sends changes to all listeners.
 #[derive(Debug)]
 pub struct Feed {
     channels: Arc<Mutex<Option<Channels>>>,
     places: Arc<Semaphore>,
+    /// The places for large pages of missed changes.
+    pub(in crate::service) catching_up: Places,
     max_listeners: usize,
     heartbeat: Duration,
     /// Set when a client was refused because all places were taken.
@@ -84,6 +94,7 @@ impl Feed {
         Self {
             channels: Arc::default(),
             places: Arc::new(Semaphore::new(max_listeners)),
+            catching_up: Places::new(MAX_CATCHING_UP),
             max_listeners,
             heartbeat,
             is_full: Arc::default(),
@@ -105,16 +116,18 @@ impl Feed {
     /// Returns the number of listeners of a topic.
     #[must_use]
     pub fn listeners_of(&self, topic: &Topic) -> usize {
-        let channels = self.channels.lock().expect(NOT_POISONED);
+        let channels = lock(&self.channels);
         let channel = channels.as_ref().and_then(|open| open.topics.get(topic));
         channel.map_or(0, broadcast::Sender::receiver_count)
     }
 
     /// Returns a place for a listener. If all are taken, the feed looks for listeners whose connection is dead, so that
     /// a place becomes free soon.
-    pub(in crate::service) fn place(&self) -> Result<Place, ServiceError> {
+    pub(in crate::service) fn place(&self, caller: &Caller) -> Result<Place, ServiceError> {
         let place = self.places.clone().try_acquire_owned();
-        place.map_err(|_full| {
+        let kept = self.max_listeners / KEPT_PLACE_OF;
+        let is_allowed = !caller.is_public() || self.places.available_permits() >= kept;
+        place.ok().filter(|_| is_allowed).ok_or_else(|| {
             self.is_full.store(true, Ordering::Relaxed);
             let detail =
                 "this node has the maximum number of listeners; try again, or ask another node";
@@ -138,7 +151,7 @@ impl Feed {
 
     /// Starts the task if it does not run.
     fn with_channels<T>(&self, service: &Service, take: impl FnOnce(&mut Channels) -> T) -> T {
-        let mut channels = self.channels.lock().expect(NOT_POISONED);
+        let mut channels = lock(&self.channels);
         let channels = channels.get_or_insert_with(|| {
             let task = Task {
                 channels: self.channels.clone(),
@@ -153,7 +166,13 @@ impl Feed {
                 extra_beats: 0,
             };
             let commits = service.store.watch(MAX_WAITING_COMMITS);
-            tokio::spawn(task.run(commits, self.heartbeat, self.closing.clone()));
+            let running = tokio::spawn(task.run(commits, self.heartbeat, self.closing.clone()));
+            let channels = self.channels.clone();
+            tokio::spawn(async move {
+                let _panicked = running.await;
+                // The listeners now find their channels closed. The next listener starts a new task.
+                lock(&channels).take();
+            });
             Channels {
                 watchers: broadcast::Sender::new(WATCH_EVENTS),
                 topics: BTreeMap::new(),
@@ -216,12 +235,10 @@ impl Task {
                 self.send_changes();
             }
         }
-        // The listeners now find their channels closed. The next listener starts a new task.
-        self.channels.lock().expect(NOT_POISONED).take();
     }
 
     fn take(&mut self, commit: &Commit) {
-        let mut channels = self.channels.lock().expect(NOT_POISONED);
+        let mut channels = lock(&self.channels);
         let Some(channels) = channels.as_mut() else {
             return;
         };
@@ -265,7 +282,7 @@ impl Task {
         let changes = Changes::new(std::mem::take(&mut self.unsent), None);
         self.unsent_bytes = 0;
         let event = self.waiting.keep(group, Event::Changes(Arc::new(changes)));
-        if let Some(channels) = &*self.channels.lock().expect(NOT_POISONED) {
+        if let Some(channels) = &*lock(&self.channels) {
             let watchers = channels.watchers.send(event).unwrap_or(0);
             self.paused_until = Instant::now() + pause_for(watchers);
         }
@@ -275,7 +292,7 @@ impl Task {
         let Some(snapshot) = self.unsent_position.take() else {
             return;
         };
-        let channels = self.channels.lock().expect(NOT_POISONED);
+        let channels = lock(&self.channels);
         if let Some(channels) = channels.as_ref()
             && channels.watchers.receiver_count() > 0
             && let Some(position) = position_at(&self.positions, &snapshot)
@@ -299,7 +316,7 @@ impl Task {
     }
 
     fn beat(&mut self) {
-        let mut channels = self.channels.lock().expect(NOT_POISONED);
+        let mut channels = lock(&self.channels);
         let Some(channels) = channels.as_mut() else {
             return;
         };

@@ -15,7 +15,7 @@ use crate::{
         Caller, PositionError, Service, ServiceError,
         live::events::{ChangeItem, Changes, Event},
         live::feed::{Events, Place, change_item, message_item},
-        long_read,
+        long_read, places,
     },
     store::{DeltaBudget, Range, Snapshot, StoreError, list_within},
 };
@@ -98,6 +98,8 @@ pub struct Listener {
     missed: Missed,
     /// The first event to send.
     first: Option<Changes>,
+    /// A place from the first large page of missed changes until the last page is sent.
+    catching_up: Option<places::Place>,
     _place: Place,
 }
 
@@ -114,7 +116,7 @@ impl Service {
         if let Some(since) = &since {
             self.wait_for_position(&caller, since).await?;
         }
-        let place = self.feed.place()?;
+        let place = self.feed.place(&caller)?;
         let events = self.feed.watch(&self);
         let (sent, _) = self.checkpoints.now().await?;
         let subject = Subject::Everything(filter);
@@ -127,6 +129,7 @@ impl Service {
             events,
             is_live: false,
             first: None,
+            catching_up: None,
             _place: place,
         };
         // Read the first page now, so that a position that is too old is refused before anything is sent.
@@ -148,7 +151,7 @@ impl Service {
         if let Some(since) = &since {
             self.wait_for_position(&caller, since).await?;
         }
-        let place = self.feed.place()?;
+        let place = self.feed.place(&caller)?;
         let events = self.feed.listen(&self, &topic);
         let (sent, _) = self.checkpoints.now().await?;
         let missed = match (since, from) {
@@ -183,6 +186,7 @@ impl Service {
             events,
             is_live: false,
             first: None,
+            catching_up: None,
             _place: place,
         };
         if matches!(listener.missed, Missed::Nothing) {
@@ -277,16 +281,26 @@ impl Listener {
 
     /// Reads the next page of missed changes, if any are left.
     async fn read_missed(&mut self) -> Result<Option<Changes>, ServiceError> {
-        match mem::replace(&mut self.missed, Missed::Nothing) {
-            Missed::Nothing => Ok(None),
-            Missed::Changes(since) => self.read_changes(since).await.map(Some),
-            Missed::Messages(ids) => self.read_messages(ids).await.map(Some),
+        let page = match mem::replace(&mut self.missed, Missed::Nothing) {
+            Missed::Nothing => {
+                self.catching_up = None;
+                return Ok(None);
+            }
+            Missed::Changes(since) => self.read_changes(since).await?,
+            Missed::Messages(ids) => self.read_messages(ids).await?,
             Missed::Scan {
                 seen,
                 from,
                 exclusive,
-            } => self.scan(seen, from, exclusive).await.map(Some),
+            } => self.scan(seen, from, exclusive).await?,
+        };
+        if page.are_large() && self.catching_up.is_none() {
+            let detail = "too many listeners read missed changes at the moment; try again";
+            let place = self.service.feed.catching_up.take(&self.caller);
+            self.catching_up =
+                Some(place.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
         }
+        Ok(Some(page))
     }
 
     async fn read_changes(&mut self, since: Since) -> Result<Changes, ServiceError> {
