@@ -81,7 +81,7 @@ pub(super) struct Group {
     writes: VecDeque<Result<Write, ServiceError>>,
     /// Whether any of it changes data.
     has_changes: bool,
-    /// Whether the last read reached [`MAX_READ_BYTES`].
+    /// True if the last read reached [`MAX_READ_BYTES`].
     has_read_much: bool,
 }
 
