@@ -25,7 +25,7 @@ const lateWrite = { name: "GrapevineError", kind: "lease-not-held" };
 test("a leader that is cut off learns it, and writes nothing over what the next one wrote", async () => {
   const first = await client(link.url).leases.elect("café/1", "ann", { ttl: 3 });
   await first.client.kv.put("state", "ann");
-  const waiting = client().leases.elect("café/1", "bob", { ttl: 10 });
+  const waiting = client().leases.elect("café/1", "bob", { ttl: 3 });
   link.set("cut");
   await until(() => first.signal.aborted, "ann stops");
   const second = await waiting;
@@ -44,7 +44,7 @@ test("a leader that is cut off learns it, and writes nothing over what the next 
 });
 
 test("the waiting for a lease can end", async () => {
-  const held = await client().leases.elect("busy", "ann", { ttl: 60 });
+  const held = await client().leases.elect("busy", "ann", { ttl: 3 });
   const ending = new AbortController();
   const waiting = client().leases.elect("busy", "bob", { signal: ending.signal });
   ending.abort(new Error("enough"));
