@@ -38,6 +38,14 @@ const FOLDER: &str = "/web/";
 const PLACEHOLDER: &str = "/web/VERSION/";
 /// Stands for the links that let a browser load all modules at once, not one after the other as they import each other.
 const PRELOADS: &str = "<!-- preloads -->";
+/// The scripts that the page imports on demand, or never.
+const NOT_PRELOADED: [&str; 5] = [
+    "page/texts/",
+    "page/lazy_views/",
+    SERVICE_WORKER,
+    CLIENT,
+    "client/types.js",
+];
 
 /// Scripts and styles come from this node alone, and nothing runs that is written in the HTML. The page may ask other
 /// nodes, to go on when this one fails. `blob:` is for photos, which need an access token.
@@ -56,8 +64,8 @@ struct PageFiles;
 
 #[derive(Embed)]
 #[folder = "web/client/"]
-#[include = "client.js"]
-struct ClientFile;
+#[include = "*.js"]
+struct ClientFiles;
 
 /// The routes of the page. They are not part of the API, so its description does not have them.
 pub(super) fn routes() -> Router<Arc<HttpState>> {
@@ -87,7 +95,7 @@ pub(super) fn has(path: &str) -> bool {
 fn answer(name: &str, headers: &HeaderMap, wanted: Option<&str>) -> Answer {
     let file = match name.split_once('/') {
         Some(("page", name)) => PageFiles::get(name),
-        Some(("client", name)) => ClientFile::get(name),
+        Some(("client", name)) => ClientFiles::get(name),
         _ => None,
     };
     let file = file.ok_or_else(|| Problem::not_found(format!("the page has no file {name}")))?;
@@ -98,9 +106,10 @@ fn answer(name: &str, headers: &HeaderMap, wanted: Option<&str>) -> Answer {
             html.replace(PLACEHOLDER, &format!("{FOLDER}{version}/"))
                 .into()
         }
-        data if wanted.is_some() && media_type(name) == SCRIPT && !name.contains("/vendor/") => {
-            without_comments(&String::from_utf8_lossy(&data)).into()
-        }
+        // At `/client.js`, the modules are not beside the file that imports them.
+        data if name == CLIENT => String::from_utf8_lossy(&data)
+            .replace("from \"./", &format!("from \"{FOLDER}{version}/client/"))
+            .into(),
         Cow::Borrowed(data) => Bytes::from_static(data),
         Cow::Owned(data) => data.into(),
     };
@@ -125,32 +134,15 @@ fn answer(name: &str, headers: &HeaderMap, wanted: Option<&str>) -> Answer {
     Ok(response)
 }
 
-/// Returns the links for the modules that every visit needs: all but the texts, of which it needs one language.
+/// Returns the links for the modules that every visit needs.
 fn preloads() -> String {
-    let is_script = |name: &str| name.rsplit_once('.').is_some_and(|(_, end)| end == "js");
-    let is_needed = |name: &str| is_script(name) && !name.starts_with("texts/");
-    let modules =
-        PageFiles::iter().filter(|name| is_needed(name) && !SERVICE_WORKER.ends_with(&**name));
-    let modules = modules.map(|name| format!("page/{name}"));
-    let links = modules
-        .chain([CLIENT.to_owned()])
-        .map(|name| format!("<link rel=\"modulepreload\" href=\"{PLACEHOLDER}{name}\" />"));
-    links.collect()
-}
-
-/// Empties the lines of a script that are only comments, which are a fifth of what a browser would load. The other lines
-/// keep their numbers. No text in a script has a line that begins like a comment.
-fn without_comments(script: &str) -> String {
-    let mut is_inside = false;
-    let lines = script.lines().map(|line| {
-        let text = line.trim_start();
-        let (begins, ends) = (text.starts_with("/*"), text.ends_with("*/"));
-        let is_comment =
-            is_inside || text.starts_with("//") || (begins && (ends || !text.contains("*/")));
-        is_inside = (is_inside || begins) && !text.contains("*/");
-        if is_comment { "" } else { line }
-    });
-    lines.collect::<Vec<_>>().join("\n")
+    let page = PageFiles::iter().map(|name| format!("page/{name}"));
+    let client = ClientFiles::iter().map(|name| format!("client/{name}"));
+    page.chain(client)
+        .filter(|name| media_type(name) == SCRIPT)
+        .filter(|name| !NOT_PRELOADED.iter().any(|prefix| name.starts_with(prefix)))
+        .map(|name| format!("<link rel=\"modulepreload\" href=\"{PLACEHOLDER}{name}\" />"))
+        .collect()
 }
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -193,7 +185,7 @@ fn version(is_new_visit: bool) -> String {
 fn hash_files() -> String {
     let mut hasher = blake3::Hasher::new();
     let page = PageFiles::iter().filter_map(|name| PageFiles::get(&name));
-    let client = ClientFile::iter().filter_map(|name| ClientFile::get(&name));
+    let client = ClientFiles::iter().filter_map(|name| ClientFiles::get(&name));
     for file in page.chain(client) {
         hasher.update(&file.metadata.sha256_hash());
     }

@@ -1,31 +1,26 @@
 // The frame of the page: the parts to choose from, the state of the connection, and the chosen part.
-import { GrapevineError } from "../client/client.js";
+import { GrapevineError } from "../client/error.js";
 import { copy, grapevine, isUnreachable, mayOpen, readStatus } from "./data.js";
 import { t } from "./texts.js";
 import { describe, Failure, go, html, Icon, link, Overlay, tell, useCopyState, useData, useRoute } from "./ui.js";
 import { useEffect } from "./vendor/hooks.js";
-import { Access } from "./views/access.js";
 import { DATA } from "./views/browser.js";
-import { ClusterView } from "./views/cluster.js";
 import { Contacts } from "./views/contacts.js";
-import { Counters } from "./views/counters.js";
 import { DropTarget } from "./views/import.js";
-import { Keys } from "./views/keys.js";
-import { Maps } from "./views/maps.js";
 import { Offline } from "./views/offline.js";
-import { Sets } from "./views/sets.js";
 import { SignIn } from "./views/sign_in.js";
-import { Topics } from "./views/topics.js";
 
+/** The paths of the modules that the first paint does not wait for. @type {string[]} */
+export const lazyModules = [];
 const VIEWS = {
   contacts: Contacts,
-  counters: Counters,
-  keys: Keys,
-  maps: Maps,
-  sets: Sets,
-  topics: Topics,
-  cluster: ClusterView,
-  access: Access,
+  counters: lazy("counters"),
+  keys: lazy("keys"),
+  maps: lazy("maps"),
+  sets: lazy("sets"),
+  topics: lazy("topics"),
+  cluster: lazy("cluster"),
+  access: lazy("access"),
   offline: Offline,
 };
 /** The parts of the page, with their views. */
@@ -79,6 +74,16 @@ export function App() {
     <${DropTarget} />
     <${Overlay} />
   `;
+}
+
+/** Returns a view that loads its module when it is opened. @param {string} name */
+function lazy(name) {
+  const { pathname } = new URL(`lazy_views/${name}.js`, import.meta.url);
+  lazyModules.push(pathname);
+  return (/** @type {object} */ properties) => {
+    const { data, error } = useData(() => import(pathname), [], { isLive: false });
+    return data ? html`<${data.default} ...${properties} />` : html`<${Failure} error=${error} />`;
+  };
 }
 
 /** Says in words whether a node can be reached, and what waits. @param {{ node?: string, isLost: boolean }} properties */

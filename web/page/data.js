@@ -1,5 +1,8 @@
 // The data of the page: from a node if one answers, otherwise from the copy in this browser.
-import { applyEdit, Grapevine, GrapevineError, LocalCopy } from "../client/client.js";
+import { applyEdit } from "../client/edits.js";
+import { GrapevineError } from "../client/error.js";
+import { Grapevine } from "../client/grapevine.js";
+import { LocalCopy } from "../client/local_copy.js";
 import { language } from "./texts.js";
 
 /** @typedef {import("../client/client.js").Contact} Contact */

@@ -1,5 +1,5 @@
 // Starts the page.
-import { App } from "./app.js";
+import { App, lazyModules } from "./app.js";
 import { open } from "./data.js";
 import { LANGUAGES, language } from "./texts.js";
 import { html } from "./ui.js";
@@ -8,11 +8,12 @@ import { render } from "./vendor/preact.js";
 document.documentElement.lang = language;
 await open();
 render(html`<${App} />`, document.body);
-keepForOffline().catch(() => {});
+// Without a service worker, the page loads the other views now, while its node can be reached.
+keepForOffline().catch(() => Promise.allSettled(lazyModules.map((path) => import(path))));
 
 /** Gives the files of this page to the service worker, so that the page opens without a network. */
 async function keepForOffline() {
-  if (!navigator.serviceWorker) return;
+  if (!navigator.serviceWorker) throw new Error("this page cannot have a service worker");
   const worker = "/service-worker.js";
   /** @type {any} */
   const types = /** @type {any} */ (globalThis).trustedTypes;
@@ -21,7 +22,7 @@ async function keepForOffline() {
   const { active } = await navigator.serviceWorker.ready;
   const loaded = performance.getEntriesByType("resource").map(({ name }) => new URL(name).pathname);
   const texts = Object.keys(LANGUAGES).map((id) => new URL(`texts/${id}.js`, import.meta.url).pathname);
-  const files = [...loaded.filter((name) => name.startsWith("/web/")), ...texts];
+  const files = [...loaded.filter((name) => name.startsWith("/web/")), ...texts, ...lazyModules];
   const [, , version] = new URL(import.meta.url).pathname.split("/");
   active?.postMessage({ version, files: ["/", ...new Set(files)] });
 }

@@ -1,6 +1,7 @@
 // The parts that every view is made of.
 
-import { GrapevineError, gathered } from "../client/client.js";
+import { GrapevineError } from "../client/error.js";
+import { throttle } from "../client/util.js";
 import { changes, copy, viewOf } from "./data.js";
 import { formatAgo, formatTime, t } from "./texts.js";
 import { useCallback, useEffect, useRef, useState } from "./vendor/hooks.js";
@@ -107,7 +108,7 @@ export function useData(load, inputs, { everyMs, isLive = true } = {}) {
 /** Calls `act` soon after data has changed, here or on a node. Returns a function that ends this. @param {() => void} act */
 export function onChange(act) {
   let isWanted = true;
-  const settle = gathered(() => isWanted && act(), SETTLE_MS);
+  const settle = throttle(() => isWanted && act(), SETTLE_MS);
   changes.addEventListener("change", settle);
   return () => {
     isWanted = false;

@@ -165,8 +165,14 @@ async fn the_page_and_its_files_need_no_token_and_run_only_scripts_of_the_node()
 #[tokio::test]
 async fn the_client_is_sent_compressed_and_once() {
     let world = World::of(1).await;
+    let entry = send(world.ask(0, "", "GET", "/client.js")).await;
+    let entry = entry.text().await.expect("a script is text");
+    let path = entry
+        .split('"')
+        .find(|text| text.ends_with("/grapevine.js"));
+    let path = path.expect("the client imports its main module");
     let read = async |name: &str, value: &str| {
-        let request = world.ask(0, "", "GET", "/client.js").header(name, value);
+        let request = world.ask(0, "", "GET", path).header(name, value);
         send(request).await
     };
     let plain = read("accept-encoding", "identity").await;
@@ -179,7 +185,7 @@ async fn the_client_is_sent_compressed_and_once() {
     let [plain, gzip] = [plain, gzip].map(|bytes| bytes.expect("the answer is complete").len());
     assert!(gzip * 2 < plain, "{gzip} of {plain}");
     let again = world
-        .ask(0, "", "GET", "/client.js")
+        .ask(0, "", "GET", path)
         .header("accept-encoding", "gzip");
     let again = send(again.header("if-none-match", tag)).await;
     assert_eq!(again.status().as_u16(), 304);

@@ -1,5 +1,5 @@
 // The form for a new contact, and for an edit of one. An edit sends only what the person changed, so edits of others stay.
-import { uuid } from "../../client/client.js";
+import { uuid } from "../../client/util.js";
 import { edit } from "../data.js";
 import { t } from "../texts.js";
 import { Failure, go, html, IconButton, link, useAction } from "../ui.js";

@@ -38,8 +38,8 @@ export function Offline() {
       html`<h2>${t.offline.outcomes}</h2>
         <ul class="cards">
           ${outcomes.map(
-            ({ place, edit, status, later, why }) =>
-              html`<li class="card" key=${place}>
+            ({ seq, edit, status, later, why }) =>
+              html`<li class="card" key=${seq}>
                 <p class="what"><${What} edit=${edit} /></p>
                 <p>${later ? t.offline.later : t.offline[/** @type {"lost"} */ (status)]} ${why}</p>
                 ${later?.map(
@@ -50,7 +50,7 @@ export function Offline() {
                 )}
                 <div class="actions">
                   ${edit.collection === "contacts" && html`<a class="button" href=${link("contacts", "id", edit.key)}>${t.contacts.details}</a>`}
-                  <button type="button" onClick=${() => copy?.forget(place)}>${t.offline.understood}</button>
+                  <button type="button" onClick=${() => copy?.forget(seq)}>${t.offline.understood}</button>
                 </div>
               </li>`,
           )}
@@ -61,11 +61,11 @@ export function Offline() {
     <ul class="cards">
       ${edits.map(
         (edit) =>
-          html`<li class="card" key=${edit.place}>
+          html`<li class="card" key=${edit.seq}>
             <p>
               <${What} edit=${edit} /> <span class="muted"><${Ago} at=${edit.at} /></span>
             </p>
-            <button type="button" class="link" onClick=${() => copy?.drop(edit.place)}>${t.common.discard}</button>
+            <button type="button" class="link" onClick=${() => copy?.drop(edit.seq)}>${t.common.discard}</button>
           </li>`,
       )}
     </ul>

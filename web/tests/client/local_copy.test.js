@@ -96,7 +96,7 @@ test("an edit that lost against a later one is told, and stays as a conflict", a
     items.map(({ field, value }) => [field, value]),
     [["title", "Captain"]],
   );
-  await copy.forget(outcome.place);
+  await copy.forget(outcome.seq);
   assert.deepEqual(await copy.outcomes(), []);
 });
 

@@ -2,13 +2,13 @@
 import { grapevine, list, mayWrite, now } from "../data.js";
 import { formatNumber, t } from "../texts.js";
 import { ask, Failure, go, html, useAction, useData } from "../ui.js";
-import { Browser } from "./browser.js";
-import { CountButtons } from "./count_buttons.js";
+import { Browser } from "../views/browser.js";
+import { CountButtons } from "../views/count_buttons.js";
 
 /** @typedef {import("../../client/client.js").Counter} Counter */
 
 /** @param {{ route: string[] }} properties */
-export function Counters({ route }) {
+export default function Counters({ route }) {
   const read = (/** @type {string} */ prefix, /** @type {string | null} */ cursor) =>
     list(
       () => grapevine.counters.list({ prefix, cursor, limit: 500 }),

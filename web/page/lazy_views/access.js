@@ -7,7 +7,7 @@ import { useState } from "../vendor/hooks.js";
 const ROLES = /** @type {const} */ (["read", "add", "write", "admin"]);
 const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets", "topics"];
 
-export function Access() {
+export default function Access() {
   const { data, error, reload } = useData(() => grapevine.tokens.list({ limit: 1_000 }), []);
   const [secret, setSecret] = useState("");
   const { run, error: failure } = useAction();

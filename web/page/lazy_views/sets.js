@@ -3,7 +3,7 @@ import { copy, grapevine, isUnreachable, list, mayWrite, now } from "../data.js"
 import { formatNumber, t } from "../texts.js";
 import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
 import { useState } from "../vendor/hooks.js";
-import { Browser } from "./browser.js";
+import { Browser } from "../views/browser.js";
 
 /** @typedef {import("../../client/client.js").SetMember} Member */
 
@@ -11,7 +11,7 @@ import { Browser } from "./browser.js";
 const STEP = 500;
 
 /** @param {{ route: string[] }} properties */
-export function Sets({ route }) {
+export default function Sets({ route }) {
   const read = (/** @type {string} */ prefix, /** @type {string | null} */ cursor) =>
     list(
       () => grapevine.sets.list({ prefix, cursor, limit: 500 }),

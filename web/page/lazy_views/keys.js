@@ -3,8 +3,8 @@ import { copy, grapevine, isUnreachable, list, mayWrite, now, saveFile } from ".
 import { formatNumber, formatSize, t } from "../texts.js";
 import { Ago, ask, Failure, go, html, link, tell, useAction, useData } from "../ui.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
-import { Browser } from "./browser.js";
-import { CountButtons } from "./count_buttons.js";
+import { Browser } from "../views/browser.js";
+import { CountButtons } from "../views/count_buttons.js";
 
 /** @typedef {import("../../client/client.js").KeyEntry} KeyEntry */
 
@@ -17,7 +17,7 @@ const IMAGE = /^image\/(png|jpeg|gif|webp|avif|svg\+xml)/;
 const NUMBER = /^-?\d{1,19}$/;
 
 /** @param {{ route: string[] }} properties */
-export function Keys({ route }) {
+export default function Keys({ route }) {
   const read = (/** @type {string} */ prefix, /** @type {string | null} */ cursor) =>
     list(
       () => grapevine.kv.list({ prefix, cursor, limit: 500 }),

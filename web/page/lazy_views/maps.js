@@ -3,8 +3,8 @@ import { edit, grapevine, list, mayWrite } from "../data.js";
 import { t } from "../texts.js";
 import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
 import { useEffect, useState } from "../vendor/hooks.js";
-import { Browser } from "./browser.js";
-import { Choice } from "./conflicts.js";
+import { Browser } from "../views/browser.js";
+import { Choice } from "../views/conflicts.js";
 
 /** @typedef {import("../../client/client.js").MapEntry} MapEntry */
 
@@ -19,7 +19,7 @@ function read(prefix, cursor, limit = 500) {
 }
 
 /** @param {{ route: string[] }} properties */
-export function Maps({ route }) {
+export default function Maps({ route }) {
   return html`<${Browser}
     ...${{ name: "maps", route, read, Item: MapView }}
     idOf=${(/** @type {MapEntry} */ map) => map.key}

@@ -3,7 +3,7 @@ import { grapevine, mayWrite } from "../data.js";
 import { t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, IconButton, useAction } from "../ui.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
-import { Browser } from "./browser.js";
+import { Browser } from "../views/browser.js";
 
 /** @typedef {import("../../client/client.js").Message} Message */
 
@@ -13,7 +13,7 @@ const PAGE_SIZE = 100;
 const MAX_MESSAGES = 5_000;
 
 /** @param {{ route: string[] }} properties */
-export function Topics({ route }) {
+export default function Topics({ route }) {
   const read = async (/** @type {string} */ prefix, /** @type {string | null} */ cursor) => {
     const { items, next } = await grapevine.topics.list({ cursor, limit: 500 });
     return { items: items.filter((item) => item.topic.startsWith(prefix)), next };

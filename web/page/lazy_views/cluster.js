@@ -1,5 +1,5 @@
 // The cluster: whether all nodes have the same data, and what is wrong if not. It follows changes by itself.
-import { Grapevine } from "../../client/client.js";
+import { Grapevine } from "../../client/grapevine.js";
 import { grapevine, mayManage } from "../data.js";
 import { formatAgo, formatDuration, formatNumber, formatSize, t } from "../texts.js";
 import { Ago, ask, Failure, html, useAction, useData } from "../ui.js";
@@ -12,7 +12,7 @@ const REFRESH_MS = 2_000;
 /** Only then, other nodes answer this page. */
 const IS_LOCAL = /^(localhost$|127\.|\[::1\])/.test(location.hostname);
 
-export function ClusterView() {
+export default function ClusterView() {
   const { data, error, reload } = useData(() => grapevine.cluster.status(), [], { everyMs: REFRESH_MS });
   const { run, error: failure } = useAction();
   if (!data) return html`<div class="page"><${Failure} error=${error} /></div>`;

@@ -1,0 +1,199 @@
+// The operations on members, access tokens and leases.
+import { GrapevineError } from "./error.js";
+import { idempotent, MIN_BACKOFF_MS, path, sleep } from "./util.js";
+
+/** @import { Grapevine } from "./grapevine.js" */
+/** @import { AccessToken, ClusterStatus, Lease, Page, Paging } from "./types.js" */
+
+/** The nodes. */
+export class Cluster {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /** @returns {Promise<ClusterStatus>} */
+  status() {
+    return this.#client.request("GET", "/v1/cluster");
+  }
+  /** Removes a member that will not come back. @param {string} replica @returns {Promise<void>} */
+  remove(replica) {
+    return this.#client.request("DELETE", path("cluster", "members", replica));
+  }
+}
+
+/** Access tokens. */
+export class Tokens {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /** @param {Paging} [query] @returns {Promise<Page<AccessToken>>} */
+  list(query) {
+    return this.#client.request("GET", "/v1/tokens", { query });
+  }
+  /** The token of this client: it says what the client may do. @returns {Promise<AccessToken>} */
+  own() {
+    return this.#client.request("GET", "/v1/tokens/self");
+  }
+  /**
+   * The response is the only one that has the secret, as `token`.
+   * @param {{ name?: string, role: string, collection?: string, prefix?: string, key?: string,
+   *   expires_in?: number }} draft
+   * @returns {Promise<AccessToken & { token: string }>}
+   */
+  create(draft) {
+    return this.#client.request("POST", "/v1/tokens", { json: draft });
+  }
+  /**
+   * Creates the first token. From then on, every request needs one.
+   * @returns {Promise<AccessToken & { token: string }>}
+   */
+  createFirst() {
+    return this.#client.request("POST", "/v1/tokens/first");
+  }
+  /** @param {string} id @returns {Promise<void>} */
+  revoke(id) {
+    return this.#client.request("DELETE", path("tokens", id));
+  }
+}
+
+/**
+ * Leases: one holder at a time, in the whole cluster. Somebody has to name the voters of the
+ * cluster once.
+ */
+export class Leases {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /** @param {Paging & { prefix?: string }} [query] @returns {Promise<Page<Lease>>} */
+  list(query) {
+    return this.#client.request("GET", "/v1/leases", { query });
+  }
+  /**
+   * Fails with the kind `not-found` if nobody holds the lease.
+   * @param {string} name
+   * @returns {Promise<Lease>}
+   */
+  get(name) {
+    return this.#client.request("GET", path("leases", name));
+  }
+  /**
+   * Acquires a lease for `ttl` seconds. Waits at most `wait` seconds while somebody else has it.
+   * @param {string} name
+   * @param {string} holder
+   * @param {{ ttl?: number, wait?: number, signal?: AbortSignal }} [options]
+   * @returns {Promise<Lease>}
+   */
+  acquire(name, holder, { ttl = 15, wait = 0, signal } = {}) {
+    const timeoutMs = (wait + 10) * 1_000;
+    return this.#client.request("POST", path("leases", name, "acquire"), {
+      json: { holder, ttl, wait },
+      ...idempotent(),
+      timeoutMs,
+      signal,
+    });
+  }
+  /**
+   * Gives a lease its full time again, from before this call.
+   * @param {Lease} lease
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<Lease>}
+   */
+  renew({ name, token, ttl }, signal) {
+    const call = { json: { token }, repeatable: true, timeoutMs: (ttl * 1_000) / 6, signal };
+    return this.#client.request("POST", path("leases", name, "renew"), call);
+  }
+  /** @param {Pick<Lease, "name" | "token">} lease @returns {Promise<void>} */
+  release({ name, token }) {
+    return this.#client.request("POST", path("leases", name, "release"), {
+      json: { token },
+      repeatable: true,
+    });
+  }
+  /**
+   * Waits until `holder` has the lease, and renews it from then on.
+   * @param {string} name
+   * @param {string} holder
+   * @param {{ ttl?: number, signal?: AbortSignal }} [options] `signal` ends the waiting.
+   * @returns {Promise<Leadership>}
+   */
+  async elect(name, holder, { ttl = 15, signal } = {}) {
+    for (;;) {
+      try {
+        const lease = await this.acquire(name, holder, { ttl, wait: 60, signal });
+        // The time of the lease began at an unknown moment of the request.
+        const renewed = performance.now();
+        await this.renew(lease, signal);
+        return new Leadership(this.#client, lease, renewed);
+      } catch (error) {
+        if (
+          !(error instanceof GrapevineError) ||
+          !(error.isTemporary || error.kind === "lease-not-held")
+        )
+          throw error;
+        if (error.isTemporary) await sleep(MIN_BACKOFF_MS, signal);
+      }
+    }
+  }
+}
+
+/** A lease that is held, and renewed in the background. */
+export class Leadership {
+  #leases;
+  #controller = new AbortController();
+
+  /**
+   * @param {Grapevine} client
+   * @param {Lease} lease
+   * @param {number} renewed When the lease was renewed last.
+   */
+  constructor(client, lease, renewed) {
+    this.#leases = client.leases;
+    this.lease = lease;
+    /** Writes key-values and maps as the holder of the lease. */
+    this.client = client.underLease(lease);
+    /** Aborted when you have to stop: the lease is lost, or released. */
+    this.signal = this.#controller.signal;
+    this.#renew(renewed).catch((error) => this.#controller.abort(error));
+  }
+
+  /** Releases the lease, so that the next one gets it at once. */
+  async resign() {
+    this.#controller.abort(new Error("the lease was released"));
+    await this.#leases.release(this.lease);
+  }
+
+  /** Renews the lease until it is lost. @param {number} renewed */
+  async #renew(renewed) {
+    const ttlMs = this.lease.ttl * 1_000;
+    while (!this.signal.aborted) {
+      const lost = () =>
+        this.#controller.abort(new Error("the lease could not be renewed in time"));
+      // A third of the time is left to stop the work.
+      const timer = setTimeout(lost, renewed + (ttlMs * 2) / 3 - performance.now());
+      try {
+        await sleep(renewed + ttlMs / 3 - performance.now(), this.signal);
+        renewed = await this.#renewOnce();
+      } finally {
+        clearTimeout(timer);
+      }
+    }
+  }
+
+  /** Returns when the renewal was sent. @returns {Promise<number>} */
+  async #renewOnce() {
+    for (;;) {
+      const sent = performance.now();
+      try {
+        await this.#leases.renew(this.lease, this.signal);
+        return sent;
+      } catch (error) {
+        if (!(error instanceof GrapevineError) || !error.isTemporary) throw error;
+      }
+    }
+  }
+}

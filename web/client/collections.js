@@ -1,0 +1,523 @@
+// The operations on contacts, counters, key-values, maps, sets and topics.
+import { GrapevineError, problemError } from "./error.js";
+import { lines, Subscription } from "./subscription.js";
+import { idempotent, path, setBounded } from "./util.js";
+
+/** @import { Grapevine } from "./grapevine.js" */
+/** @import { CardReport, Conflict, Contact, ContactChange, Counter } from "./types.js" */
+/** @import { Duplicates, Fields, ImportCounts, KeyEntry, LostField } from "./types.js" */
+/** @import { MapEntry, Message, Page, Paging, SetMember } from "./types.js" */
+/** @import { SubscriptionOptions, Tally, TopicSettings } from "./types.js" */
+
+/** The address book. */
+export class Contacts {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /**
+   * @param {Paging & { q?: string, group?: string, sort?: "name" | "family" | "given",
+   *   locale?: string, fields?: string }} [query]
+   * @returns {Promise<Page<Contact>>}
+   */
+  list(query) {
+    return this.#client.request("GET", "/v1/contacts", { query });
+  }
+  /** @param {string} id @returns {Promise<Contact>} */
+  get(id) {
+    return this.#client.request("GET", path("contacts", id));
+  }
+  /** @param {Partial<Contact>} contact @returns {Promise<Contact>} */
+  create(contact) {
+    return this.#client.request("POST", "/v1/contacts", { json: contact, ...idempotent() });
+  }
+  /** @param {string} id @param {Partial<Contact>} contact @returns {Promise<Contact>} */
+  put(id, contact) {
+    return this.#client.request("PUT", path("contacts", id), { json: contact });
+  }
+  /**
+   * Changes some fields. An array replaces the whole array.
+   * @param {string} id
+   * @param {Partial<Contact>} patch
+   * @returns {Promise<Contact>}
+   */
+  patch(id, patch) {
+    return this.#client.request("PATCH", path("contacts", id), { json: patch });
+  }
+  /** @param {string} id @returns {Promise<void>} */
+  delete(id) {
+    return this.#client.request("DELETE", path("contacts", id));
+  }
+  /** @param {string} id @returns {Promise<Blob>} */
+  async photo(id) {
+    return (await this.#client.request("GET", path("contacts", id, "photo"))).blob();
+  }
+  /** @param {string} id @param {Blob} image @returns {Promise<void>} */
+  setPhoto(id, image) {
+    return this.#client.request("PUT", path("contacts", id, "photo"), {
+      body: image,
+      headers: { "Content-Type": image.type },
+    });
+  }
+  /** @param {string} id @returns {Promise<void>} */
+  deletePhoto(id) {
+    return this.#client.request("DELETE", path("contacts", id, "photo"));
+  }
+  /**
+   * The changes that the responding node remembers, the newest first.
+   * @param {string} id
+   * @param {Paging} [query]
+   * @returns {Promise<Page<ContactChange>>}
+   */
+  history(id, query) {
+    return this.#client.request("GET", path("contacts", id, "history"), { query });
+  }
+  /** Takes back the newest change. @param {string} id @returns {Promise<Contact>} */
+  undo(id) {
+    return this.#client.request("POST", path("contacts", id, "undo"));
+  }
+  /** Brings a deleted contact back. @param {string} id @returns {Promise<Contact>} */
+  restore(id) {
+    return this.#client.request("POST", path("contacts", id, "restore"), { repeatable: true });
+  }
+  /**
+   * The conflicts of a contact, or of all.
+   * @param {string} [id]
+   * @param {Paging} [query]
+   * @returns {Promise<Page<Conflict>>}
+   */
+  conflicts(id, query) {
+    return this.#client.request(
+      "GET",
+      id === undefined ? "/v1/conflicts" : path("contacts", id, "conflicts"),
+      { query },
+    );
+  }
+  /**
+   * Shows the value of a conflict, and settles the field.
+   * @param {string} id
+   * @param {string} conflict
+   * @returns {Promise<Contact>}
+   */
+  choose(id, conflict) {
+    return this.#client.request("POST", path("contacts", id, "conflicts", conflict, "choose"));
+  }
+  /**
+   * Keeps the visible value, and settles the field.
+   * @param {string} id
+   * @param {string} conflict
+   * @returns {Promise<Contact>}
+   */
+  dismiss(id, conflict) {
+    return this.#client.request("POST", path("contacts", id, "conflicts", conflict, "dismiss"));
+  }
+  /**
+   * Groups of contacts that may be the same person.
+   * @param {Paging} [query]
+   * @returns {Promise<Page<Duplicates>>}
+   */
+  duplicates(query) {
+    return this.#client.request("GET", "/v1/contacts/duplicates", { query });
+  }
+  /**
+   * Merges the contact `other` into the contact `id`.
+   * @param {string} id
+   * @param {string} other
+   * @returns {Promise<Contact>}
+   */
+  merge(id, other) {
+    return this.#client.request("POST", path("contacts", id, "merge", other), { repeatable: true });
+  }
+  /**
+   * Imports a file of contacts. The same file again changes nothing, so a failed import can be
+   * repeated.
+   * @param {Blob | string} file
+   * @param {{ type: "text/vcard" | "text/csv" | (string & {}), map?: string,
+   *   onCard?: (card: CardReport) => void, signal?: AbortSignal }} options
+   * @returns {Promise<ImportCounts>}
+   */
+  async import(file, { type, map, onCard = () => {}, signal }) {
+    const headers = { "Content-Type": type, Accept: "application/x-ndjson" };
+    const call = {
+      body: file,
+      headers,
+      query: { map },
+      signal,
+      timeoutMs: 3_600_000,
+      repeatable: true,
+    };
+    const response = await this.#client.open("POST", "/v1/contacts/import", call);
+    for await (const line of lines(response, signal)) {
+      const report = line && JSON.parse(line);
+      if (report?.problem && report.summary) throw problemError(response.url, report.problem);
+      if (report?.summary) return report.summary;
+      if (report) onCard(report);
+    }
+    throw new GrapevineError("the import stopped; send the file again", {
+      kind: "unreachable",
+      mayHaveHappened: true,
+    });
+  }
+  /**
+   * @param {{ format?: "vcard3" | "vcard4" | "csv", group?: string, q?: string }} [query]
+   * @returns {Promise<Response>}
+   */
+  export(query) {
+    return this.#client.open("GET", "/v1/contacts/export", { query });
+  }
+}
+
+/** Counters that every node can change at any time. */
+export class Counters {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /** @param {Paging & { prefix?: string }} [query] @returns {Promise<Page<Counter>>} */
+  list(query) {
+    return this.#client.request("GET", "/v1/counters", { query });
+  }
+  /** @param {string} name @returns {Promise<Counter>} */
+  get(name) {
+    return this.#client.request("GET", path("counters", name));
+  }
+  /**
+   * Adds to a counter. The client sends this once, to a node that has just responded. To be able to
+   * repeat it, give it a `key`: the same key counts once. Use `uuid()` for it, because a counter
+   * remembers other keys for ever.
+   * @param {string} name
+   * @param {number | bigint} [by]
+   * @param {{ key?: string }} [options]
+   * @returns {Promise<Counter>}
+   */
+  increment(name, by = 1, { key } = {}) {
+    return this.#count(name, "increment", by, key);
+  }
+  /**
+   * Subtracts from a counter: see `increment`.
+   * @param {string} name
+   * @param {number | bigint} [by]
+   * @param {{ key?: string }} [options]
+   * @returns {Promise<Counter>}
+   */
+  decrement(name, by = 1, { key } = {}) {
+    return this.#count(name, "decrement", by, key);
+  }
+  /**
+   * @param {string} name
+   * @param {string} op
+   * @param {number | bigint} by
+   * @param {string} [key]
+   * @returns {Promise<Counter>}
+   */
+  #count(name, op, by, key) {
+    // `JSON.stringify` takes no `bigint`.
+    const call = { body: `{"by":${by}}`, repeatable: key !== undefined };
+    const headers = { "Content-Type": "application/json", ...(key && idempotent(key).headers) };
+    return this.#client.request("POST", path("counters", name, op), { ...call, headers });
+  }
+  /** @param {string} name @returns {Promise<Counter>} */
+  reset(name) {
+    return this.#client.request("POST", path("counters", name, "reset"));
+  }
+  /** @param {string} name @returns {Promise<void>} */
+  delete(name) {
+    return this.#client.request("DELETE", path("counters", name), { repeatable: false });
+  }
+  /**
+   * The counts that devices reported.
+   * @param {string} name
+   * @param {Paging} [query]
+   * @returns {Promise<Page<Tally>>}
+   */
+  tallies(name, query) {
+    return this.#client.request("GET", path("counters", name, "tallies"), { query });
+  }
+  /**
+   * Reports the absolute count of a device. It is safe to repeat.
+   * @param {string} name
+   * @param {string} writer
+   * @param {number} value
+   * @returns {Promise<Tally>}
+   */
+  tally(name, writer, value) {
+    return this.#client.request("PUT", path("counters", name, "tallies", writer), {
+      json: { value },
+    });
+  }
+}
+
+/** Values of any type under keys. */
+export class KeyValues {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /** @param {Paging & { prefix?: string }} [query] @returns {Promise<Page<KeyEntry>>} */
+  list(query) {
+    return this.#client.request("GET", "/v1/kv", { query });
+  }
+  /**
+   * Returns a value as a `Response`, with `text()`, `json()` and `blob()`; or undefined if there is
+   * none.
+   * @param {string} key
+   * @returns {Promise<Response | undefined>}
+   */
+  get(key) {
+    return ifFound(this.#client.open("GET", path("kv", key)));
+  }
+  /**
+   * Stores a value. `ttl` is its lifetime in seconds.
+   * @param {string} key
+   * @param {string | Blob | BufferSource} value
+   * @param {{ type?: string, ttl?: number }} [options]
+   * @returns {Promise<void>}
+   */
+  put(key, value, { type, ttl } = {}) {
+    const defaultType =
+      typeof value === "string"
+        ? "text/plain; charset=utf-8"
+        : value instanceof Blob
+          ? value.type
+          : "";
+    const headers = { "Content-Type": type || defaultType || "application/octet-stream" };
+    return this.#client.request("PUT", path("kv", key), { body: value, headers, query: { ttl } });
+  }
+  /**
+   * Adds to a value that is a whole number. `by` may be negative. The client sends this once.
+   * @param {string} key
+   * @param {number} [by]
+   * @returns {Promise<{ key: string, value: number | bigint }>}
+   */
+  add(key, by = 1) {
+    return this.#client.request("POST", path("kv", key), { json: { by } });
+  }
+  /** @param {string} key @returns {Promise<void>} */
+  delete(key) {
+    return this.#client.request("DELETE", path("kv", key));
+  }
+}
+
+/** Maps: JSON objects whose fields merge one by one. */
+export class Maps {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /** @param {Paging & { prefix?: string }} [query] @returns {Promise<Page<MapEntry>>} */
+  list(query) {
+    return this.#client.request("GET", "/v1/maps", { query });
+  }
+  /**
+   * Returns the fields, or undefined if there is no such map.
+   * @param {string} key
+   * @returns {Promise<Fields | undefined>}
+   */
+  get(key) {
+    return ifFound(this.#client.request("GET", path("maps", key)));
+  }
+  /**
+   * Replaces all fields. `ttl` is the lifetime in seconds.
+   * @param {string} key
+   * @param {Fields} fields
+   * @param {{ ttl?: number }} [options]
+   * @returns {Promise<Fields>}
+   */
+  put(key, fields, { ttl } = {}) {
+    return this.#client.request("PUT", path("maps", key), { json: fields, query: { ttl } });
+  }
+  /**
+   * Changes some fields; `null` deletes one. Returns all fields.
+   * @param {string} key
+   * @param {Fields} patch
+   * @returns {Promise<Fields>}
+   */
+  patch(key, patch) {
+    return this.#client.request("PATCH", path("maps", key), { json: patch });
+  }
+  /**
+   * Sets one field, and settles its conflicts.
+   * @param {string} key
+   * @param {string} field
+   * @param {unknown} value
+   * @returns {Promise<any>}
+   */
+  set(key, field, value) {
+    return this.#client.request("PUT", path("maps", key, "fields", field), { json: value });
+  }
+  /**
+   * Adds to a field that is a whole number. `by` may be negative. The client sends this once.
+   * @param {string} key
+   * @param {string} field
+   * @param {number} [by]
+   * @returns {Promise<{ key: string, field: string, value: number | bigint }>}
+   */
+  add(key, field, by = 1) {
+    return this.#client.request("POST", path("maps", key, "fields", field, "increment"), {
+      json: { by },
+    });
+  }
+  /** @param {string} key @returns {Promise<void>} */
+  delete(key) {
+    return this.#client.request("DELETE", path("maps", key));
+  }
+  /** @param {string} key @returns {Promise<Page<LostField>>} */
+  conflicts(key) {
+    return this.#client.request("GET", path("maps", key, "conflicts"));
+  }
+}
+
+/** Sets of members, which every node can add and remove at any time. */
+export class Sets {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /**
+   * @param {Paging & { prefix?: string }} [query]
+   * @returns {Promise<Page<{ key: string, size: number }>>}
+   */
+  list(query) {
+    return this.#client.request("GET", "/v1/sets", { query });
+  }
+  /** @param {string} key @returns {Promise<{ key: string, size: number }>} */
+  get(key) {
+    return this.#client.request("GET", path("sets", key));
+  }
+  /** @param {string} key @param {Paging} [query] @returns {Promise<Page<SetMember>>} */
+  members(key, query) {
+    return this.#client.request("GET", path("sets", key, "members"), { query });
+  }
+  /** @param {string} key @param {string} member @returns {Promise<boolean>} */
+  async has(key, member) {
+    return (
+      (await ifFound(this.#client.request("GET", path("sets", key, "members", member)))) !==
+      undefined
+    );
+  }
+  /**
+   * Adds members. `changed` is the number of new ones.
+   * @param {string} key
+   * @param {...SetMember} members
+   * @returns {Promise<{ key: string, changed: number }>}
+   */
+  add(key, ...members) {
+    return this.#client.request("POST", path("sets", key, "add"), {
+      json: { members },
+      repeatable: true,
+    });
+  }
+  /**
+   * Removes members. The client sends this once, because somebody may add them again meanwhile.
+   * @param {string} key
+   * @param {...SetMember} members
+   * @returns {Promise<{ key: string, changed: number }>}
+   */
+  remove(key, ...members) {
+    return this.#client.request("POST", path("sets", key, "remove"), { json: { members } });
+  }
+  /** Removes all members. @param {string} key @returns {Promise<void>} */
+  delete(key) {
+    return this.#client.request("DELETE", path("sets", key), { repeatable: false });
+  }
+}
+
+/** Topics: lists of messages, in the same order on every node. */
+export class Topics {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /** @param {Paging} [query] @returns {Promise<Page<TopicSettings>>} */
+  list(query) {
+    return this.#client.request("GET", "/v1/topics", { query });
+  }
+  /**
+   * @param {string} topic
+   * @param {Paging & { since?: string, order?: "oldest" | "newest" }} [query]
+   * @returns {Promise<Page<Message>>}
+   */
+  messages(topic, query) {
+    return this.#client.request("GET", path("topics", topic, "messages"), { query });
+  }
+  /**
+   * Posts a message, once even if a node fails.
+   * @param {string} topic
+   * @param {{ author: string, body: string }} message
+   * @returns {Promise<Message>}
+   */
+  post(topic, message) {
+    return this.#client.request("POST", path("topics", topic, "messages"), {
+      json: message,
+      ...idempotent(),
+    });
+  }
+  /** @param {string} topic @param {string} id @returns {Promise<void>} */
+  delete(topic, id) {
+    return this.#client.request("DELETE", path("topics", topic, "messages", id));
+  }
+  /**
+   * How many messages the topic keeps, and for how long.
+   * @param {string} topic
+   * @param {{ retain_count: number | null, retain_seconds: number | null }} settings
+   * @returns {Promise<TopicSettings>}
+   */
+  configure(topic, settings) {
+    return this.#client.request("PUT", path("topics", topic), { json: settings });
+  }
+  /**
+   * Calls `deliver` with each new message, and before that with those since a time, if `since` is
+   * given. If a node fails, the subscription goes on with another one, without a gap and without a
+   * repeat. Returns at once.
+   * @param {string} topic
+   * @param {(message: Message) => void} deliver
+   * @param {SubscriptionOptions & { since?: string | number | Date }} [options]
+   */
+  listen(topic, deliver, options = {}) {
+    /** @type {Map<string, true>} */
+    const known = new Map();
+    let since = options.since === undefined ? undefined : new Date(options.since).toISOString();
+    // A stream without a position can only be continued from a time. So this one begins with the
+    // time of the newest message.
+    const initialQuery = async () => {
+      if (since === undefined) {
+        const { items } = await this.messages(topic, { order: "newest", limit: 100 });
+        items.forEach((message) => setBounded(known, message.id, true));
+        since = items[0]?.at ?? new Date(0).toISOString();
+      }
+      return { since };
+    };
+    const deliverNew = (/** @type {Message} */ message) => {
+      if (known.has(message.id)) return;
+      setBounded(known, message.id, true);
+      since = message.at;
+      deliver(message);
+    };
+    return new Subscription(
+      this.#client,
+      path("topics", topic, "stream"),
+      initialQuery,
+      deliverNew,
+      options,
+    );
+  }
+}
+
+/**
+ * Returns undefined instead of an error if there is no such thing.
+ * @template T
+ * @param {Promise<T>} response
+ * @returns {Promise<T | undefined>}
+ */
+function ifFound(response) {
+  return response.catch((error) => {
+    if (error.status === 404) return undefined;
+    throw error;
+  });
+}

@@ -1,0 +1,54 @@
+// The error of a request, and how a problem document becomes one.
+
+/**
+ * The problems after which a write may have happened. Other responses say that nothing was written.
+ */
+const IN_DOUBT = ["internal", "unavailable", "timeout", "insufficient-storage"];
+
+/**
+ * An error of a request. `mayHaveHappened` says whether a write may have taken effect in spite of
+ * it.
+ */
+export class GrapevineError extends Error {
+  /**
+   * @param {string} message
+   * @param {{ kind: string, status?: number, field?: string, node?: string,
+   *   mayHaveHappened?: boolean, problem?: any, cause?: unknown }} details
+   */
+  constructor(message, details) {
+    super(message, { cause: details.cause });
+    this.name = "GrapevineError";
+    /**
+     * The end of the problem's `type`, such as `not-found`, or `unreachable` if no node responded.
+     */
+    this.kind = details.kind;
+    /** The HTTP status, or 0. */
+    this.status = details.status ?? 0;
+    /** The field, parameter or header that is wrong. */
+    this.field = details.field;
+    this.node = details.node;
+    this.mayHaveHappened = details.mayHaveHappened ?? false;
+    /** The whole problem document. */
+    this.problem = details.problem;
+  }
+
+  /** Whether another node, or the same one later, may give another response. */
+  get isTemporary() {
+    return (this.status === 0 || this.status >= 500) && this.kind !== "not-converged";
+  }
+}
+
+/** @param {string} node @param {Response} response */
+export async function readProblem(node, response) {
+  const problem = await response.json().catch(() => ({}));
+  return problemError(node, { status: response.status, ...problem });
+}
+
+/** @param {string} node @param {any} problem */
+export function problemError(node, problem) {
+  const { type = "", status, title, detail, field } = problem;
+  const kind = String(type).split(":").at(-1) || "unknown";
+  const message = detail || title || `the node responded with status ${status}`;
+  const mayHaveHappened = IN_DOUBT.includes(kind) || (kind === "unknown" && status >= 500);
+  return new GrapevineError(message, { kind, status, field, node, mayHaveHappened, problem });
+}

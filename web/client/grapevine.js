@@ -1,0 +1,282 @@
+// Sends requests: failover between nodes, retries, and the session token.
+
+import { Cluster, Leases, Tokens } from "./cluster.js";
+import { Contacts, Counters, KeyValues, Maps, Sets, Topics } from "./collections.js";
+import { GrapevineError, readProblem } from "./error.js";
+import { Subscription } from "./subscription.js";
+import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, sleep } from "./util.js";
+
+/** @import { Call, Change, ClientOptions, Lease, SubscriptionOptions } from "./types.js" */
+
+/** How long a node may take to respond, in milliseconds. */
+const TIMEOUT_MS = 10_000;
+/** How often the client asks all nodes before it gives up, with a pause between two rounds. */
+const ROUNDS = 3;
+/**
+ * A node that responded this recently gets a write that must not be repeated. Others get a ping
+ * first.
+ */
+const FRESH_MS = 1_000;
+/** Maximum number of nodes that the client knows. */
+const MAX_NODES = 64;
+/** What Node says when it could not connect, so that nothing was sent. */
+const NOT_CONNECTED = [
+  "ECONNREFUSED",
+  "ENOTFOUND",
+  "EAI_AGAIN",
+  "EHOSTUNREACH",
+  "ENETUNREACH",
+  "UND_ERR_CONNECT_TIMEOUT",
+];
+
+/** A client for a cluster. */
+export class Grapevine {
+  /** @type {string[]} */
+  #nodes;
+  /** The node that responded last gets the next request. */
+  #preferred = 0;
+  /** @type {Map<string, number>} When each node last responded. */
+  #respondedAt = new Map();
+  /** Names the writes of this client, so that every node shows them to it. */
+  #session = "";
+  /**
+   * @type {Record<string, string>} The headers that name the lease under which this client writes.
+   */
+  #lease = {};
+  #discovers;
+  #timeoutMs;
+  #rounds;
+
+  /** @param {ClientOptions} [options] */
+  constructor(options = {}) {
+    const nodes = [options.nodes ?? []].flat();
+    this.#discovers = nodes.length === 0;
+    if (this.#discovers && !import.meta.url.startsWith("http"))
+      throw new TypeError("nodes is missing: give the address of a node");
+    if (this.#discovers) nodes.push(import.meta.url);
+    this.#nodes = [...new Set(nodes.map((node) => new URL(node).origin))].slice(0, MAX_NODES);
+    this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
+    this.#rounds = options.rounds ?? ROUNDS;
+    /** The access token. It can be changed at any time. */
+    this.token = options.token ?? "";
+    this.contacts = new Contacts(this);
+    this.counters = new Counters(this);
+    this.kv = new KeyValues(this);
+    this.maps = new Maps(this);
+    this.sets = new Sets(this);
+    this.topics = new Topics(this);
+    this.cluster = new Cluster(this);
+    this.tokens = new Tokens(this);
+    this.leases = new Leases(this);
+  }
+
+  /**
+   * Returns a client that writes key-values and maps as the holder of a lease. From its first write
+   * on, nobody else can write to a key, and a write of an earlier holder never replaces that of a
+   * later one.
+   * @param {Pick<Lease, "name" | "token">} lease
+   */
+  underLease({ name, token }) {
+    const options = {
+      nodes: this.nodes,
+      token: this.token,
+      timeoutMs: this.#timeoutMs,
+      rounds: this.#rounds,
+    };
+    const client = new Grapevine(options);
+    client.#session = this.#session;
+    client.#lease = {
+      "Grapevine-Lease": encodeURIComponent(name),
+      "Grapevine-Fencing-Token": String(token),
+    };
+    return client;
+  }
+
+  /** The addresses of the nodes, beginning with the one that responded last. */
+  get nodes() {
+    return [...this.#nodes.slice(this.#preferred), ...this.#nodes.slice(0, this.#preferred)];
+  }
+
+  /**
+   * Adds a node, in case that the others fail.
+   * @param {string} address
+   */
+  addNode(address) {
+    const { origin } = new URL(address);
+    if (!this.#nodes.includes(origin) && this.#nodes.length < MAX_NODES) this.#nodes.push(origin);
+  }
+
+  /** Asks the cluster for its members, and adds them to the nodes. */
+  async discover() {
+    const { members } = await this.cluster.status();
+    const { protocol } = new URL(this.nodes[0]);
+    // Without encryption, a token goes only to nodes that somebody has named, and to this machine.
+    const isSafe = (/** @type {string} */ host) =>
+      protocol === "https:" || !this.token || /^(127\.|\[::1\])/.test(host);
+    for (const { http } of members) if (isSafe(http)) this.addNode(`${protocol}//${http}`);
+  }
+
+  /**
+   * Sends a request, and returns the response: JSON as a value, everything else as a `Response`
+   * that was read to its end.
+   * @param {string} method
+   * @param {string} path
+   * @param {Call} [call]
+   * @returns {Promise<any>}
+   */
+  request(method, path, call = {}) {
+    return this.#send(method, path, call, async (response) => {
+      const text = response.headers.get("Content-Type")?.includes("json")
+        ? await response.text()
+        : undefined;
+      if (text !== undefined) return readJson(text);
+      const body = await response.arrayBuffer();
+      return response.status === 204 ? undefined : new Response(body, response);
+    });
+  }
+
+  /**
+   * Sends a request, and returns the response as soon as it begins.
+   * @param {string} method
+   * @param {string} path
+   * @param {Call} [call]
+   * @returns {Promise<Response>}
+   */
+  open(method, path, call = {}) {
+    return this.#send(method, path, call, async (response) => response);
+  }
+
+  /**
+   * Returns all items of a list, page after page.
+   * @param {string} path
+   * @param {Call["query"]} [query]
+   * @returns {AsyncGenerator<any, void, void>}
+   */
+  async *pages(path, query) {
+    let cursor;
+    do {
+      const page = await this.request("GET", path, { query: { limit: 1000, ...query, cursor } });
+      yield* page.items;
+      cursor = page.next;
+    } while (cursor);
+  }
+
+  /**
+   * Calls `deliver` with each change that a node receives from now on. It may get the same change
+   * twice. Returns at once.
+   * @param {{ collection?: string, prefix?: string, since?: string }} filter `since` continues from
+   *   a token of `/v1/changes`.
+   * @param {(change: Change) => void} deliver
+   * @param {SubscriptionOptions} [options]
+   */
+  watch(filter, deliver, options) {
+    return new Subscription(this, "/v1/watch", async () => filter, deliver, options);
+  }
+
+  /**
+   * @template T
+   * @param {string} method
+   * @param {string} path
+   * @param {Call} call
+   * @param {(response: Response) => Promise<T>} read
+   * @returns {Promise<T>}
+   */
+  async #send(method, path, call, read) {
+    const repeatable = call.repeatable ?? method !== "POST";
+    let inDoubt = false;
+    for (
+      let round = 1, backoffMs = MIN_BACKOFF_MS;
+      ;
+      round++, backoffMs = Math.min(backoffMs * 2, MAX_BACKOFF_MS)
+    ) {
+      let lastError;
+      let isBehind = false;
+      for (const node of this.nodes) {
+        try {
+          const isFresh = Date.now() - (this.#respondedAt.get(node) ?? 0) < FRESH_MS;
+          if (!repeatable && !isFresh)
+            await this.#sendTo(node, "GET", "/ping", {}, (response) => response.text());
+          const result = await this.#sendTo(node, method, path, call, read);
+          this.#preferred = this.#nodes.indexOf(node);
+          if (this.#discovers) {
+            this.#discovers = false;
+            this.discover().catch(() => {});
+          }
+          return result;
+        } catch (error) {
+          if (!(error instanceof GrapevineError)) throw error;
+          // An earlier attempt has probably deleted it.
+          if (inDoubt && method === "DELETE" && error.status === 404)
+            return /** @type {T} */ (undefined);
+          const isWrite = method !== "GET" && error.mayHaveHappened;
+          if (!error.isTemporary || (isWrite && !repeatable)) throw error;
+          inDoubt ||= isWrite;
+          isBehind ||= error.kind === "behind" && error.field === "Grapevine-Token";
+          lastError = error;
+        }
+      }
+      if (isBehind) {
+        // The node with the last writes of this client is lost, or cut off. It is better to read
+        // what there is.
+        this.#session = "";
+      } else if (round >= this.#rounds) {
+        lastError ??= new GrapevineError("the client has no node", { kind: "unreachable" });
+        lastError.mayHaveHappened = inDoubt;
+        throw lastError;
+      }
+      await sleep(backoffMs, call.signal);
+    }
+  }
+
+  /**
+   * Sends a request to one node.
+   * @template T
+   * @param {string} node
+   * @param {string} method
+   * @param {string} path
+   * @param {Call} call
+   * @param {(response: Response) => Promise<T>} read
+   * @returns {Promise<T>}
+   */
+  async #sendTo(node, method, path, call, read) {
+    const url = new URL(node + path);
+    for (const [name, value] of Object.entries(call.query ?? {})) {
+      if (value !== undefined && value !== null && value !== "")
+        url.searchParams.set(name, String(value));
+    }
+    const headers = new Headers({ ...(method !== "GET" && this.#lease), ...call.headers });
+    if (this.token) headers.set("Authorization", `Bearer ${this.token}`);
+    if (this.#session) headers.set("Grapevine-Token", this.#session);
+    let body = call.body;
+    if (call.json !== undefined) {
+      headers.set("Content-Type", "application/json");
+      body = JSON.stringify(call.json);
+    }
+    const timeout = new AbortController();
+    const timer = setTimeout(() => timeout.abort(), call.timeoutMs ?? this.#timeoutMs);
+    const signal = call.signal ? AbortSignal.any([timeout.signal, call.signal]) : timeout.signal;
+    try {
+      // Nodes decide for themselves what a browser may cache.
+      const response = await fetch(url, { method, headers, body, signal, credentials: "omit" });
+      this.#respondedAt.set(node, Date.now());
+      if (!response.ok) throw await readProblem(node, response);
+      this.#session = response.headers.get("Grapevine-Token") ?? this.#session;
+      return await read(response);
+    } catch (error) {
+      if (error instanceof GrapevineError) throw error;
+      if (call.signal?.aborted) throw call.signal.reason;
+      const cause = /** @type {any} */ (error).cause;
+      const reason = timeout.signal.aborted
+        ? "no response in time"
+        : (cause?.message ?? String(error));
+      throw new GrapevineError(`${node} did not respond: ${reason}`, {
+        kind: "unreachable",
+        node,
+        mayHaveHappened: !NOT_CONNECTED.includes(cause?.code) && path !== "/ping",
+        cause: error,
+      });
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}

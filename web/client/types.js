@@ -1,0 +1,198 @@
+// The types of the API and of the client's options. This module has no code.
+
+/** @import { GrapevineError } from "./error.js" */
+
+/**
+ * @typedef {object} ClientOptions
+ * @property {string | string[]} [nodes] The addresses of the nodes, such as
+ *   `https://ship.example:7801`. Without them, the client uses the node that served this file, and
+ *   asks it for the others.
+ * @property {string} [token] The access token.
+ * @property {number} [timeoutMs] How long a node may take to respond.
+ * @property {number} [rounds] How often to ask all nodes before giving up.
+ */
+
+/**
+ * @typedef {object} Call
+ * @property {Record<string, string | number | boolean | null | undefined>} [query]
+ * @property {Record<string, string>} [headers]
+ * @property {unknown} [json] The body, as JSON.
+ * @property {BodyInit} [body] The body, in another format. Set its `Content-Type` in `headers`.
+ * @property {boolean} [repeatable] Whether sending the request twice has the same effect as sending
+ *   it once. The default is true, except for `POST`.
+ * @property {AbortSignal} [signal]
+ * @property {number} [timeoutMs]
+ */
+
+/**
+ * @template T
+ * @typedef {{ items: T[], next: string | null }} Page A part of a list. `next` is the `cursor` of
+ *   the next one.
+ */
+/** @typedef {{ limit?: number, cursor?: string | null }} Paging */
+/** @typedef {{ id?: string, label?: string | null }} Entry */
+/** @typedef {Entry & { number: string, e164?: string | null }} Phone */
+/** @typedef {Entry & { address: string }} Email */
+/** @typedef {Entry & { url: string }} Url */
+/**
+ * @typedef {Entry & Partial<Record<"street" | "locality" | "region" | "postal_code" | "country" |
+ *   "po_box" | "extended", string | null>>} Address
+ */
+/**
+ * @typedef {Partial<Record<"family" | "given" | "additional" | "prefix" | "suffix", string |
+ *   null>>} NameParts
+ */
+/**
+ * @typedef {{ href?: string, media_type?: string, bytes?: number, uri?: string, problem?: string }}
+ *   Photo
+ */
+/**
+ * @typedef {object} Contact
+ * @property {string} id
+ * @property {string} name
+ * @property {NameParts | null} name_parts
+ * @property {string | null} nickname
+ * @property {string | null} organization
+ * @property {string | null} title
+ * @property {string | null} birthday
+ * @property {string | null} address
+ * @property {string | null} note
+ * @property {Phone[]} phones
+ * @property {Email[]} emails
+ * @property {Url[]} urls
+ * @property {Address[]} addresses
+ * @property {string[]} groups
+ * @property {Photo | null} photo
+ * @property {string} created_at
+ * @property {string} updated_at
+ * @property {boolean} revived
+ * @property {number} conflicts
+ * @property {string[]} vcard
+ * @property {string} version
+ */
+/**
+ * @typedef {{ value: any, deleted: boolean, replica: string, node: string | null, at: string }}
+ *   FieldVersion
+ */
+/**
+ * @typedef {FieldVersion & { id: string, contact: string, field: string, element: string | null,
+ *   shown: FieldVersion }} Conflict
+ */
+/** @typedef {{ field: string, element: string | null, before: any, after: any }} FieldChange */
+/**
+ * @typedef {{ at: string, replica: string, node: string | null, change: "edited" | "removed" |
+ *   "came_back", fields: FieldChange[] }} ContactChange
+ */
+/**
+ * @typedef {{ reason: "phone" | "email" | "name", value: string, contacts: { id: string,
+ *   name: string }[], more: boolean }} Duplicates
+ */
+/**
+ * @typedef {{ index: number, id: string | null, name: string | null, status: "created" | "updated"
+ *   | "unchanged" | "group" | "rejected", taken: string[], kept: string[], rejected?: {
+ *   property: string, problem: string }[], problem?: string }} CardReport
+ */
+/**
+ * @typedef {{ created: number, updated: number, unchanged: number, groups: number,
+ *   rejected: number, rejected_values: number, stray_lines: number, ignored_columns?: string[] }}
+ *   ImportCounts
+ */
+/**
+ * @typedef {{ name: string, value: number | bigint }} Counter `value` is a `bigint` if a `number`
+ *   cannot hold it exactly.
+ */
+/** @typedef {{ writer: string, value: number | bigint, counted: number | bigint }} Tally */
+/**
+ * @typedef {{ key: string, content_type: string, size: number, updated_at: string,
+ *   expires_at?: string }} KeyEntry
+ */
+/** @typedef {Record<string, any>} Fields A JSON object. */
+/**
+ * @typedef {{ key: string, fields: Fields, conflicts: number, revived: boolean, updated_at: string,
+ *   expires_at?: string, version: string }} MapEntry
+ */
+/**
+ * @typedef {{ field: string, value: any, at: string, by: string }} LostField A value that somebody
+ *   set without having seen the visible one.
+ */
+/**
+ * @typedef {string | { $base64: string }} SetMember A member of a set. The second form is for bytes
+ *   that are not text.
+ */
+/** @typedef {{ id: string, topic: string, author: string, body: string, at: string }} Message */
+/**
+ * @typedef {{ topic: string, retain_count: number | null, retain_seconds: number | null }}
+ *   TopicSettings
+ */
+/** @typedef {{ collection: string, key: string, deleted: boolean, value?: any }} Change */
+/**
+ * @typedef {{ name: string, replica: string, http: string, peer: string, alive: boolean,
+ *   agrees: boolean, lag: number | null, last_heard_ms: number | null, clock_offset_ms: number |
+ *   null }} Member
+ */
+/**
+ * @typedef {object} ClusterStatus
+ * @property {{ name: string, cluster: string, replica: string | null, http: string, peer: string,
+ *   root: string, clock_fault: string | null, uptime_ms: number, version: string }} node
+ * @property {Member[]} members
+ * @property {{ name: string, address: string, reason: string, offset_ms: number | null,
+ *   since: string }[]} refused
+ * @property {{ name: string, replicas: string[] }[]} namesakes
+ * @property {{ partitions_collected: number, garbage: number, remembered: number,
+ *   remembered_bytes: number, blocked_by: { name: string, replica: string, why: string,
+ *   blocked_ms: number }[] }} collection
+ * @property {{ name: string, replica: string, partition: number, lasted_ms: number }[]} divergences
+ * @property {{ damaged: number, divergences: number, clashes: number }} alarms
+ */
+/**
+ * @typedef {{ name: string, holder: string, token: number, ttl: number, since: string,
+ *   until: string, left_ms: number }} Lease `token` is the fencing token.
+ */
+/**
+ * @typedef {{ id: string, name: string, role: string, collection: string | null, prefix: string |
+ *   null, key: string | null, created_at: string, expires_at: string | null }} AccessToken
+ */
+
+/**
+ * @typedef {object} SubscriptionOptions
+ * @property {(isConnected: boolean) => void} [onState] Called when the connection to a node begins
+ *   or ends, and if the first one fails.
+ * @property {(error: GrapevineError) => void} [onError] Called with the error that ends the
+ *   subscription, such as a missing right.
+ * @property {boolean} [whenHidden] Whether a hidden page stays connected. Browsers allow six
+ *   connections to a server with HTTP/1.1, so by default a hidden page disconnects. It gets what it
+ *   missed when it is visible again.
+ */
+
+/**
+ * An edit that waits to be merged. `op` and the fields of each collection are those of `POST
+ * /v1/merge`.
+ * @typedef {object} Edit
+ * @property {string} collection
+ * @property {string} key
+ * @property {string} op
+ * @property {Partial<Contact>} [contact]
+ * @property {Record<string, any>} [patch]
+ * @property {number} [by]
+ * @property {string} [text]
+ * @property {string} [content_type]
+ * @property {SetMember} [member]
+ */
+/** @typedef {Edit & { seq: number, id: string, at: string, version?: string }} PendingEdit */
+/**
+ * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: any,
+ *   at: string }[], why?: string }} Outcome What became of an edit that was not simply applied.
+ */
+/** @typedef {{ collection: string, key: string, value: any, round?: number }} StoredEntity */
+/**
+ * @typedef {object} CopyState
+ * @property {boolean} isOnline Whether a node responded last time. True until the first attempt.
+ * @property {string[]} partial The collections that have more entities than the copy may hold. The
+ *   copy then has only those that were given to `keep`, or edited.
+ * @property {number} waiting The number of edits that wait.
+ * @property {number} unread The number of outcomes that nobody has read.
+ * @property {string} [syncedAt] When the copy last got all changes.
+ * @property {GrapevineError} [error] Why the copy could not synchronize.
+ */
+
+export {};

@@ -1,0 +1,95 @@
+// Helpers that several modules share.
+
+export const MIN_BACKOFF_MS = 150;
+export const MAX_BACKOFF_MS = 5_000;
+/**
+ * A subscription remembers this many messages, to leave out repeated ones; a copy as many versions.
+ */
+const MAX_CACHE_ENTRIES = 10_000;
+
+/**
+ * Adds an entry to a map, and forgets the oldest if there are too many.
+ * @template K, V
+ * @param {Map<K, V>} map
+ * @param {K} key
+ * @param {V} value
+ */
+export function setBounded(map, key, value) {
+  map.set(key, value);
+  if (map.size > MAX_CACHE_ENTRIES) map.delete(/** @type {K} */ (map.keys().next().value));
+}
+
+/** Returns the path of a resource. @param {string[]} segments */
+export function path(...segments) {
+  return `/v1/${segments.map(encodeURIComponent).join("/")}`;
+}
+
+/** Marks a `POST` that takes effect once, however often it is sent. */
+export function idempotent(key = uuid()) {
+  return { headers: { "Idempotency-Key": key }, repeatable: true };
+}
+
+/** Returns a new UUID of version 7, which begins with its time. `crypto.randomUUID` makes none. */
+export function uuid() {
+  const bytes = crypto.getRandomValues(new Uint8Array(16));
+  const now = Date.now();
+  const view = new DataView(bytes.buffer);
+  view.setUint16(0, Math.floor(now / 2 ** 32));
+  view.setUint32(2, now % 2 ** 32);
+  bytes[6] = (bytes[6] & 0x0f) | 0x70;
+  bytes[8] = (bytes[8] & 0x3f) | 0x80;
+  const hex = [...bytes].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+  return hex.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, "$1-$2-$3-$4-$5");
+}
+
+/**
+ * Parses JSON. Counts that a `number` cannot hold become a `bigint`.
+ * @param {string} text
+ */
+export function readJson(text) {
+  const large = /"(value|counted)":(-?\d{16,})(?=[,}])/g;
+  if (!large.test(text)) return JSON.parse(text);
+  // A text in a response cannot match: its quotation marks are escaped.
+  const marked = text.replace(large, '"$1":"\\u0001$2"');
+  return JSON.parse(marked, (_, value) => {
+    if (typeof value !== "string" || value[0] !== "\u0001") return value;
+    const count = BigInt(value.slice(1));
+    return Number.isSafeInteger(Number(count)) ? Number(count) : count;
+  });
+}
+
+/**
+ * Returns a function that calls `callback` after a pause, once for all its calls until then.
+ * @param {() => void} callback
+ * @param {number} pauseMs
+ */
+export function throttle(callback, pauseMs) {
+  let isWaiting = false;
+  return () => {
+    if (isWaiting) return;
+    isWaiting = true;
+    setTimeout(() => {
+      isWaiting = false;
+      callback();
+    }, pauseMs);
+  };
+}
+
+/**
+ * Waits. Rejects if `signal` is aborted.
+ * @param {number} ms
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<void>}
+ */
+export function sleep(ms, signal) {
+  return new Promise((resolve, reject) => {
+    const end = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", end);
+      signal?.aborted ? reject(signal.reason) : resolve();
+    };
+    const timer = setTimeout(end, ms);
+    signal?.addEventListener("abort", end);
+    if (signal?.aborted) end();
+  });
+}
