@@ -99,6 +99,9 @@ impl Client {
     }
 
     /// Returns a client with the same nodes and connections, and a new session that continues from `token`.
+    ///
+    /// With `None`, the new client waits for no earlier write. Use it when the node with the last
+    /// writes is gone. If that node returns, its writes merge as concurrent ones.
     #[must_use]
     pub fn new_session(&self, token: Option<&str>) -> Self {
         let inner = Inner {

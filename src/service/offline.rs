@@ -49,8 +49,7 @@ impl Service {
             .await;
         let partitions = edits.iter().map(|(_, edit)| edit.target.partition());
         let partitions: BTreeSet<PartitionId> = partitions.collect();
-        self.wait_for_writes(caller, &session, &partitions, partitions.len())
-            .await?;
+        self.wait_for_writes(caller, &session, &partitions).await?;
 
         // If deletions take too much space, they are forgotten earlier. The traces of edits of the same age are then
         // forgotten too.
@@ -84,7 +83,7 @@ impl Service {
         let (mut places, mut all_written, mut later_bytes) =
             (places.into_iter(), Writes::default(), 0);
         while !writes.is_empty() {
-            let made = self.commit(caller, writes, BTreeSet::new()).await?;
+            let made = self.commit(caller, writes).await?;
             writes = made.rest;
             for (outcome, place) in made.replies.into_iter().zip(places.by_ref()) {
                 match outcome {

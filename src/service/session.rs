@@ -1,9 +1,9 @@
 //! Sessions: a client that sends back the token of its last write sees that write on every node.
 //!
-//! A read with a token is answered once this node's version vectors cover the token. Until then, the read waits for a
-//! short time, and the node asks its peers. If the time is not enough, the read is refused. A write that depends on the
-//! stored data waits too, but only for the partition of its entity. Examples are a deletion, which covers only what its
-//! node has seen, and an edit, which writes only what differs. Without a token, nothing waits.
+//! A read with a token is answered once this node's version vectors cover the token. Until then,
+//! the read waits for a short time, and the node asks its peers. If the time is not enough, the
+//! read is refused. Every write waits too, but only for the partition of its entity. So it observes
+//! the earlier writes of its session, and gets a later timestamp. Without a token, nothing waits.
 //!
 //! A token has at most 500 characters. If a write would make it longer, the token names one *moment* instead: a commit
 //! of this node, which stands for everything that the node has at that time. Other nodes learn from this node's next
@@ -117,7 +117,7 @@ impl Service {
         }
     }
 
-    /// Waits until this node holds everything that the session has written and read.
+    /// Waits until this node holds everything that the session has written.
     pub(super) async fn wait_for_session(
         &self,
         caller: &Caller,
@@ -134,29 +134,27 @@ impl Service {
         .await
     }
 
-    /// Waits until this node has the session's earlier writes to the partitions `seen`. The new writes depend on the
-    /// data there. `written` is the number of partitions that the new writes change.
+    /// Waits until this node has the session's earlier writes to `partitions`.
     pub(super) async fn wait_for_writes(
         &self,
         caller: &Caller,
         session: &Session,
-        seen: &BTreeSet<PartitionId>,
-        written: usize,
+        partitions: &BTreeSet<PartitionId>,
     ) -> Result<(), ServiceError> {
         if let Session(Some(token)) = session
-            && !seen.is_empty()
+            && !partitions.is_empty()
         {
             self.wait_until(caller, |snapshot| {
                 let held = snapshot.state();
                 let lacking =
                     |partition| token.lacking_in(partition, &held.partition(partition).vector);
-                let writes = seen.iter().copied().map(lacking);
+                let writes = partitions.iter().copied().map(lacking);
                 let writes = writes.fold(0, u64::saturating_add);
                 writes.saturating_add(self.lacking_moments(token, snapshot))
             })
             .await?;
         }
-        self.make_space(caller, session, written).await
+        self.make_space(caller, session, partitions.len()).await
     }
 
     /// Makes sure that the token of the response will not be too long. The token names the writes that this node lacks.
@@ -185,15 +183,6 @@ impl Service {
             if is_short { 0 } else { lacking }
         })
         .await
-    }
-
-    /// Returns true if the session knows of writes to this partition that this node does not hold yet.
-    pub(super) fn lacks(&self, session: &Session, partition: PartitionId) -> bool {
-        session.0.as_ref().is_some_and(|token| {
-            let snapshot = self.store.snapshot();
-            let vector = &snapshot.state().partition(partition).vector;
-            token.lacking_in(partition, vector) > 0 || self.lacking_moments(token, &snapshot) > 0
-        })
     }
 
     /// Returns 1 if the token has a moment that this node does not fully hold, or does not know yet. The first such

@@ -184,8 +184,7 @@ async fn a_session_with_writes_on_many_nodes_has_a_short_token_that_covers_all()
     assert_eq!(read.status().as_u16(), 200);
 }
 
-/// Returns writes whose result depends on the current data.
-fn dependent_writes(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
+fn writes_of_every_kind(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
     let contact = json!({ "name": "Grace" });
     let conflict = "/v1/contacts/ada/conflicts/5f0c";
     vec![
@@ -222,12 +221,18 @@ fn dependent_writes(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
                 "key": "old", "op": "delete",
             }],
         })),
-    ]
-}
-
-/// Returns writes that have the same result whatever the current data is.
-fn independent_writes(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
-    vec![
+        server.request("POST", "/v1/kv/number"),
+        server.request("PUT", "/v1/maps/m").json(&contact),
+        server
+            .request("POST", "/v1/sets/s/add")
+            .json(&json!({ "members": ["a"] })),
+        server.request("DELETE", "/v1/sets/s"),
+        server
+            .request("POST", "/v1/topics/t/messages")
+            .json(&json!({ "author": "ada", "body": "hi" })),
+        server.request("POST", "/v1/batch").json(&json!({
+            "writes": [{ "collection": "kv", "op": "put", "key": "b", "text": "1" }],
+        })),
         server.request("PUT", "/v1/kv/b").body("1"),
         server.request("DELETE", "/v1/kv/b"),
         server
@@ -244,7 +249,7 @@ fn independent_writes(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
 }
 
 #[tokio::test]
-async fn a_write_that_depends_on_missing_data_is_refused_and_others_are_accepted() {
+async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing() {
     let server = TestServer::start().await;
     let contact = json!({ "name": "Ada" });
     server.json("PUT", "/v1/contacts/ada", &contact).await;
@@ -256,7 +261,7 @@ async fn a_write_that_depends_on_missing_data_is_refused_and_others_are_accepted
         group: 1,
     });
     let behind = behind.to_text();
-    for write in dependent_writes(&server) {
+    for write in writes_of_every_kind(&server) {
         let refused = send(write.header(HEADER, &behind)).await;
         assert!(refused.headers().contains_key("retry-after"), "{refused:?}");
         let problem = expect_problem(refused, 503, Some("Grapevine-Token")).await;
@@ -264,10 +269,6 @@ async fn a_write_that_depends_on_missing_data_is_refused_and_others_are_accepted
     }
     assert_eq!(server.store.snapshot().state().root(), before);
     assert!(server.cluster.peers_asked.load(Ordering::SeqCst) > 0);
-    for write in independent_writes(&server) {
-        let done = send(write.header(HEADER, &behind)).await;
-        assert!(done.status().is_success(), "{done:?}");
-    }
 }
 
 #[tokio::test]
@@ -284,10 +285,7 @@ async fn a_write_waits_only_for_its_own_partition_and_not_at_all_without_a_token
     let put = put.header(HEADER, elsewhere.to_text());
     let put = send(put.json(&json!({ "name": "Ada" }))).await;
     assert_eq!(put.status().as_u16(), 201);
-    for write in dependent_writes(&server)
-        .into_iter()
-        .chain(independent_writes(&server))
-    {
+    for write in writes_of_every_kind(&server) {
         let done = send(write).await;
         assert_ne!(done.status().as_u16(), 503, "{done:?}");
     }

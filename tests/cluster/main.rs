@@ -23,6 +23,7 @@ mod photos;
 mod scrub;
 mod secret;
 mod session_hops;
+mod session_order;
 mod slow;
 mod topics;
 mod transport;

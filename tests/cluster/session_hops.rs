@@ -125,8 +125,7 @@ async fn a_key_that_is_deleted_before_it_arrives_stays_deleted() {
     archipelago.isolate(0);
     let mut client = Client::default();
     client.write(&islands[0], "PUT", "/v1/kv/a", "1").await;
-    client.write(&islands[1], "DELETE", "/v1/kv/a", "").await;
-    archipelago.heal();
+    refused_then_done(&archipelago, &mut client, ("DELETE", "/v1/kv/a", "")).await;
     archipelago.settle().await;
     for island in islands {
         expect(send(island.request("GET", "/v1/kv/a")).await, 404).await;

@@ -12,6 +12,7 @@ pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod events;
 pub(crate) mod islands;
+pub(crate) mod manual_cluster;
 pub(crate) mod nodes;
 pub(crate) mod peers;
 pub(crate) mod process;

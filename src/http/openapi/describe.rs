@@ -196,7 +196,7 @@ pub(in crate::http) struct Prefixed {
 #[into_params(parameter_in = Header)]
 pub(in crate::http) struct Seen {
     /// The `Grapevine-Token` of your last answer. The node waits until it holds the writes that the token
-    /// names, or answers 503.
+    /// names, or answers 503 and writes nothing. Leave it out to begin a new session.
     #[param(rename = "Grapevine-Token", max_length = 500)]
     token: Option<String>,
 }

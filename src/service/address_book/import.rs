@@ -225,8 +225,7 @@ impl Service {
     ) -> Result<Import, ImportError> {
         // The contacts in the file are not known yet, so every partition must be up to date.
         let all: BTreeSet<PartitionId> = PartitionId::all().collect();
-        self.wait_for_writes(&permit.caller, &session, &all, all.len())
-            .await?;
+        self.wait_for_writes(&permit.caller, &session, &all).await?;
         let opened = spawn_blocking(move || format.open(&file)).await;
         let reader = opened.map_err(ServiceError::internal)??;
         let counts = ImportCounts {

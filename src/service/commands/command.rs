@@ -112,19 +112,6 @@ impl Write {
 }
 
 impl Command {
-    /// Returns true if the result does not depend on the stored data, so the write need not wait for earlier writes of
-    /// its session.
-    pub(super) fn is_blind(&self, preconditions: &Preconditions) -> bool {
-        match self {
-            Self::Kv(_) => preconditions.is_empty(),
-            Self::Counter(command) => command.is_blind(preconditions),
-            Self::Topic(command) => command.is_blind(),
-            Self::Set(command) => command.is_blind(),
-            Self::Contact(command) => command.is_blind(),
-            Self::Map(_) | Self::Keys(_) | Self::Offline(_) => false,
-        }
-    }
-
     /// The role that a client needs. `only` is the collection that its access token is limited to.
     fn role(&self, only: Option<Collection>) -> Role {
         match self {

@@ -38,26 +38,21 @@ impl Service {
     ) -> Result<(Vec<Result<Reply, ServiceError>>, String), ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
-        let (mut seen, mut written) = (BTreeSet::new(), BTreeSet::new());
-        let (writes, joined) = authorize_and_join(writes, caller);
-        for write in writes.iter().flatten() {
-            written.insert(write.id.partition());
-            if !write.command.is_blind(&write.preconditions) {
-                seen.insert(write.id.partition());
-            }
-        }
-        if written.is_empty() {
+        let (mut writes, joined) = authorize_and_join(writes, caller);
+        let partitions = writes.iter().flatten().map(|write| write.id.partition());
+        let partitions: BTreeSet<PartitionId> = partitions.collect();
+        if partitions.is_empty() {
             let refused = writes.into_iter().filter_map(Result::err).map(Err);
             return Ok((
                 reply_to_all(refused.collect(), &joined),
                 self.token_after(session, Writes::default()),
             ));
         }
-        self.wait_for_writes(caller, &session, &seen, written.len())
-            .await?;
-        let is_behind = |partition: &PartitionId| self.lacks(&session, *partition);
-        let behind = written.into_iter().filter(is_behind).collect();
-        let mut made = self.commit(caller, writes, behind).await?;
+        self.wait_for_writes(caller, &session, &partitions).await?;
+        for write in writes.iter_mut().flatten() {
+            self.renew_message_id(write)?;
+        }
+        let mut made = self.commit(caller, writes).await?;
         if let Some(full) = made.full {
             let refused = made
                 .rest
@@ -92,7 +87,7 @@ impl Service {
             let write = write?;
             write.authorize(caller).map(|()| write)
         });
-        let context = self.context(caller, BTreeSet::new());
+        let context = self.context(caller);
         let writes: Vec<_> = authorized.collect();
         let audited = begin_audit(caller, &writes);
         let shared = self
@@ -105,15 +100,13 @@ impl Service {
         Ok((replies.collect(), made.rest))
     }
 
-    /// Makes authorized writes in one durable commit, until it is full. In the partitions `behind`, this node lacks writes
-    /// of the session.
+    /// Makes authorized writes in one durable commit, until it is full.
     pub(in crate::service) async fn commit(
         &self,
         caller: &Caller,
         writes: Vec<Result<Write, ServiceError>>,
-        behind: BTreeSet<PartitionId>,
     ) -> Result<Made, ServiceError> {
-        let context = self.context(caller, behind);
+        let context = self.context(caller);
         let audited = begin_audit(caller, &writes);
         let made = self.store.write_batch(move |batch| {
             run_all(writes, batch, |_, write, batch, read_bytes| {
@@ -125,13 +118,12 @@ impl Service {
         Ok(made)
     }
 
-    fn context(&self, caller: &Caller, behind: BTreeSet<PartitionId>) -> Context {
+    fn context(&self, caller: &Caller) -> Context {
         Context {
             now_ms: self.clock.unix_ms(),
             region: self.region,
             writer: caller.writer(),
             only: caller.limit().map(|limit| limit.collection),
-            behind,
         }
     }
 }

@@ -82,8 +82,7 @@ impl Service {
         caller.check(&other)?;
         let _writing = self.begin_writing()?;
         let partitions = [id.partition(), other.partition()].into();
-        self.wait_for_writes(caller, &session, &partitions, 2)
-            .await?;
+        self.wait_for_writes(caller, &session, &partitions).await?;
         let write = Write {
             id,
             command: Command::Contact(ContactCommand::Merge(OtherContact(other.clone()))),
@@ -97,12 +96,6 @@ impl Service {
 }
 
 impl ContactCommand {
-    /// Returns true for a new contact without an idempotency key, which does not depend on earlier writes. With a key,
-    /// the contact may exist already.
-    pub(super) const fn is_blind(&self) -> bool {
-        matches!(self, Self::Create { request: None, .. })
-    }
-
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } => "contacts create",

@@ -58,13 +58,6 @@ impl CounterCommand {
         )
     }
 
-    pub(super) const fn is_blind(&self, preconditions: &Preconditions) -> bool {
-        match self {
-            Self::Count { .. } | Self::RaiseTally { .. } => preconditions.is_empty(),
-            Self::Reset | Self::Delete => false,
-        }
-    }
-
     pub(super) fn run(
         self,
         id: &EntityId,

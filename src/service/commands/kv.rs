@@ -90,9 +90,8 @@ impl KvCommand {
                 Ok(Reply::Stored { tag, expires_ms })
             }
             Self::Delete => {
-                // The deletion is written even if the deleted value has not arrived here yet, or if the value of an earlier
-                // holder of the lease may arrive.
-                let is_unseen = writer.is_behind(id) || preconditions.lease.is_some();
+                // The value of an earlier holder of the lease may still arrive.
+                let is_unseen = preconditions.lease.is_some();
                 writer.write(id, |edit| {
                     preconditions.check_write(|| tag(edit.entity))?;
                     let cells = kv::delete(edit.entity, is_unseen, edit.dot, edit.time);

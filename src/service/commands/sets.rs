@@ -24,11 +24,6 @@ impl SetCommand {
         }
     }
 
-    /// An addition does not depend on the stored data. A removal covers only what this node has seen.
-    pub(super) const fn is_blind(&self) -> bool {
-        matches!(self, Self::Add(..))
-    }
-
     pub(super) fn run(self, writer: &mut Writer<'_, '_, '_, '_>) -> Result<Reply, ServiceError> {
         let (adds, key, members) = match self {
             Self::Add(key, members) => (true, key, members),

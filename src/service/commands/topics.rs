@@ -41,6 +41,23 @@ impl Service {
         request: Option<[u8; 16]>,
     ) -> Result<Write, ServiceError> {
         let draft = MessageDraft::new(message.author, message.body)?;
+        Ok(Write {
+            id: self.next_message_id(topic)?,
+            command: Command::Topic(TopicCommand::Post { draft, request }),
+            preconditions: Preconditions::default(),
+        })
+    }
+
+    /// Gives a post a new id, so that it sorts after the messages that its session has waited for.
+    pub(super) fn renew_message_id(&self, write: &mut Write) -> Result<(), ServiceError> {
+        if let Command::Topic(TopicCommand::Post { .. }) = write.command {
+            let (topic, _) = message_id(&write.id)?;
+            write.id = self.next_message_id(&topic)?;
+        }
+        Ok(())
+    }
+
+    fn next_message_id(&self, topic: &Topic) -> Result<EntityId, ServiceError> {
         // A wrong time would stay in `message_times`, the clock for message ids.
         self.check_clock()?;
         let heard = self.store.snapshot().state().clock();
@@ -48,11 +65,7 @@ impl Service {
         times.observe(heard);
         let time = times.tick(self.clock.unix_ms());
         let id = MessageId::new(time.map_err(ServiceError::internal)?, rand::random());
-        Ok(Write {
-            id: topic.message_id(&id),
-            command: Command::Topic(TopicCommand::Post { draft, request }),
-            preconditions: Preconditions::default(),
-        })
+        Ok(topic.message_id(&id))
     }
 
     /// Returns the write that sets how many messages `topic` keeps, and for how long. The limits of the node are the
@@ -92,11 +105,6 @@ impl TopicCommand {
             Self::Delete => "topics delete",
             Self::SetRetention(_) => "topics put",
         }
-    }
-
-    /// A new message does not depend on the stored ones. But with an idempotency key, it may have been posted before.
-    pub(super) const fn is_blind(&self) -> bool {
-        matches!(self, Self::Post { request: None, .. })
     }
 
     pub(super) fn run(

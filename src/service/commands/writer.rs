@@ -1,13 +1,11 @@
 //! Makes the writes of one command.
 
-use std::collections::BTreeSet;
-
 use grapevine_crdt::{Entity, Fence, FieldCell, FieldKey, Value};
 
 use super::maps::write_of;
 use crate::{
     contacts::Region,
-    model::{Collection, EntityId, PartitionId, register_cell},
+    model::{Collection, EntityId, register_cell},
     service::{ServiceError, Written, fencing},
     store::{BatchWriter, Edit},
 };
@@ -29,8 +27,6 @@ pub(super) struct Context {
     pub(super) writer: [u8; 2],
     /// The only collection that the access token allows, if it is limited to one.
     pub(super) only: Option<Collection>,
-    /// The partitions in which this node still lacks writes that the session knows.
-    pub(super) behind: BTreeSet<PartitionId>,
 }
 
 /// Makes the writes of a command, and records which writes a node must have to show the result.
@@ -104,11 +100,6 @@ impl Writer<'_, '_, '_, '_> {
             return Err(ServiceError::too_large(None, detail));
         }
         Ok(())
-    }
-
-    /// Returns true if the session knows of writes to the partition of `id` that this node does not hold yet.
-    pub(super) fn is_behind(&self, id: &EntityId) -> bool {
-        self.context.behind.contains(&id.partition())
     }
 }
 
