@@ -171,9 +171,7 @@ impl CollectionRules {
             spread: Spread::Keys,
             has_fields: false,
             keeps_conflicts: false,
-            deletions: Deletions::Remembered {
-                unless: |_entity| false,
-            },
+            deletions: Deletions::Remembered,
             index: None,
             history: None,
             offline: |_op, _edit, _id| Ok(None),
@@ -220,10 +218,7 @@ pub enum Deletions {
     /// They are garbage-collected as soon as every node knows of them.
     Passing,
     /// They are remembered for as long as positions are valid, so that clients that were offline still receive them.
-    Remembered {
-        /// Returns true for an entity whose deletion no client needs to receive.
-        unless: fn(&Entity) -> bool,
-    },
+    Remembered,
 }
 
 impl Spread {

@@ -3,14 +3,13 @@
 //! The register holds the format byte, the length of the content type (one byte), the content type, and the
 //! bytes of the value. This layout is written by hand, so that a read borrows and a write copies once. A
 //! value that expires has another format byte, followed by the time: milliseconds since 1970, 8 bytes,
-//! big-endian. There is a third format for an expiring value that replaced a deletion or a value that did not
-//! expire. Its removal must be remembered, because clients may still hold what was there before.
+//! big-endian.
 //!
 //! Law: the expiry time is part of the value, so all nodes that hold the value agree on it. After that time, no read
 //! shows the value. Later the value is removed ([`remove_expired`]). The removal covers only what its writer held, so a
 //! renewal that it had not seen stays.
 //!
-//! A value may be a number that others count up and down. The register then begins with a fourth format byte and
+//! A value may be a number that others count up and down. The register then begins with a third format byte and
 //! the counts that its writer had seen, before the formats above.
 
 mod number;
@@ -22,7 +21,7 @@ use bytes::Bytes;
 use grapevine_crdt::{Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp, Value};
 
 use super::{
-    CollectionRules, Deletions, IndexRules,
+    CollectionRules, IndexRules,
     counts::{SeenCounts, delete_attributes},
     expiry_index::ExpiryRow,
     register::register_cell,
@@ -34,9 +33,6 @@ pub use offline::kv_json;
 
 /// The rules of the collection. The index has the values that expire.
 pub(super) const RULES: CollectionRules = CollectionRules {
-    deletions: Deletions::Remembered {
-        unless: has_gone_by_itself,
-    },
     index: Some(IndexRules {
         version: || vec![2],
         rows: expiry_rows,
@@ -59,8 +55,6 @@ pub const EXPIRY_TAG: u8 = 7;
 const FORMAT: u8 = 1;
 /// The format of values that expire.
 const EXPIRING_FORMAT: u8 = 2;
-/// The format of expiring values that replaced a deletion or a value that did not expire.
-const EXPIRING_INSTEAD_FORMAT: u8 = 3;
 const FIELD: &str = "value";
 
 /// The reason why a value is refused. No state changed.
@@ -139,18 +133,6 @@ fn expiry_rows(key: &str, entity: &Entity) -> BTreeSet<Bytes> {
     row.into_iter().collect()
 }
 
-/// Returns true if the value of `entity` expired and was removed, and no client can hold an older value. Clients know
-/// the expiry time, so they do not need to receive this removal.
-fn has_gone_by_itself(entity: &Entity) -> bool {
-    let held = entity.field(&field()).and_then(|held| held.shown().bytes());
-    held.is_some_and(expires_alone) && !entity.is_visible()
-}
-
-/// Returns true if an encoded value expires, and replaced nothing that a client may hold without knowing its end.
-fn expires_alone(encoded: &[u8]) -> bool {
-    SeenCounts::split(encoded).is_some_and(|(_, value)| value.first() == Some(&EXPIRING_FORMAT))
-}
-
 /// Returns the cells of the write `dot` at `time` that removes what is left of a value that had expired by `before_ms`,
 /// or none if there is no such value.
 #[must_use]
@@ -212,7 +194,7 @@ fn decode(encoded: &[u8]) -> Option<(&str, &[u8], Option<u64>)> {
     let (format, rest) = value.split_first()?;
     let (expires, rest) = match *format {
         FORMAT => (None, rest),
-        EXPIRING_FORMAT | EXPIRING_INSTEAD_FORMAT => {
+        EXPIRING_FORMAT => {
             let (expires, rest) = rest.split_first_chunk()?;
             (Some(u64::from_be_bytes(*expires)), rest)
         }
@@ -241,15 +223,6 @@ fn shown(cell: &Cell) -> Option<KeyValue<'_>> {
 #[must_use]
 pub fn put(entity: &Entity, mut encoded: Vec<u8>, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
     let is_alone = is_alone(entity);
-    let held = entity.field(&field()).map(|held| held.shown().bytes());
-    let replaces_more = held.is_some_and(|held| !held.is_some_and(expires_alone))
-        || (!is_alone && number::beginning(entity).is_some());
-    if replaces_more
-        && let Some(format) = encoded.first_mut()
-        && *format == EXPIRING_FORMAT
-    {
-        *format = EXPIRING_INSTEAD_FORMAT;
-    }
     let mut cells = Vec::with_capacity(1);
     if !is_alone {
         encoded = number::counts(entity).seen().with(encoded);

@@ -2,8 +2,9 @@
 //! edits are compared with them.
 //!
 //! A deletion by a user is *remembered* for as long as positions are valid, even if every node has received it much
-//! earlier. Three kinds of deletions are not remembered: expired key-values, because clients know when they expire;
-//! messages, because clients are told only of new ones; and the deletions of the system itself.
+//! earlier. So is the removal of an expired value: a client may have an older or concurrent value
+//! with a longer TTL. Two kinds of deletions are not remembered: messages, because clients are told
+//! only of new ones, and the deletions of the system itself.
 
 use grapevine_crdt::{Cell, Entity};
 
@@ -37,8 +38,7 @@ impl Deleted {
         match deletions {
             Deletions::KeptForEver => None,
             Deletions::Passing => Some(Self::Passing),
-            Deletions::Remembered { unless } if unless(entity) => Some(Self::Passing),
-            Deletions::Remembered { .. } => Some(Self::Remembered(bytes_remembered(id, entity))),
+            Deletions::Remembered => Some(Self::Remembered(bytes_remembered(id, entity))),
         }
     }
 

@@ -104,7 +104,7 @@ async fn run(shared: Arc<Shared>, mut waiting: mpsc::Receiver<Task>, done: mpsc:
     }
 }
 
-/// Garbage-collects a partition: expired data at once, deletions by users only inside the horizon.
+/// Garbage-collects a partition: remembered deletions inside the horizon, the others at once.
 async fn collect(
     shared: &Arc<Shared>,
     partition: PartitionId,
