@@ -86,6 +86,16 @@ impl Refusal {
         }
     }
 
+    /// Tells a program to read everything again (RFC 6578, section 3.2). The usual status is 403,
+    /// but Thunderbird recovers only after 400. `DAVx5` looks only for the name of the condition.
+    pub(super) fn invalid_sync_token(detail: impl Into<String>) -> Self {
+        Self::Condition {
+            status: StatusCode::BAD_REQUEST,
+            name: "valid-sync-token",
+            detail: detail.into(),
+        }
+    }
+
     /// The refusal of a card that a program sent.
     pub(super) fn of_card(error: ServiceError) -> Self {
         match error {

@@ -46,8 +46,7 @@ pub(super) async fn report(
     };
     let cards = service.cards(caller, cards, render).await;
     let cards = cards.map_err(|error| match error {
-        // The program then reads everything again (RFC 6578, section 3.2).
-        ServiceError::Gone(detail) => Refusal::forbidden("valid-sync-token", detail),
+        ServiceError::Gone(detail) => Refusal::invalid_sync_token(detail),
         error => Refusal::Service(error),
     })?;
     Ok(Answer::multistatus(Content::Pieces(Box::new(cards))))
@@ -97,7 +96,7 @@ fn since(body: &Element) -> Result<Option<Since>, Refusal> {
     });
     since.transpose().map_err(|_not_ours| {
         let detail = "this token is not from this cluster: synchronize again without a token";
-        Refusal::forbidden("valid-sync-token", detail)
+        Refusal::invalid_sync_token(detail)
     })
 }
 

@@ -176,7 +176,7 @@ async fn a_program_gets_only_what_has_changed_since_its_position() {
     );
     let foreign = "<sync-collection xmlns=\"DAV:\"><sync-token>http://other/1</sync-token><prop/></sync-collection>";
     let refused = send(server.request("REPORT", BOOK).body(foreign)).await;
-    assert_eq!(refused.status(), StatusCode::FORBIDDEN);
+    assert_eq!(refused.status(), StatusCode::BAD_REQUEST);
     assert!(
         refused
             .text()

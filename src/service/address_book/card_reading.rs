@@ -23,7 +23,7 @@ use crate::{
     model::{Collection, EntityId, Position, Since},
     service::{
         Caller, Positions, Service, ServiceError, Session, Tag, address_book::cards::card_id,
-        address_book::group_cards::contact_id,
+        address_book::group_cards::contact_id, long_read,
     },
     store::{DeltaBudget, Listing, Snapshot, Store},
 };
@@ -336,13 +336,10 @@ impl Iterator for Cards {
     type Item = Result<Vec<u8>, ServiceError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while !self.output.has_ended {
+        while !self.output.has_ended && self.output.piece.len() < PIECE_BYTES {
             if let Err(error) = self.read_some() {
                 self.output.has_ended = true;
                 return Some(Err(error));
-            }
-            if self.output.piece.len() >= PIECE_BYTES {
-                break;
             }
         }
         let piece = std::mem::take(&mut self.output.piece);
@@ -384,7 +381,7 @@ impl Service {
                 })
             }
         };
-        Ok(Cards {
+        let mut cards = Cards {
             store: self.store.clone(),
             caller: caller.clone(),
             source,
@@ -395,6 +392,8 @@ impl Service {
                 has_ended: false,
                 failure: None,
             },
-        })
+        };
+        // The first read finds out whether the position is still valid.
+        long_read(move || cards.read_some().map(|()| cards)).await
     }
 }
