@@ -16,6 +16,7 @@ mod leave;
 mod lies;
 mod links;
 mod merge;
+mod mirror;
 mod names;
 mod offline_client;
 mod old_keys;

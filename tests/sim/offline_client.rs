@@ -322,6 +322,19 @@ impl World {
         }
     }
 
+    /// Returns true if `node` lacks data for `since` that another node can still send.
+    fn must_wait(&self, node: &Node, since: &Since) -> bool {
+        let origin = |node: &Node| Some(Origin::of(node.incarnation));
+        let knows = |node: &Node, ours| {
+            Positions::knows(since, &node.rows, &node.state, ours).expect("rows can be read")
+        };
+        let awaited = Positions::awaited_origin(since, &node.rows, &node.state, origin(node));
+        let awaited = awaited.expect("rows can be read");
+        let can_send = |other: &Node| origin(other) == awaited || knows(other, None);
+        Positions::lacking(since.newest(), &node.state) > 0
+            || (!knows(node, origin(node)) && self.nodes.iter().any(can_send))
+    }
+
     /// Fetches a page of changes from a node. Returns true if another page follows.
     fn fetch_page(&mut self, client: usize, number: usize) -> bool {
         let Some(position) = self.position(number) else {
@@ -329,13 +342,7 @@ impl World {
         };
         let node = &self.nodes[number];
         let since = self.offline_clients[client].since;
-        let knows = |node: &Node, since: &Since| {
-            Positions::knows(since, &node.rows).expect("rows in memory can be read")
-        };
-        let lacks = |since: Since| {
-            Positions::lacking(since.newest(), &node.state) > 0
-                || (!knows(node, &since) && self.nodes.iter().any(|node| knows(node, &since)))
-        };
+        let lacks = |since: Since| self.must_wait(node, &since);
         let is_lost = !self.chaos && !self.history.lost.is_empty();
         if since.is_some_and(lacks) && !is_lost {
             return false;
@@ -357,6 +364,16 @@ impl World {
                 let moment = page.since.newest().moment;
                 let given = offline_client.given_ms.entry((moment.origin, moment.group));
                 given.or_insert(now_ms);
+                // A checkpoint that stands in for a moment is valid for as long as that moment.
+                if let Some(Since::Page(before)) = since {
+                    let given_ms =
+                        offline_client.given_ms[&(before.upto.origin, before.upto.group)];
+                    let Moment { origin, group } = page.since.upto();
+                    offline_client
+                        .given_ms
+                        .entry((origin, group))
+                        .or_insert(given_ms);
+                }
                 more
             }
             Err(PositionError::Gone) => {
@@ -365,7 +382,7 @@ impl World {
                 let since = offline_client.since.take();
                 let moments = since.iter().flat_map(|since| {
                     let newest = since.newest().moment;
-                    since.earlier().chain([newest])
+                    since.base().into_iter().chain([since.upto(), newest])
                 });
                 let given =
                     |moment: Moment| offline_client.given_ms[&(moment.origin, moment.group)];

@@ -204,16 +204,6 @@ pub struct Horizon {
 }
 
 impl Horizon {
-    /// Returns true if the node still remembers all deletions that `cut` lacks. A partition of which `cut`
-    /// holds nothing does not count: the client received nothing of it that could have been deleted.
-    #[must_use]
-    pub fn is_within(&self, cut: &Cut) -> bool {
-        PartitionId::all().all(|partition| {
-            let held = cut.vector(partition);
-            held.is_empty() || held.includes(self.cut.vector(partition))
-        })
-    }
-
     /// Lowers the horizon to what `other` covers too.
     pub fn meet(&mut self, other: &Self) {
         self.cut.meet(&other.cut);

@@ -95,16 +95,19 @@ impl LogPlace {
 pub struct Reading {
     /// What the client had received before the first page; `None` for nothing.
     pub since: Option<Moment>,
-    /// Set if another incarnation sent earlier pages: a moment of that incarnation, and a partition. In all partitions
-    /// before this one, the client has received everything that was held at this moment.
-    pub partly: Option<(Moment, PartitionId)>,
-    /// The position that the client reaches with the last page.
-    pub upto: Position,
+    /// The moment that the client reaches with the last page. Every node that sent a page had all
+    /// writes of this moment.
+    pub upto: Moment,
+    /// The position of the node that sent the previous page.
+    pub newest: Position,
     /// The partition in which the next page begins.
     pub partition: PartitionId,
-    /// The write after which the next page begins, or `None` for the beginning of the partition. Only the
-    /// incarnation of `upto` can use it.
+    /// The write after which the next page begins, or `None` for the beginning of the partition.
+    /// The order of the log is the same on every node.
     pub after: Option<LogPlace>,
+    /// A hash of the vector to which `since` resolved for the earlier pages of this partition.
+    /// `None` if they did not all use the same vector.
+    pub base_hash: Option<[u8; 8]>,
 }
 
 /// The point from which a client continues to read changes.
@@ -125,6 +128,13 @@ pub enum Since {
     Position(Position),
     /// The client has received some of the pages.
     Page(Reading),
+    /// The client has received all pages, but from different moments.
+    Completed {
+        /// The client has received everything up to here.
+        upto: Moment,
+        /// The position of the node that sent the last page. The client may have any of its writes.
+        newest: Position,
+    },
 }
 
 impl Since {
@@ -139,21 +149,30 @@ impl Since {
         token_text::write(FORMAT, self)
     }
 
-    /// Returns the moments before the newest position.
-    pub fn earlier(&self) -> impl Iterator<Item = Moment> {
-        let earlier = match self {
-            Self::Position(_) => [None, None],
-            Self::Page(reading) => [reading.since, reading.partly.map(|(moment, _)| moment)],
-        };
-        earlier.into_iter().flatten()
+    /// Returns the moment up to which the client has everything; `None` during its first reading.
+    #[must_use]
+    pub const fn base(&self) -> Option<Moment> {
+        match self {
+            Self::Position(_) | Self::Completed { .. } => Some(self.upto()),
+            Self::Page(reading) => reading.since,
+        }
+    }
+
+    /// Returns the moment up to which the client has everything after the last page.
+    #[must_use]
+    pub const fn upto(&self) -> Moment {
+        match self {
+            Self::Position(position) => position.moment,
+            Self::Page(Reading { upto, .. }) | Self::Completed { upto, .. } => *upto,
+        }
     }
 
     /// Returns the newest position.
     #[must_use]
     pub const fn newest(&self) -> &Position {
         match self {
-            Self::Position(position) => position,
-            Self::Page(reading) => &reading.upto,
+            Self::Position(newest) | Self::Completed { newest, .. } => newest,
+            Self::Page(reading) => &reading.newest,
         }
     }
 }
@@ -197,8 +216,9 @@ mod tests {
         let moment = Moment { origin, group };
         let since = Since::Page(Reading {
             since: Some(moment),
-            partly: Some((moment, PartitionId::new(255))),
-            upto: Position {
+            base_hash: Some([0xFF; 8]),
+            upto: moment,
+            newest: Position {
                 moment,
                 own_writes: group,
                 own_checkpoints: group,

@@ -74,19 +74,23 @@ impl Service {
         since: &Since,
     ) -> Result<(), ServiceError> {
         let newest = *since.newest();
+        let ours = self.store.replica().map(Origin::of);
         let lacking = |snapshot: &Snapshot| {
-            let is_known = Positions::knows(since, snapshot).unwrap_or(false);
+            let is_known =
+                Positions::knows(since, snapshot, snapshot.state(), ours).unwrap_or(false);
             Positions::lacking(&newest, snapshot.state()) + u64::from(!is_known)
         };
         let Err(behind) = self.wait_until(caller, lacking).await else {
             return Ok(());
         };
-        if Positions::lacking(&newest, self.store.snapshot().state()) == 0 {
+        let snapshot = self.store.snapshot();
+        let Some(origin) = Positions::awaited_origin(since, &*snapshot, snapshot.state(), ours)?
+        else {
             // No write is missing. If the position is still unknown, it is too old.
             return Ok(());
-        }
+        };
         let members = self.cluster.members().await;
-        let is_origin = |replica| Origin::of(replica) == newest.moment.origin;
+        let is_origin = |replica| Origin::of(replica) == origin;
         let may_come = members.iter().any(|member| {
             let was_here = member.last_heard.is_some_and(|ago| ago < LOST_AFTER);
             is_origin(member.replica) && (member.alive || was_here)

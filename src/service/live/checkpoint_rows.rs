@@ -31,7 +31,38 @@ pub fn cut_at<R: Rows + ?Sized>(
         .and_then(Checkpoint::read);
     let ours = HeldWrites::of(&state.cut());
     let cut = checkpoint.map(|checkpoint| checkpoint.cut(&ours));
-    Ok(cut.filter(|cut| horizon.is_within(cut)))
+    Ok(cut.filter(|cut| retains_deletions(state, horizon, cut)))
+}
+
+/// Returns true if this node still has all deletions that `cut` lacks. A remembered deletion is
+/// collected only within the horizon, and the GC frontier then covers it. An empty vector is no
+/// exception: pages can have writes that are later than their position.
+pub(super) fn retains_deletions(state: &State, horizon: &Horizon, cut: &Cut) -> bool {
+    state.partitions().all(|(id, partition)| {
+        let collected = partition.frontier.vector.meet(horizon.cut.vector(id));
+        cut.vector(id).includes(&collected)
+    })
+}
+
+/// Returns `moment` if this node is sure to have all its writes, or else the checkpoint before it
+/// if that is so there. `ours` is the incarnation of this node.
+pub(super) fn covered_moment<R: Rows + ?Sized>(
+    rows: &R,
+    state: &State,
+    ours: Option<Origin>,
+    moment: Moment,
+) -> Result<Option<Moment>, StoreError> {
+    if ours == Some(moment.origin) || holds(rows, state, moment)? {
+        return Ok(Some(moment));
+    }
+    let [from, to] = Checkpoint::keys_upto(moment);
+    let ids = held(rows, &from, &to)?;
+    let Some((_, Kept { group, .. })) = ids.last().and_then(|id| Checkpoint::read_key(id.key()))
+    else {
+        return Ok(None);
+    };
+    let earlier = Moment { group, ..moment };
+    Ok(holds(rows, state, earlier)?.then_some(earlier))
 }
 
 /// Returns true if there is a checkpoint for a moment or for an earlier one.

@@ -158,7 +158,7 @@ impl Service {
             (Some(since), _) => {
                 let (snapshot, topic) = (sent.clone(), topic.clone());
                 let positions = Arc::clone(self.checkpoints.positions());
-                let moment = since.newest().moment;
+                let moment = since.upto();
                 let read = move || {
                     let seen = positions.cut(&snapshot, moment)?;
                     let seen = seen.vector(topic.settings_id().partition()).clone();
@@ -322,9 +322,8 @@ impl Listener {
         })
         .await?;
         match since {
-            Since::Page(_) => self.missed = Missed::Changes(since),
             // The next read has the changes that arrived in the meantime.
-            Since::Position(sent) if sent != position => self.missed = Missed::Changes(since),
+            Since::Page(_) | Since::Completed { .. } => self.missed = Missed::Changes(since),
             Since::Position(_) => self.sent = Sent::at(&snapshot, &self.subject, &self.service),
         }
         Ok(Changes::new(items, Some(since.to_text())))

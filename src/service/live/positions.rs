@@ -16,7 +16,7 @@ use grapevine_crdt::ReplicaId;
 use crate::{
     model::{Cut, EntityId, Horizon, Moment, Origin, PartitionId, Position, Since},
     service::{
-        live::checkpoint_rows::{cut_at, holds, horizon, knows},
+        live::checkpoint_rows::{covered_moment, cut_at, holds, horizon, knows, retains_deletions},
         live::reading::{ChangesRead, PositionError, read_since},
     },
     store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError},
@@ -104,15 +104,44 @@ impl Positions {
         })
     }
 
-    /// Returns true if there is a checkpoint for every moment in `since` except the newest. If a moment has none, it
-    /// may be too old, or its checkpoint has not arrived yet.
-    pub fn knows<R: Rows + ?Sized>(since: &Since, rows: &R) -> Result<bool, StoreError> {
-        for moment in since.earlier() {
-            if !knows(rows, moment)? {
-                return Ok(false);
-            }
+    /// Returns true if the incarnation `ours` needs nothing more for the moments in `since` before
+    /// the newest: a checkpoint for the base, and the writes that the next page needs. If not, a
+    /// moment is too old, or data has not arrived yet.
+    pub fn knows<R: Rows + ?Sized>(
+        since: &Since,
+        rows: &R,
+        state: &State,
+        ours: Option<Origin>,
+    ) -> Result<bool, StoreError> {
+        // The checkpoints of the newest position's incarnation are among its own writes.
+        if let Some(base) = since.base()
+            && base.origin != since.newest().moment.origin
+            && Some(base.origin) != ours
+            && !knows(rows, base)?
+        {
+            return Ok(false);
         }
-        Ok(true)
+        match since {
+            Since::Position(_) | Since::Completed { .. } => Ok(true),
+            Since::Page(reading) => Ok(covered_moment(rows, state, ours, reading.upto)?.is_some()),
+        }
+    }
+
+    /// Returns the incarnation that had writes which `ours` needs for `since` and may lack.
+    pub fn awaited_origin<R: Rows + ?Sized>(
+        since: &Since,
+        rows: &R,
+        state: &State,
+        ours: Option<Origin>,
+    ) -> Result<Option<Origin>, StoreError> {
+        if Self::lacking(since.newest(), state) > 0 {
+            return Ok(Some(since.newest().moment.origin));
+        }
+        let upto = since.upto();
+        let is_behind = matches!(since, Since::Page(_))
+            && knows(rows, upto)?
+            && covered_moment(rows, state, ours, upto)?.is_none();
+        Ok(is_behind.then_some(upto.origin))
     }
 
     /// Counts the writes that are missing in `state`, of those that the incarnation of `position` had made by then.
@@ -135,11 +164,12 @@ impl Positions {
 
     /// Returns what was held at a moment, or a little earlier. Blocks while it reads.
     pub fn cut(&self, snapshot: &Snapshot, moment: Moment) -> Result<Cut, PositionError> {
-        if let Some(state) = self.remembered(moment) {
-            return Ok(state.cut());
-        }
-        let horizon = self.horizon(snapshot)?;
-        cut_at(snapshot, snapshot.state(), moment, &horizon)?.ok_or(PositionError::Gone)
+        let (state, horizon) = (snapshot.state(), self.horizon(snapshot)?);
+        let cut = match self.remembered(moment) {
+            Some(then) => Some(then.cut()).filter(|cut| retains_deletions(state, &horizon, cut)),
+            None => cut_at(snapshot, state, moment, &horizon)?,
+        };
+        cut.ok_or(PositionError::Gone)
     }
 
     /// Returns true if this node holds everything that an incarnation held at a moment. Blocks while it

@@ -1,10 +1,15 @@
 //! Reads the changes since a position, page by page. The functions are pure and work on anything that can be
 //! read as rows.
+//!
+//! Invariant: every node that sends a page has all writes of the moment that the client reaches.
+//! So an entity without later writes is the same for all pages, and the cursor cannot pass it
+//! unsent. Every other entity comes with the next reading. The cursor continues on any node.
 
 use grapevine_crdt::Entity;
 
 use crate::{
-    model::{Cut, EntityId, LogPlace, Moment, PartitionId, Position, Reading, Since},
+    model::{Cut, EntityId, LogPlace, Moment, PartitionId, Position, Reading, Since, vector_term},
+    service::live::checkpoint_rows::covered_moment,
     store::{ChangesPage, ChangesPlace, DeltaBudget, Rows, State, StoreError, read_changes},
 };
 
@@ -51,61 +56,55 @@ pub fn read_since<R: Rows + ?Sized>(
     takes: &dyn Fn(&EntityId) -> bool,
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
-    let reading = begun(begins, position);
-    let mut since = reading.since.map(cut).transpose()?;
-    if let Some((moment, before)) = reading.partly {
-        let partly = cut(moment)?;
-        let since = since.get_or_insert_default();
-        for partition in PartitionId::all().take(before.index()) {
-            since.set(partition, partly.vector(partition).clone());
-        }
-    }
+    let reading = match begins {
+        Some(Since::Page(reading)) => Reading {
+            upto: covered_moment(rows, state, Some(position.moment.origin), reading.upto)?
+                .ok_or(PositionError::Gone)?,
+            newest: position,
+            ..reading
+        },
+        None | Some(Since::Position(_) | Since::Completed { .. }) => Reading {
+            since: begins.as_ref().and_then(Since::base),
+            upto: position.moment,
+            newest: position,
+            partition: PartitionId::new(0),
+            after: None,
+            base_hash: None,
+        },
+    };
+    let base = reading.since.map(cut).transpose()?;
+    let base = base.as_ref();
     let replicas = state.partition(reading.partition).vector.iter();
     let replicas = replicas.map(|(replica, _)| replica);
-    let place = ChangesPlace {
+    let cursor = ChangesPlace {
         partition: reading.partition,
         after: reading.after.and_then(|after| after.dot(replicas)),
+        has_same_base: reading.base_hash == Some(base_hash(base, reading.partition)),
     };
-    let page = read_changes(rows, state, since.as_ref(), place, budget, takes)?;
-    let ChangesPage { entities, next } = page;
+    let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, takes)?;
     let since = match next {
-        None => Since::Position(reading.upto),
-        Some(ChangesPlace { partition, after }) => Since::Page(Reading {
-            partition,
-            after: after.map(LogPlace::behind),
+        None if reading.upto == position.moment => Since::Position(position),
+        None => Since::Completed {
+            upto: reading.upto,
+            newest: position,
+        },
+        Some(next) => Since::Page(Reading {
+            partition: next.partition,
+            after: next.after.map(LogPlace::behind),
+            base_hash: next.has_same_base.then(|| base_hash(base, next.partition)),
             ..reading
         }),
     };
     Ok(ChangesRead { entities, since })
 }
 
-/// Returns where a client continues on the incarnation of `position`. If another incarnation sent the earlier pages,
-/// the client starts again at the first partition. From the partitions that it has read already, it gets only later
-/// changes.
-fn begun(begins: Option<Since>, position: Position) -> Reading {
-    let anew = Reading {
-        since: None,
-        partly: None,
-        upto: position,
-        partition: PartitionId::new(0),
-        after: None,
-    };
-    match begins {
-        None => anew,
-        Some(Since::Position(before)) => Reading {
-            since: Some(before.moment),
-            ..anew
-        },
-        Some(Since::Page(reading)) if reading.upto.moment.origin == position.moment.origin => {
-            reading
-        }
-        Some(Since::Page(reading)) => Reading {
-            since: reading.since,
-            partly: match reading.partly {
-                Some((_, before)) if before > reading.partition => reading.partly,
-                Some(_) | None => Some((reading.upto.moment, reading.partition)),
-            },
-            ..anew
-        },
-    }
+/// Hashes the vector of one partition. One moment can resolve to different vectors: from memory,
+/// from a checkpoint, or from an earlier checkpoint after that one is deleted.
+fn base_hash(base: Option<&Cut>, partition: PartitionId) -> [u8; 8] {
+    let entries = base
+        .into_iter()
+        .flat_map(|base| base.vector(partition).iter());
+    let terms = entries.map(|(replica, seq)| vector_term(replica, seq));
+    let hash = terms.fold(0, u128::wrapping_add).to_be_bytes();
+    *hash.last_chunk().expect("the hash has 16 bytes")
 }

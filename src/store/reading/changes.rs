@@ -1,4 +1,4 @@
-//! Reads the changes after a cut, page by page, over all partitions, from the index `log`.
+//! Reads the changes after a cut, page by page, over all user data, from the index `log`.
 //!
 //! Law: a client that reads all pages receives every entity with a stored cell that its cut does not cover,
 //! if that cell was stored when the first page began. Changes during the reading may be missing. In the end,
@@ -24,6 +24,9 @@ pub struct ChangesPlace {
     pub partition: PartitionId,
     /// The last write that was read there; `None` at the beginning of the partition.
     pub after: Option<Dot>,
+    /// Whether the earlier pages of this partition used the same cut. Only then have they sent
+    /// every entity that has an uncovered write up to `after`.
+    pub has_same_base: bool,
 }
 
 impl ChangesPlace {
@@ -31,6 +34,7 @@ impl ChangesPlace {
     pub const START: Self = Self {
         partition: PartitionId::new(0),
         after: None,
+        has_same_base: true,
     };
 }
 
@@ -65,19 +69,24 @@ pub fn read_changes<R: Rows + ?Sized>(
     let (mut bytes, mut looked_at) = (0, 0);
     let mut seen = BTreeSet::new();
     let mut after = place.after;
-    for partition in PartitionId::all().skip(place.partition.index()) {
+    for partition in PartitionId::of_users().skip(place.partition.index()) {
         let base = since.map_or(&nothing, |since| since.vector(partition));
         let held = state.partition(partition);
         if base.includes(&held.vector) && held.unclaimed == 0 {
             after = None;
             continue;
         }
+        let has_same_base = after.is_none() || place.has_same_base;
         while let Some((dot, id)) = next_uncovered(rows, partition, base, after)? {
             if page.entities.len() >= budget.entities
                 || bytes >= budget.bytes
                 || looked_at >= budget.entities.saturating_mul(LOOKED_AT_PER_ENTITY)
             {
-                page.next = Some(ChangesPlace { partition, after });
+                page.next = Some(ChangesPlace {
+                    partition,
+                    after,
+                    has_same_base,
+                });
                 return Ok(page);
             }
             after = Some(dot);
@@ -89,8 +98,8 @@ pub fn read_changes<R: Rows + ?Sized>(
                 continue;
             };
             let first = entity.dots().into_iter().find(|dot| !base.covers(*dot));
-            let was_told = first.is_some_and(|first| first < dot);
-            if was_told || (since.is_none() && !entity.is_visible()) {
+            let is_duplicate = has_same_base && first.is_some_and(|first| first < dot);
+            if is_duplicate || (since.is_none() && !entity.is_visible()) {
                 continue;
             }
             let values = entity.cells().filter_map(|(_, cell)| cell.bytes());

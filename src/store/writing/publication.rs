@@ -16,6 +16,7 @@ use grapevine_crdt::ReplicaId;
 use tokio::sync::{mpsc, watch};
 
 use crate::model::CommitRecord;
+use crate::model::PartitionId;
 use crate::store::{
     Changes, Commit, Snapshot, State,
     error::Fault,
@@ -234,7 +235,10 @@ impl Publication {
     pub(in crate::store) fn publish(&self, changes: Changes, mark: Mark) {
         let mut held = self.held();
         let was_idle = !held.has_unapplied();
-        if changes.is_of_users() {
+        // A moment names one cut, so a vector that advances without new cells is a change too.
+        let has_advanced =
+            |id| changes.state.partition(id).vector_hash != held.state.partition(id).vector_hash;
+        if changes.is_of_users() || PartitionId::of_users().any(has_advanced) {
             held.changed = mark.number;
         }
         held.active.put(changes.rows, mark.number);

@@ -1,0 +1,303 @@
+//! A client that mirrors `/v1/changes` or `CardDAV` with small pages, any node for each page, and
+//! pauses of any length, ends with the data of the nodes or is told to begin again.
+
+mod client;
+
+use std::{convert::Infallible, time::Duration};
+
+use grapevine::{
+    clock::WallClock,
+    model::{Claim, Collection, EntityId, Op, PartitionId, kv},
+    store::DeltaBudget,
+};
+use grapevine_crdt::VersionVector;
+use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
+use serde_json::json;
+
+use self::client::{Mirror, PageOutcome, Protocol};
+use crate::support::{
+    answers::send,
+    manual_cluster::{ManualCluster, ManualNode},
+};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const PROTOCOLS: [Protocol; 2] = [Protocol::Changes, Protocol::CardDav];
+const ADA: &str = r#"{"name": "Ada"}"#;
+
+fn id(collection: Collection, key: &str) -> EntityId {
+    EntityId::new(collection, key).expect("a valid key")
+}
+
+/// Returns the paths of contacts that are all in one partition.
+fn contacts_in<const N: usize>(partition: usize) -> [String; N] {
+    let keys = (0..100_000).map(|number| format!("c{number}"));
+    let mut keys =
+        keys.filter(|key| id(Collection::Contacts, key).partition().index() == partition);
+    std::array::from_fn(|_| format!("/v1/contacts/{}", keys.next().expect("enough keys")))
+}
+
+/// Lets a TTL of one second end, and removes the value as the expiry task does.
+async fn expire(cluster: &ManualCluster, key: &str) {
+    cluster.sync().await;
+    cluster.clock.advance(Duration::from_secs(120));
+    let now_ms = cluster.clock.unix_ms();
+    let removal = cluster.nodes[0]
+        .store
+        .write(id(Collection::Kv, key), move |edit| {
+            let cells = kv::remove_expired(edit.entity, now_ms, edit.dot, edit.time);
+            Ok::<_, Infallible>((cells, ()))
+        });
+    removal.await.expect("the store writes");
+}
+
+async fn write_randomly(node: &ManualNode, contacts: &[String], rng: &mut Xoshiro256PlusPlus) {
+    let contact = contacts[rng.random_range(0..contacts.len())].clone();
+    let (key, text) = (rng.random_range(0..4), rng.random::<u32>().to_string());
+    let members = json!({ "members": [key.to_string()] });
+    let (method, path, body) = match rng.random_range(0..14) {
+        0..3 => ("PUT", contact, json!({ "name": text })),
+        3 | 4 => ("PATCH", contact, json!({ "note": text })),
+        5 => ("PATCH", contact, json!({ "title": text })),
+        6 => ("DELETE", contact, json!({})),
+        7 => ("PUT", format!("/v1/kv/{key}?ttl=999999999"), json!(text)),
+        8 => ("DELETE", format!("/v1/kv/{key}"), json!({})),
+        9 => ("PUT", format!("/v1/maps/m/fields/{key}"), json!(text)),
+        10 => ("DELETE", format!("/v1/maps/m/fields/{key}"), json!({})),
+        11 => ("POST", "/v1/sets/s/add".to_owned(), members),
+        12 => ("POST", "/v1/sets/s/remove".to_owned(), members),
+        _ => (
+            "POST",
+            "/v1/counters/n/increment".to_owned(),
+            json!({ "by": 1 }),
+        ),
+    };
+    let request = node.http.request(method, &path);
+    let request = if method == "DELETE" {
+        request
+    } else {
+        request.json(&body)
+    };
+    let status = send(request).await.status();
+    assert!(
+        status.is_success() || status == 404,
+        "{method} {path}: {status}"
+    );
+}
+
+async fn run_history(seed: u64) {
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+    let mut cluster = ManualCluster::start(3).await;
+    let contacts = [contacts_in::<4>(10), contacts_in(200)].concat();
+    let mut mirrors = PROTOCOLS.map(Mirror::new);
+    // Without long pauses and restarts, no client may be told to begin again.
+    let is_calm = seed.is_multiple_of(2);
+    for step in 1..=200 {
+        let index = rng.random_range(0..3);
+        let node = &cluster.nodes[index];
+        match rng.random_range(0..50) {
+            0..18 => write_randomly(node, &contacts, &mut rng).await,
+            18..30 => {
+                let other = &cluster.nodes[(index + rng.random_range(1..3)) % 3];
+                let late = PartitionId::new([0, 0, 10, 200][rng.random_range(0..4)]);
+                node.pull_partitions(other, |partition| partition != late)
+                    .await;
+            }
+            30..33 => node.checkpoint().await,
+            33 => {
+                node.write("PUT", "/v1/kv/0?ttl=1", "short").await;
+                expire(&cluster, "0").await;
+            }
+            34 => cluster.pause(Duration::from_secs(600)).await,
+            35 if !is_calm => cluster.pause(DAY * rng.random_range(3..12)).await,
+            36 if !is_calm => cluster.restart(index).await,
+            _ => {
+                for mirror in &mut mirrors {
+                    mirror.read_page(node, rng.random_range(1..4)).await;
+                }
+            }
+        }
+        if step % 50 == 0 {
+            for mirror in &mut mirrors {
+                mirror.assert_converges(&cluster).await;
+                assert!(!is_calm || mirror.restarts == 0);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_mirror_ends_with_the_data_of_the_nodes_in_random_histories() {
+    let seeds = std::env::var("MIRROR_SEEDS").map_or(4, |seeds| seeds.parse().expect("a number"));
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        run_history(seed).await;
+    }
+}
+
+async fn assert_restarts_after_a_collected_deletion(restarts_node: bool) {
+    for protocol in PROTOCOLS {
+        let mut cluster = ManualCluster::start(1).await;
+        let mut mirror = Mirror::new(protocol);
+        cluster.nodes[0].write("PUT", "/v1/contacts/ada", ADA).await;
+        mirror.read_all(&cluster.nodes, 10).await;
+        cluster.nodes[0]
+            .write("DELETE", "/v1/contacts/ada", "")
+            .await;
+        cluster.pause(8 * DAY).await;
+        if restarts_node {
+            cluster.restart(0).await;
+        }
+        mirror.assert_converges(&cluster).await;
+        assert_eq!(mirror.restarts, 1);
+    }
+}
+
+#[tokio::test]
+async fn a_position_before_a_collected_deletion_is_refused_by_its_own_node() {
+    assert_restarts_after_a_collected_deletion(false).await;
+}
+
+#[tokio::test]
+async fn a_position_before_a_collected_deletion_is_refused_after_a_restart() {
+    assert_restarts_after_a_collected_deletion(true).await;
+}
+
+#[tokio::test]
+async fn a_position_without_writes_in_a_partition_is_refused_after_a_collection_there() {
+    let cluster = ManualCluster::start(1).await;
+    let (node, mut mirror) = (&cluster.nodes[0], Mirror::new(Protocol::Changes));
+    for path in contacts_in::<2>(10) {
+        node.write("PUT", &path, ADA).await;
+    }
+    assert_eq!(mirror.read_page(node, 1).await, PageOutcome::More);
+    let [late] = contacts_in(200);
+    node.write("PUT", &late, ADA).await;
+    mirror.read_all(&cluster.nodes, 10).await;
+    node.write("DELETE", &late, "").await;
+    cluster.pause(8 * DAY).await;
+    mirror.assert_converges(&cluster).await;
+}
+
+#[tokio::test]
+async fn pages_of_a_large_partition_end_when_nodes_take_turns() {
+    let cluster = ManualCluster::start(2).await;
+    let members: Vec<String> = (0..150).map(|number| number.to_string()).collect();
+    let body = json!({ "members": members }).to_string();
+    cluster.nodes[0]
+        .write("POST", "/v1/sets/s/add", &body)
+        .await;
+    cluster.sync().await;
+    let mut mirror = Mirror::new(Protocol::Changes);
+    assert_eq!(
+        mirror.read_page(&cluster.nodes[0], 100).await,
+        PageOutcome::More
+    );
+    assert_eq!(
+        mirror.read_page(&cluster.nodes[1], 100).await,
+        PageOutcome::End
+    );
+    assert_eq!(mirror.copy.len(), 150);
+}
+
+#[tokio::test]
+async fn a_value_that_a_short_lived_one_replaced_is_reported_as_deleted() {
+    // The first node wins, also if it has not seen the value of the second.
+    for first_writer in [0, 1] {
+        let cluster = ManualCluster::start(2).await;
+        let (node, mut mirror) = (&cluster.nodes[first_writer], Mirror::new(Protocol::Changes));
+        node.write("PUT", "/v1/kv/k?ttl=2592000", "long").await;
+        mirror.read_page(node, 10).await;
+        cluster.nodes[0]
+            .write("PUT", "/v1/kv/k?ttl=1", "short")
+            .await;
+        expire(&cluster, "k").await;
+        cluster.pause(Duration::from_secs(120)).await;
+        mirror.assert_converges(&cluster).await;
+        assert_eq!((mirror.copy.len(), mirror.restarts), (0, 0));
+    }
+}
+
+#[tokio::test]
+async fn a_change_is_sent_although_the_node_forgets_the_moment_between_two_pages() {
+    let cluster = ManualCluster::start(1).await;
+    let (node, mut mirror) = (&cluster.nodes[0], Mirror::new(Protocol::Changes));
+    let [edited, other] = contacts_in(10);
+    node.write("PUT", &edited, ADA).await;
+    mirror.read_all(&cluster.nodes, 10).await;
+    node.write("PUT", &other, ADA).await;
+    node.write("PATCH", &edited, r#"{"note": "new"}"#).await;
+    assert_eq!(mirror.read_page(node, 1).await, PageOutcome::More);
+    // A node remembers 2,048 moments.
+    for _ in 0..2_048 {
+        node.write("POST", "/v1/counters/n/increment", "").await;
+        node.checkpoints.now().await.expect("the store reads");
+    }
+    mirror.assert_converges(&cluster).await;
+    assert_eq!(mirror.restarts, 0);
+}
+
+#[tokio::test]
+async fn an_old_value_from_a_lagging_node_is_corrected() {
+    for has_checkpoint in [false, true] {
+        let cluster = ManualCluster::start(3).await;
+        let [ann, bob, cid] = [0, 1, 2].map(|index| &cluster.nodes[index]);
+        let ([first], [edited], [last]) = (contacts_in(10), contacts_in(20), contacts_in(30));
+        let mut mirror = Mirror::new(Protocol::Changes);
+        for path in [&first, &edited, &last] {
+            ann.write("PUT", path, ADA).await;
+        }
+        cluster.sync().await;
+        cid.write("PATCH", &edited, r#"{"note": "new"}"#).await;
+        // The cells arrive before the vector covers them, as in a delta of several pages.
+        let partition = PartitionId::new(20);
+        let (snapshot, nothing) = (cid.store.snapshot(), VersionVector::default());
+        let budget = DeltaBudget {
+            entities: 10,
+            bytes: usize::MAX,
+        };
+        let delta = snapshot.delta(partition, &nothing, None, budget);
+        let entities = delta.expect("the store reads").entities;
+        let op = Op {
+            partition,
+            entities,
+            claim: Claim::Nothing,
+        };
+        ann.apply(op, snapshot.state().clock()).await;
+        ann.checkpoint().await;
+        ann.pull(cid).await;
+        if has_checkpoint {
+            ann.checkpoint().await;
+        }
+        // Bob has all writes of Ann, but not the note.
+        bob.pull_partitions(ann, |other| other != partition).await;
+        assert_eq!(mirror.read_page(ann, 1).await, PageOutcome::More);
+        let expected = if has_checkpoint {
+            PageOutcome::Behind
+        } else {
+            PageOutcome::More
+        };
+        assert_eq!(mirror.read_page(bob, 1).await, expected);
+        mirror.assert_converges(&cluster).await;
+        assert_eq!(mirror.restarts, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_client_begins_again_if_the_node_of_a_later_page_is_lost_with_its_writes() {
+    let mut cluster = ManualCluster::start(2).await;
+    let mut mirror = Mirror::new(Protocol::Changes);
+    for path in contacts_in::<2>(10) {
+        cluster.nodes[0].write("PUT", &path, ADA).await;
+    }
+    cluster.sync().await;
+    assert_eq!(
+        mirror.read_page(&cluster.nodes[0], 1).await,
+        PageOutcome::More
+    );
+    let lost = cluster.nodes.remove(1);
+    lost.write("PUT", &contacts_in::<1>(200)[0], ADA).await;
+    assert_eq!(mirror.read_page(&lost, 10).await, PageOutcome::End);
+    cluster.view.members.lock().expect("no holder panics").pop();
+    mirror.assert_converges(&cluster).await;
+    assert_eq!(mirror.restarts, 1);
+}
