@@ -59,6 +59,8 @@ export class Grapevine {
     this.#rounds = options.rounds ?? ROUNDS;
     /** The access token. It can be changed at any time. */
     this.token = options.token ?? "";
+    /** See `ClientOptions`. It can be changed at any time. */
+    this.onSessionLost = options.onSessionLost;
     this.contacts = new Contacts(this);
     this.counters = new Counters(this);
     this.kv = new KeyValues(this);
@@ -82,6 +84,7 @@ export class Grapevine {
       token: this.token,
       timeoutMs: this.#timeoutMs,
       rounds: this.#rounds,
+      onSessionLost: this.onSessionLost,
     };
     const client = new Grapevine(options);
     client.#session = this.#session;
@@ -90,6 +93,14 @@ export class Grapevine {
       "Grapevine-Fencing-Token": String(token),
     };
     return client;
+  }
+
+  /**
+   * Begins a new session, which waits for no earlier write. Use it after the error `behind`, if the
+   * node with the last writes is gone. If that node returns, its writes merge as concurrent ones.
+   */
+  newSession() {
+    this.#session = "";
   }
 
   /** The addresses of the nodes, beginning with the one that responded last. */
@@ -215,10 +226,9 @@ export class Grapevine {
           lastError = error;
         }
       }
-      if (isBehind) {
-        // The node with the last writes of this client is lost, or cut off. It is better to read
-        // what there is.
-        this.#session = "";
+      if (isBehind && this.onSessionLost) {
+        this.newSession();
+        this.onSessionLost();
       } else if (round >= this.#rounds) {
         lastError ??= new GrapevineError("the client has no node", { kind: "unreachable" });
         lastError.mayHaveHappened = inDoubt;

@@ -10,6 +10,9 @@
  * @property {string} [token] The access token.
  * @property {number} [timeoutMs] How long a node may take to respond.
  * @property {number} [rounds] How often to ask all nodes before giving up.
+ * @property {() => void} [onSessionLost] If no reachable node has the client's last writes, the
+ *   client begins a new session, calls this, and repeats the request. Without this option, the
+ *   request fails with `behind`.
  */
 
 /**

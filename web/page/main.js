@@ -1,11 +1,12 @@
 // Starts the page.
 import { App, lazyModules } from "./app.js";
-import { open } from "./data.js";
-import { LANGUAGES, language } from "./texts.js";
-import { html } from "./ui.js";
+import { grapevine, open } from "./data.js";
+import { LANGUAGES, language, t } from "./texts.js";
+import { html, tell } from "./ui.js";
 import { render } from "./vendor/preact.js";
 
 document.documentElement.lang = language;
+grapevine.onSessionLost = () => tell(t.state.sessionLost);
 await open();
 render(html`<${App} />`, document.body);
 // Without a service worker, the page loads the other views now, while its node can be reached.

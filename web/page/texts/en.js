@@ -47,6 +47,7 @@ export default {
   state: {
     online: (/** @type {string} */ node) => `Connected to ${node}`,
     offline: "Offline",
+    sessionLost: "The node with your last edits does not respond. They may be missing for now.",
     waiting: (/** @type {number} */ n) => `${edits(n)} ${n === 1 ? "waits" : "wait"}`,
     unread: (/** @type {number} */ n) => `${edits(n)} to look at`,
   },

@@ -48,6 +48,7 @@ export default {
   state: {
     online: (node) => `Đã kết nối với ${node}`,
     offline: "Ngoại tuyến",
+    sessionLost: "Nút giữ các sửa đổi mới nhất của bạn không phản hồi. Chúng có thể tạm thời bị thiếu.",
     waiting: (n) => `${edits(n)} đang chờ`,
     unread: (n) => `${edits(n)} cần xem lại`,
   },

@@ -128,3 +128,23 @@ test("a client that was given no node asks the node that served it for the other
   await grapevine.discover();
   assert.deepEqual(grapevine.nodes.sort(), cluster.nodes.map((node) => node.url).sort());
 });
+
+test("a client whose last write is lost writes again only in a new session", async (context) => {
+  // A node of another cluster never gets the write.
+  const other = await Cluster.start(1);
+  context.after(() => other.close());
+  const options = { nodes: [links[0].url, other.nodes[0].url], rounds: 1 };
+  let losses = 0;
+  const strict = client(options);
+  const lenient = client({ ...options, onSessionLost: () => losses++ });
+  await strict.maps.put("order", { step: 1 });
+  await lenient.maps.put("order", { step: 1 });
+  links[0].set("cut");
+  context.after(() => links[0].set("open"));
+  await assert.rejects(strict.maps.put("order", { step: 2 }), { kind: "behind" });
+  strict.newSession();
+  assert.equal(await strict.maps.get("order"), undefined);
+  await strict.maps.put("order", { step: 2 });
+  await lenient.maps.put("order", { step: 3 });
+  assert.equal(losses, 1);
+});
