@@ -504,7 +504,8 @@ export class Topics {
       path("topics", topic, "stream"),
       initialQuery,
       deliverNew,
-      options,
+      // Without a position, a topic continues from the time of the last message.
+      { onGap: () => {}, ...options },
     );
   }
 }

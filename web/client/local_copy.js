@@ -448,6 +448,7 @@ export class LocalCopy extends EventTarget {
         : {};
     const changes = this.#client.watch(filter, (change) => isOurs(change) && soon(), {
       onState: soon,
+      onGap: soon,
       onError: () => {},
     });
     signal.addEventListener("abort", () => changes.close());

@@ -43,7 +43,7 @@ export class Subscription {
    * @param {(event: any) => void} deliver
    */
   async #run(initialQuery, deliver) {
-    const { onState = () => {}, whenHidden = false } = this.#options;
+    const { onState = () => {}, onGap, whenHidden = false } = this.#options;
     /** @type {boolean | undefined} */
     let isConnected;
     const setConnected = (/** @type {boolean} */ now) => {
@@ -74,10 +74,10 @@ export class Subscription {
         }
       } catch (error) {
         const { kind = "", isTemporary = true } = error instanceof GrapevineError ? error : {};
-        // The node that gave the position is lost. A topic then continues from the time of the last
-        // message.
-        if (position && ["gone", "behind"].includes(kind)) position = "";
-        else if (!isTemporary) throw error;
+        if (position && onGap && ["gone", "behind"].includes(kind)) {
+          position = "";
+          onGap();
+        } else if (!isTemporary) throw error;
       } finally {
         globalThis.document?.removeEventListener("visibilitychange", hide);
         connection.abort();

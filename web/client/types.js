@@ -162,6 +162,9 @@
  *   or ends, and if the first one fails.
  * @property {(error: GrapevineError) => void} [onError] Called with the error that ends the
  *   subscription, such as a missing right.
+ * @property {() => void} [onGap] If no reachable node can continue from the position, the
+ *   subscription calls this and begins again, so events may be missing. Without this option,
+ *   `watch` waits for such a node, or ends with the error `gone`.
  * @property {boolean} [whenHidden] Whether a hidden page stays connected. Browsers allow six
  *   connections to a server with HTTP/1.1, so by default a hidden page disconnects. It gets what it
  *   missed when it is visible again.

@@ -66,3 +66,25 @@ test("a subscription without the right to read ends with an error", async () => 
     assert.equal(error.status, 400);
   });
 });
+
+test("a watcher whose position is lost is told so", async (context) => {
+  // A node of another cluster does not know the position.
+  const other = await Cluster.start(1);
+  context.after(() => other.close());
+  await withNodes(1, async (_cluster, [link]) => {
+    const grapevine = new Grapevine({ nodes: [link.url, other.nodes[0].url] });
+    let [connections, changes, gaps, kind] = [0, 0, 0, ""];
+    /** @type {import("../../client/types.js").SubscriptionOptions[]} */
+    const handlers = [{ onError: (error) => (kind = error.kind) }, { onGap: () => gaps++ }];
+    for (const handler of handlers) {
+      const onState = (/** @type {boolean} */ is) => (connections += Number(is));
+      const subscription = grapevine.watch({}, () => changes++, { ...handler, onState });
+      context.after(() => subscription.close());
+    }
+    await until(() => connections === 2, "both are connected");
+    await new Grapevine({ nodes: link.url }).kv.put("greeting", "hello");
+    await until(() => changes === 2, "both have a position");
+    link.set("cut");
+    await until(() => kind === "gone" && gaps === 1, "one ends, and the other reports a gap");
+  });
+});
