@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::{
     address_parts::AddressParts,
@@ -102,9 +102,15 @@ impl ContactDraft {
     }
 
     /// Applies the JSON merge patch `patch` (RFC 7396) to `current`. Read-only fields are ignored, but
-    /// `"photo": null` deletes the photo.
+    /// `"photo": null` deletes the photo. An object in place of a list patches its entries by id.
     pub fn patched(current: &Contact, patch: &Value) -> Result<Self, InvalidField> {
-        let mut draft = Self::new(Some(&current.id), patched(current, patch)?)?;
+        let mut patch = patch.clone();
+        for kind in Kind::ALL {
+            if let Some(Value::Object(changes)) = patch.get(kind.list()) {
+                patch[kind.list()] = patch_entries(current, kind, changes)?.into();
+            }
+        }
+        let mut draft = Self::new(Some(&current.id), patched(current, &patch)?)?;
         draft.removes_photo = patch.get(photo::FIELD).is_some_and(Value::is_null);
         Ok(draft)
     }
@@ -305,6 +311,40 @@ fn patched<T: DeserializeOwned>(
     let mut target = target.map_err(|error| InvalidField::new("body", error.to_string()))?;
     merge_patch(&mut target, patch);
     read_json(&target, "")
+}
+
+/// Returns a list of `contact` after `changes`, which has a merge patch for each entry id. `null`
+/// removes an entry, and a new id adds one at the end.
+fn patch_entries(
+    contact: &Contact,
+    kind: Kind,
+    changes: &Map<String, Value>,
+) -> Result<Vec<Value>, InvalidField> {
+    check_length(kind.list(), changes.len(), "")?;
+    let entries = contact.entries(kind).into_iter();
+    let mut entries: Vec<Value> = entries.map(|entry| json!(entry)).collect();
+    for (id, change) in changes {
+        let at = inside(kind.list(), id);
+        check_element_id(id).map_err(|detail| InvalidField::new(at.as_str(), detail))?;
+        if change.is_null() {
+            entries.retain(|entry| entry["id"] != *id);
+            continue;
+        }
+        if !change.is_object() {
+            return Err(InvalidField::new(at, "must be an object, or null"));
+        }
+        let index = entries.iter().position(|entry| entry["id"] == *id);
+        let index = index.unwrap_or_else(|| {
+            entries.push(json!({ "id": id }));
+            entries.len() - 1
+        });
+        merge_patch(&mut entries[index], change);
+        if element(&entries[index], kind, &at)?.id.as_ref() != Some(id) {
+            let detail = "must be the key of the entry, or missing: an id never changes";
+            return Err(InvalidField::new(inside(&at, "id"), detail));
+        }
+    }
+    Ok(entries)
 }
 
 /// Reads a value from JSON. `at` is its path for error messages; it is empty for a whole body.

@@ -93,8 +93,8 @@ pub(super) fn description() -> Value {
             .collect();
         for (path, method, operation) in operations(paths) {
             forget_null(operation);
-            if method == "patch" {
-                require_nothing(operation, &schemas);
+            if operation["operationId"] == "patchContact" {
+                describe_contact_patch(operation, &schemas);
             }
             complete(path, method, operation);
         }
@@ -150,18 +150,29 @@ fn forget_null(operation: &mut Value) {
     }
 }
 
-/// Describes the body of a merge patch: it has the fields of the whole value, and none of them is required.
-fn require_nothing(operation: &mut Value, schemas: &Value) {
-    let contents = operation.pointer_mut("/requestBody/content");
-    let contents = contents.and_then(Value::as_object_mut);
+/// Describes the patch of a contact: each list of entries may also be an object of patches by id.
+fn describe_contact_patch(operation: &mut Value, schemas: &Value) {
+    let mut schema = schemas["ContactBody"].clone();
+    for (list, entry) in [
+        ("phones", "PhoneBody"),
+        ("emails", "EmailBody"),
+        ("urls", "UrlBody"),
+        ("addresses", "AddressBody"),
+    ] {
+        let by_id = json!({
+            "type": "object",
+            "description": "Patches by entry id. A new id adds an entry, and null removes one.",
+            "additionalProperties": {
+                "type": ["object", "null"],
+                "properties": schemas[entry]["properties"],
+            },
+        });
+        let property = &mut schema["properties"][list];
+        *property = json!({"oneOf": [property.take(), by_id]});
+    }
+    let contents = operation["requestBody"]["content"].as_object_mut();
     for content in contents.into_iter().flat_map(Map::values_mut) {
-        let name = content["schema"]["$ref"].as_str();
-        let name = name.and_then(|name| name.strip_prefix("#/components/schemas/"));
-        if let Some(Value::Object(mut schema)) = name.map(|name| schemas[name].clone())
-            && schema.remove("required").is_some()
-        {
-            content["schema"] = schema.into();
-        }
+        content["schema"] = schema.clone();
     }
 }
 

@@ -15,9 +15,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use super::{
     HttpState, batch, bundle,
     cluster::{health, log_level, members, metrics},
-    contacts::{
-        conflicts, contact, duplicates, elements, export, history, import, list, merge, photo,
-    },
+    contacts::{conflicts, contact, duplicates, export, history, import, list, merge, photo},
     counters, dav, kv, leases,
     live::{changes, watch},
     maps, offline,
@@ -62,37 +60,6 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
             contact::put,
             contact::patch,
             contact::delete
-        ))
-        .routes(routes!(elements::phones::list, elements::phones::create))
-        .routes(routes!(
-            elements::phones::read,
-            elements::phones::put,
-            elements::phones::patch,
-            elements::phones::delete
-        ))
-        .routes(routes!(elements::emails::list, elements::emails::create))
-        .routes(routes!(
-            elements::emails::read,
-            elements::emails::put,
-            elements::emails::patch,
-            elements::emails::delete
-        ))
-        .routes(routes!(elements::urls::list, elements::urls::create))
-        .routes(routes!(
-            elements::urls::read,
-            elements::urls::put,
-            elements::urls::patch,
-            elements::urls::delete
-        ))
-        .routes(routes!(
-            elements::addresses::list,
-            elements::addresses::create
-        ))
-        .routes(routes!(
-            elements::addresses::read,
-            elements::addresses::put,
-            elements::addresses::patch,
-            elements::addresses::delete
         ))
         .routes(routes!(photo::get, photo::put, photo::delete))
         .routes(routes!(history::history))

@@ -93,10 +93,11 @@ pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiReq
 /// Change some fields of a contact
 ///
 /// The body is a merge patch (RFC 7396). If two nodes change different fields, both changes stay.
-/// Send `"photo": null` to remove the photo.
+/// Send `"photo": null` to remove the photo. An array replaces a whole list, such as `phones`.
+/// An object adds, changes or removes single entries by their ids.
 #[utoipa::path(patch, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "patchContact",
     params(ContactPath, Conditional, Seen),
-    request_body(content((ContactBody = "application/json", example = json!({"note": "met in London", "title": null})), (ContactBody = "application/merge-patch+json", example = json!({"note": "met in London", "title": null})))),
+    request_body(content((ContactBody = "application/json", example = json!({"note": "met in London", "title": null, "phones": {"boat": {"number": "+44 20 7946 0002"}}})), (ContactBody = "application/merge-patch+json", example = json!({"note": "met in London", "title": null, "phones": {"boat": {"number": "+44 20 7946 0002"}}})))),
     responses((status = 200, description = "The contact is updated", body = Contact), (status = 404, description = "")))]
 pub(in crate::http) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;

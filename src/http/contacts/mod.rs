@@ -3,7 +3,6 @@
 pub(super) mod conflicts;
 pub(super) mod contact;
 pub(super) mod duplicates;
-pub(super) mod elements;
 pub(super) mod export;
 pub(super) mod history;
 pub(super) mod import;

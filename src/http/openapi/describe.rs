@@ -33,20 +33,6 @@ pub(in crate::http) struct ContactPath {
     id: String,
 }
 
-/// An entry of a contact, such as a phone number, that a path names.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Path)]
-pub(in crate::http) struct ElementPlace {
-    /// The `id` of the entry in the contact: 1 to 64 of the characters a-z, A-Z, 0-9, -, _, .
-    #[param(
-        example = "first",
-        min_length = 1,
-        max_length = 64,
-        pattern = "^[a-zA-Z0-9_-][a-zA-Z0-9_.-]*$"
-    )]
-    element: String,
-}
-
 /// The meaning of CSV columns.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]

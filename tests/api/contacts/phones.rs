@@ -42,9 +42,9 @@ async fn a_number_gets_its_e164_form_from_every_kind_of_write() {
     let patch = json!({"phones": [{"number": "01.23.45.67.89"}]});
     let patched = expect(server.json("PATCH", at, &patch).await, 200).await;
     assert_eq!(patched["phones"][0]["e164"], READ);
-    let element = json!({"number": "0033 1 23 45 67 89 x12"});
-    let added = server.json("POST", &format!("{at}/phones"), &element).await;
-    assert_eq!(expect(added, 201).await["e164"], READ);
+    let patch = json!({"phones": {"desk": {"number": "0033 1 23 45 67 89 x12"}}});
+    let added = expect(server.json("PATCH", at, &patch).await, 200).await;
+    assert_eq!(added["phones"][1]["e164"], READ);
 
     let batch = json!({"writes": [{"op": "put", "collection": "contacts", "key": "batch",
         "contact": {"name": "batch", "phones": number}}]});
@@ -121,12 +121,10 @@ async fn an_e164_form_that_a_client_sends_is_ignored() {
     )
     .await;
     assert_eq!(made["phones"][0]["e164"], READ);
-    let at = format!(
-        "/v1/contacts/a/phones/{}",
-        made["phones"][0]["id"].as_str().expect("an id")
-    );
-    let same = expect(server.json("PUT", &at, &made["phones"][0]).await, 200).await;
-    assert_eq!(same, made["phones"][0]);
+    let id = made["phones"][0]["id"].as_str().expect("an id");
+    let patch = json!({"phones": {id: {"e164": "+1"}}});
+    let same = expect(server.json("PATCH", "/v1/contacts/a", &patch).await, 200).await;
+    assert_eq!(same, made);
     assert_eq!(
         put(&server, "a", made["phones"].clone()).await,
         made,
