@@ -29,7 +29,7 @@ use crate::{
 pub(super) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an imported bundle: 64 GiB.
 const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
-pub(super) const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
+const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
 
 /// Export a bundle
 #[utoipa::path(get, path = "/v1/bundle", tag = "bundles", operation_id = "exportBundle",

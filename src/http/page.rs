@@ -24,6 +24,7 @@ use rust_embed::Embed;
 
 use super::{
     HttpState,
+    openapi::docs,
     problem::Problem,
     request::{api_request::Answer, conditions},
 };
@@ -77,6 +78,10 @@ pub(super) fn routes() -> Router<Arc<HttpState>> {
         .route("/client.js", file(CLIENT))
         .route("/service-worker.js", file(SERVICE_WORKER))
         .route(
+            "/docs/{name}",
+            get(|Path(name): Path<String>| async move { docs::file(&name) }),
+        )
+        .route(
             "/web/{version}/{*name}",
             get(
                 |Path((wanted, name)): Path<(String, String)>, headers: HeaderMap| async move {
@@ -86,9 +91,11 @@ pub(super) fn routes() -> Router<Arc<HttpState>> {
         )
 }
 
-/// Returns true if `path` belongs to the page.
+/// Returns true if `path` belongs to the page, or to the viewer of the API description.
 pub(super) fn has(path: &str) -> bool {
-    ["/", "/client.js", "/service-worker.js"].contains(&path) || path.starts_with(FOLDER)
+    ["/", "/client.js", "/service-worker.js"].contains(&path)
+        || path.starts_with(FOLDER)
+        || path.starts_with(docs::FOLDER)
 }
 
 /// Answers with a file, of the version `wanted` if there is one.

@@ -504,23 +504,22 @@ async fn the_documentation_page_works_without_a_network() {
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
     let (client, http) = (Client::new(), url(&here));
-    let description = described(&client, &http).await;
-    let page = get(&client, &http, "/docs")
-        .await
-        .text()
-        .await
-        .expect("the answer is text");
-    // The commands have an address, which the page does not load.
-    let page = page.replace("http://127.0.0.1:7801", "");
-    for outside in ["http:", "https:", "src=", "@import", "<link"] {
-        assert!(!page.contains(outside), "the page loads {outside}");
+    let page = get(&client, &http, "/docs").await;
+    let policy = page.headers()["content-security-policy"].to_str();
+    let policy = policy.expect("ASCII").to_owned();
+    assert!(policy.starts_with("default-src 'none'; script-src 'self';"));
+    let page = page.text().await.expect("the response is text");
+    for outside in ["http:", "https:", "*"] {
+        assert!(!page.contains(outside) && !policy.contains(outside));
     }
-    for operation in operations(&description) {
-        assert!(
-            page.contains(&format!("<code>{}</code>", operation.path)),
-            "{}",
-            operation.name()
-        );
+    let links = ["src=\"", "href=\""].map(|start| page.split(start).skip(1));
+    let mut files = String::new();
+    for link in links.into_iter().flatten() {
+        let (path, _) = link.split_once('"').expect("the attribute ends");
+        let file = get(&client, &http, path).await;
+        assert_eq!(file.status(), 200, "{path}");
+        files += &file.text().await.expect("the response is complete");
     }
+    assert!(files.contains(r#""url": "/openapi.json""#));
     here.shutdown().await;
 }

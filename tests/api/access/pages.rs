@@ -157,6 +157,9 @@ async fn the_page_and_its_files_need_no_token_and_run_only_scripts_of_the_node()
     ] {
         assert_eq!(read(path).await.status().as_u16(), 404, "{path}");
     }
+    let viewer = read("/docs/swagger-ui-bundle.js").await;
+    assert_eq!(viewer.status().as_u16(), 200);
+    viewer.bytes().await.expect("the response is complete");
     // A service worker must not keep the files of another version.
     let other = read("/web/other/page/main.js").await;
     assert_eq!(other.headers()["cache-control"], "no-store");

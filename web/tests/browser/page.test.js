@@ -138,6 +138,15 @@ test("the first load is below 80 kB and quick", async () => {
   await context.close();
 });
 
+test("the API page shows every operation", async () => {
+  const { page, context, errors } = await visit(browser, `${urls[0]}/docs`);
+  const { paths } = await (await fetch(`${urls[0]}/openapi.json`)).json();
+  const operations = Object.values(paths).flatMap(Object.keys).length;
+  await until(async () => (await page.locator(".opblock").count()) === operations, "all operations are shown");
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
 test("a person adds, finds, edits, deletes and restores a contact with the keyboard", async () => {
   const { page, context, errors } = await visit(browser, urls[0]);
   await page.getByText("Nguyễn Thị Hoa").waitFor();
