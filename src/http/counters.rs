@@ -40,7 +40,7 @@ pub(super) async fn list(request: ApiRequest) -> Answer {
 #[utoipa::path(get, path = "/v1/counters/{name}", tag = "counters", operation_id = "getCounter",
     params(CounterPath,
         ("at-least" = Option<i64>, Query, description = "Wait until the counter stands at this value or higher", example = 0),
-        ("wait" = Option<String>, Query, description = "How long to wait for that, such as 500ms, 10s or 1m; at most 60s", example = "100ms", pattern = "^[0-9]+(ms|s|m)$"),
+        ("wait" = Option<String>, Query, description = "How long to wait for that, such as 500ms, 10s or 1m; at most 60s", example = "100ms"),
         Conditional, Seen),
     responses((status = 200, description = "The counter", body = Counter, example = json!({"name": "visits", "value": 42})), (status = 409, description = "The counter did not reach the value in time; `value` is its current value")))]
 pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {

@@ -66,7 +66,18 @@ async fn convergence_names_the_members_that_do_not_agree() {
             .expect("a detail")
             .contains("beta")
     );
-    for wait in ["61s", "2m", "10", "-1s", "soon", ""] {
+    for wait in [
+        "61s",
+        "2m",
+        "10",
+        "-1s",
+        "soon",
+        "",
+        "s",
+        "1h",
+        "99999999999999999999s",
+        "18446744073709551615m",
+    ] {
         let response = server
             .get(&format!("/v1/cluster/convergence?wait={wait}"))
             .await;

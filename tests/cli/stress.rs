@@ -112,7 +112,7 @@ async fn stress_reports_a_counter_that_was_reset_during_the_run() {
 fn stress_fails_at_once_if_a_node_cannot_be_reached() {
     let output = run(grapevine().args(["stress", "--duration", "1s", "--node", &nobody()]));
     assert_eq!(output.status.code(), Some(3), "{}", complaint(&output));
-    for wrong in ["", "10", "s", "-1s", "1h"] {
+    for wrong in ["", "10", "s", "-1s", "1x"] {
         let output = run(grapevine().args(["stress", "--duration", wrong]));
         assert_eq!(output.status.code(), Some(2), "{wrong}");
     }

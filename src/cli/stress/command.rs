@@ -39,7 +39,7 @@ pub(in super::super) struct Stress {
         value_parser = clap::value_parser!(u32).range(1..=8_000))]
     connections: u32,
     /// Duration of the writes, such as 500ms, 30s or 5m
-    #[arg(long, default_value = "30s", value_name = "TIME", value_parser = duration)]
+    #[arg(long, default_value = "30s", value_name = "TIME", value_parser = humantime::parse_duration)]
     duration: Duration,
     /// Kinds of data to write, separated by commas; the writes alternate between them
     #[arg(
@@ -55,7 +55,7 @@ pub(in super::super) struct Stress {
         value_parser = clap::value_parser!(u32).range(1..=1_048_576))]
     size: u32,
     /// Time limit for the nodes to converge before the check, such as 500ms, 30s or 5m
-    #[arg(long, default_value = "60s", value_name = "TIME", value_parser = duration)]
+    #[arg(long, default_value = "60s", value_name = "TIME", value_parser = humantime::parse_duration)]
     settle: Duration,
     /// Keep the written data
     #[arg(long)]
@@ -174,21 +174,4 @@ async fn remove(client: &Client, names: &Names, ledger: &Ledger) -> anyhow::Resu
         }
     }
     Ok(())
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    let wrong = || "a duration must look like 500ms, 30s or 5m".to_owned();
-    let unit = text
-        .find(|character: char| !character.is_ascii_digit())
-        .ok_or_else(wrong)?;
-    let (number, unit) = text.split_at(unit);
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let factor = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        _ => return Err(wrong()),
-    };
-    let ms = number.checked_mul(factor).ok_or_else(wrong)?;
-    Ok(Duration::from_millis(ms))
 }

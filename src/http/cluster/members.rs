@@ -37,7 +37,7 @@ pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
 
 /// Check whether all live members agree
 #[utoipa::path(get, path = "/v1/cluster/convergence", tag = "cluster", operation_id = "getConvergence",
-    params(("wait" = Option<String>, Query, description = "How long to wait for agreement, such as 500ms, 10s or 1m; at most 60s", example = "10s", pattern = "^[0-9]+(ms|s|m)$")),
+    params(("wait" = Option<String>, Query, description = "How long to wait for agreement, such as 500ms, 10s or 1m; at most 60s", example = "10s")),
     responses((status = 200, description = "All live members agree", body = Converged, example = json!({"converged": true})), (status = 504, description = "`disagreeing` lists the members that do not agree")))]
 pub(in crate::http) async fn convergence(request: ApiRequest) -> Answer {
     let wait = request.parameters(&["wait"])?;
@@ -82,7 +82,7 @@ pub(in crate::http) async fn forget(PathOf(id): PathOf<String>, request: ApiRequ
 /// The node stops taking writes, waits until the live members hold all its data, and removes itself from the
 /// member list. It still answers reads until it is stopped. After a restart it joins again.
 #[utoipa::path(post, path = "/v1/cluster/leave", tag = "cluster", operation_id = "leaveCluster",
-    params(("wait" = Option<String>, Query, description = "How long to wait for the live members, such as 500ms, 10s or 1m; at most 60s, and 10s by default", example = "30s", pattern = "^[0-9]+(ms|s|m)$")),
+    params(("wait" = Option<String>, Query, description = "How long to wait for the live members, such as 500ms, 10s or 1m; at most 60s, and 10s by default", example = "30s")),
     request_body(content = Option<Nothing>),
     responses((status = 200, description = "The node has left", body = Left, example = json!({"left": true})), (status = 409, description = "No other member is alive, or the node is already leaving"), (status = 504, description = "Some live members still lack data; the node stays in the cluster")))]
 pub(in crate::http) async fn leave(mut request: ApiRequest) -> Answer {

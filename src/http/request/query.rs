@@ -82,7 +82,8 @@ impl Parameters {
         let Some(text) = self.text(name) else {
             return Ok(None);
         };
-        parse_duration(text)
+        humantime::parse_duration(text)
+            .ok()
             .filter(|duration| *duration <= most)
             .map(Some)
             .ok_or_else(|| {
@@ -93,41 +94,9 @@ impl Parameters {
     }
 }
 
-fn parse_duration(text: &str) -> Option<Duration> {
-    let digits = text.find(|c: char| !c.is_ascii_digit())?;
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    let milliseconds = match unit {
-        "ms" => number,
-        "s" => number.checked_mul(1_000)?,
-        "m" => number.checked_mul(60_000)?,
-        _ => return None,
-    };
-    Some(Duration::from_millis(milliseconds))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_without_a_unit_are_refused() {
-        assert_eq!(parse_duration("500ms"), Some(Duration::from_millis(500)));
-        assert_eq!(parse_duration("10s"), Some(Duration::from_secs(10)));
-        assert_eq!(parse_duration("1m"), Some(Duration::from_secs(60)));
-        for text in [
-            "",
-            "10",
-            "s",
-            "1.5s",
-            "-1s",
-            "1h",
-            "99999999999999999999s",
-            "18446744073709551615m",
-        ] {
-            assert_eq!(parse_duration(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn bytes_that_are_not_utf8_are_refused_and_not_replaced() {
