@@ -52,7 +52,6 @@ pub const MAX_WRITES_PER_BATCH: usize = 1_000;
     ]})),
     responses((status = 200, description = "The results, in the order of the writes", body = BatchResults)))]
 pub(super) async fn post(mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let key = request.idempotency_key()?.map(str::to_owned);
     let lease = conditions::lease(request.headers())?;
     let BatchBody { writes } = request.json().await?;

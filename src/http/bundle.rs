@@ -10,6 +10,8 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::Response,
 };
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::{
     problem::Problem,
@@ -31,16 +33,24 @@ pub(super) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
 const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct BundleQuery {
+    /// A bundle token: export only the changes that it does not cover.
+    since: Option<String>,
+}
+
 /// Export a bundle
 #[utoipa::path(get, path = "/v1/bundle", tag = "bundles", operation_id = "exportBundle",
-    params(("since" = Option<String>, Query, description = "A bundle token: export only the changes that it does not cover")),
+    params(BundleQuery),
     responses((status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))), (status = 410, description = "")))]
-pub(super) async fn get(request: ApiRequest) -> Answer {
-    let parameters = request.parameters(&["since"])?;
+pub(super) async fn get(request: ApiRequest<BundleQuery>) -> Answer {
+    let query = &request.query;
     answer(
         request
             .state
-            .export_bundle(&request.caller, parameters.text("since"))?,
+            .export_bundle(&request.caller, query.since.as_deref())?,
     )
     .await
 }
@@ -50,7 +60,6 @@ pub(super) async fn get(request: ApiRequest) -> Answer {
     request_body(content = Option<ExportBody>, example = json!({"since": null})),
     responses((status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))), (status = 410, description = "")))]
 pub(super) async fn post_export(mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let ExportBody { since } = request.json_or_default().await?;
     answer(
         request
@@ -66,7 +75,6 @@ pub(super) async fn post_export(mut request: ApiRequest) -> Answer {
 #[utoipa::path(get, path = "/v1/bundle/token", tag = "bundles", operation_id = "getBundleToken",
     responses((status = 200, description = "The bundle token", body = BundleToken)))]
 pub(super) async fn token(request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     json(
         StatusCode::OK,
         &request.state.bundle_token(&request.caller)?,
@@ -81,7 +89,6 @@ pub(super) async fn token(request: ApiRequest) -> Answer {
     request_body(content(("application/vnd.grapevine.bundle")), description = "A bundle that another node exported"),
     responses((status = 200, description = "What was imported; `changes` is 0 if this node had everything already", body = BundleImported), (status = 409, description = "The bundle belongs to another cluster, has times far in the future, needs data that this node does not hold, or one of the two nodes was evicted")))]
 pub(super) async fn post(mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let body = request.take_body();
     let import = request.state.begin_bundle_import(&request.caller)?;
     let file = spool(&request.state.spool, body, "bundle", MAX_BUNDLE_BYTES).await?;
@@ -95,7 +102,6 @@ pub(super) async fn post(mut request: ApiRequest) -> Answer {
 #[utoipa::path(get, path = "/v1/backup", tag = "bundles", operation_id = "backUp",
     responses((status = 200, description = "The backup; `grapevine restore` reads it", content(("application/vnd.grapevine.bundle")))))]
 pub(super) async fn backup(request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     answer(request.state.backup(&request.caller)?).await
 }
 

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
+use utoipa::IntoParams;
+
 use super::{
-    openapi::describe::{Conditional, CounterPath, Once, Paged, Prefixed, Seen},
+    openapi::describe::{Conditional, CounterPath, Once, Seen},
     problem::Problem,
     request::{
         api_request::{Answer, ApiRequest, PathOf},
@@ -11,6 +14,7 @@ use super::{
         conditions::answer_read,
         cursor::ListKind,
         idempotency,
+        query::{PrefixQuery, Wait},
     },
 };
 use crate::{
@@ -24,14 +28,28 @@ pub(super) const MAX_COUNTER_WAIT: Duration = Duration::from_secs(60);
 
 /// List the counters
 #[utoipa::path(get, path = "/v1/counters", tag = "counters", operation_id = "listCounters",
-    params(Prefixed, Paged, Seen),
+    params(PrefixQuery, Seen),
     responses((status = 200, description = "A page, in the order of the names", body = Page<Counter>, example = json!({"items": [{"name": "visits", "value": 42}], "next": null}))))]
-pub(super) async fn list(request: ApiRequest) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Counters);
-    let asked = request.page(kind)?;
+    let asked = request.query.page(kind)?;
     let reader = request.read().await?;
     let counters = reader.counters(asked, to_json).await?;
     page(kind, counters)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct CounterQuery {
+    /// Wait until the counter stands at this value or higher.
+    #[serde(rename = "at-least")]
+    #[param(value_type = Option<i64>, example = 0)]
+    at_least: Option<String>,
+    /// How long to wait for that, such as 500ms, 10s or 1m; at most 60s.
+    #[serde(default)]
+    #[param(value_type = String, example = "100ms")]
+    wait: Wait,
 }
 
 /// Get a counter
@@ -39,15 +57,16 @@ pub(super) async fn list(request: ApiRequest) -> Answer {
 /// A counter that was never changed stands at 0.
 #[utoipa::path(get, path = "/v1/counters/{name}", tag = "counters", operation_id = "getCounter",
     params(CounterPath,
-        ("at-least" = Option<i64>, Query, description = "Wait until the counter stands at this value or higher", example = 0),
-        ("wait" = Option<String>, Query, description = "How long to wait for that, such as 500ms, 10s or 1m; at most 60s", example = "100ms"),
+        CounterQuery,
         Conditional, Seen),
     responses((status = 200, description = "The counter", body = Counter, example = json!({"name": "visits", "value": 42})), (status = 409, description = "The counter did not reach the value in time; `value` is its current value")))]
-pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest<CounterQuery>) -> Answer {
     let id = counter_id(name)?;
-    let parameters = request.parameters(&["at-least", "wait"])?;
-    let least = parameters.number("at-least", i128::MIN..=i128::MAX)?;
-    let wait = parameters.duration("wait", MAX_COUNTER_WAIT)?;
+    let query = &request.query;
+    let least = query.at_least.as_deref().map(str::parse).transpose();
+    let least =
+        least.map_err(|_| Problem::malformed("at-least", "at-least must be a whole number"))?;
+    let wait = query.wait.at_most(MAX_COUNTER_WAIT)?;
     if wait.is_some() && least.is_none() {
         let detail = "wait needs the parameter at-least: the value to wait for";
         return Err(Problem::malformed("wait", detail));
@@ -95,7 +114,6 @@ async fn count(
     direction: Direction,
 ) -> Answer {
     let id = counter_id(name)?;
-    request.parameters(&[])?;
     let key = request.idempotency_key()?.map(idempotency::count_key);
     let CountBody { by } = request.json_or_default().await?;
     let command = CounterCommand::Count {
@@ -115,7 +133,6 @@ async fn count(
     responses((status = 200, description = "The counter after the reset", body = Counter)))]
 pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = counter_id(name)?;
-    request.parameters(&[])?;
     idempotency::refuse(
         request.headers(),
         "a reset knows no idempotency keys: guard it with `If-Match`, so that a retry resets nothing more",
@@ -135,7 +152,6 @@ pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest)
     responses((status = 204, description = "The counter is removed"), (status = 404, description = "")))]
 pub(super) async fn delete(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
     let id = counter_id(name)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     request
         .write(id, CounterCommand::Delete, preconditions)

@@ -7,9 +7,11 @@ use axum::{
     response::Response,
 };
 use grapevine_crdt::Timestamp;
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::{
-    openapi::describe::{Conditional, Fenced, KeyPath, NumberPath, Paged, Prefixed, Seen},
+    openapi::describe::{Conditional, Fenced, KeyPath, NumberPath, Seen},
     problem::Problem,
     request::{
         api_request::{Answer, ApiRequest, PathOf},
@@ -18,6 +20,7 @@ use super::{
         cursor::ListKind,
         idempotency,
         outcome::set_expiry,
+        query::PrefixQuery,
     },
 };
 use crate::{
@@ -34,11 +37,11 @@ use crate::{
 ///
 /// The list has the sizes and types of the values, but not their bytes.
 #[utoipa::path(get, path = "/v1/kv", tag = "key-values", operation_id = "listKeyValues",
-    params(Prefixed, Paged, Seen),
+    params(PrefixQuery, Seen),
     responses((status = 200, description = "A page, in the order of the keys", body = Page<KeyEntry>)))]
-pub(super) async fn list(request: ApiRequest) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Kv);
-    let asked = request.page(kind)?;
+    let asked = request.query.page(kind)?;
     let reader = request.read().await?;
     let values = reader.values(asked, |key, value| {
         let expires = value.expires_ms.map(Timestamp::from_unix_ms);
@@ -59,7 +62,6 @@ pub(super) async fn list(request: ApiRequest) -> Answer {
     responses((status = 200, description = "The value, with its content type", content(("*/*")), headers(("Grapevine-Expires" = String, description = "When the value expires, if it does (RFC 3339)"))), (status = 404, description = "")))]
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = kv_id(key)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     reader.value(&id, |value| {
@@ -76,17 +78,31 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Ans
     })?
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct TtlQuery {
+    /// The lifetime, in seconds.
+    #[param(value_type = Option<u64>, example = 3600, minimum = 1, maximum = 3_153_600_000_u64)]
+    ttl: Option<String>,
+}
+
+impl TtlQuery {
+    pub(super) fn seconds(&self) -> Result<Option<u64>, Problem> {
+        self.ttl.as_deref().map(parse_ttl).transpose()
+    }
+}
+
 /// Store a value under a key
 ///
 /// The content type is stored with the value. A value has at most 8 MiB.
 #[utoipa::path(put, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "putKeyValue",
-    params(KeyPath, ("ttl" = Option<u64>, Query, description = "The lifetime of the value, in seconds", example = 3600, minimum = 1, maximum = 3_153_600_000_u64), Conditional, Fenced, Seen),
+    params(KeyPath, TtlQuery, Conditional, Fenced, Seen),
     request_body(content(("application/octet-stream"), (String = "text/plain", example = json!("hello")))),
     responses((status = 204, description = "The value is stored", headers(("Grapevine-Expires" = String, description = "When the value expires, if it does (RFC 3339)"))), (status = 422, description = "`ttl` or `Content-Type` is not valid")))]
-pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<TtlQuery>) -> Answer {
     let id = kv_id(key)?;
-    let ttl_s = request.parameters(&["ttl"])?.text("ttl").map(parse_ttl);
-    let ttl_s = ttl_s.transpose()?;
+    let ttl_s = request.query.seconds()?;
     let preconditions = request.preconditions()?;
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_VALUE_BYTES);
     let bytes = request.bytes(max_bytes).await?;
@@ -104,7 +120,6 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest) ->
     responses((status = 204, description = "The key does not exist any more")))]
 pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = kv_id(key)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     request.write(id, KvCommand::Delete, preconditions).await
 }
@@ -119,7 +134,6 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
     responses((status = 200, description = "The number after the change", body = Number, headers(("Grapevine-Expires" = String, description = "When the value expires, if it does (RFC 3339)")), example = json!({"key": "stock/apples", "value": 42})), (status = 409, description = "The value is not a whole number, or would not fit 64 bits")))]
 pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = kv_id(key)?;
-    request.parameters(&[])?;
     idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;
     let AddBody { by } = request.json_or_default().await?;
@@ -133,7 +147,7 @@ pub(super) fn kv_id(key: String) -> Result<EntityId, ServiceError> {
 }
 
 /// Parses a lifetime in seconds.
-pub(super) fn parse_ttl(text: &str) -> Result<u64, Problem> {
+fn parse_ttl(text: &str) -> Result<u64, Problem> {
     let seconds = text.parse().ok();
     let seconds = seconds.filter(|seconds| (1..=MAX_TTL_S).contains(seconds));
     seconds.ok_or_else(|| {

@@ -7,13 +7,14 @@ use uuid::Uuid;
 
 use super::{
     live::events::{self, Next, Step},
-    openapi::describe::{Once, Paged, Prefixed},
+    openapi::describe::Once,
     problem::Problem,
     request::{
         api_request::{Answer, ApiRequest, PathOf},
         body::{empty, json, page, to_json},
         cursor::ListKind,
         idempotency,
+        query::PrefixQuery,
     },
 };
 use crate::{
@@ -24,11 +25,11 @@ use crate::{
 
 /// List the leases that are held
 #[utoipa::path(get, path = "/v1/leases", tag = "leases", operation_id = "listLeases",
-    params(Prefixed, Paged),
+    params(PrefixQuery),
     responses((status = 200, description = "A page, in the order of the names", body = Page<Lease>), (status = 409, description = "Nobody has named voters yet")))]
-pub(super) async fn list(request: ApiRequest) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Leases;
-    let asked = request.page(kind)?;
+    let asked = request.query.page(kind)?;
     let leases = request.state.leases(&request.caller, asked, to_json);
     page(kind, leases.await?)
 }
@@ -38,7 +39,6 @@ pub(super) async fn list(request: ApiRequest) -> Answer {
     params(LeasePath),
     responses((status = 200, description = "Who holds the lease, since when and until when", body = Lease), (status = 404, description = "Nobody holds the lease"), (status = 409, description = "Nobody has named voters yet")))]
 pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let lease = request.state.find_lease(&request.caller, name).await?;
     let lease = lease.ok_or_else(|| Problem::not_found("nobody holds this lease"))?;
     json(StatusCode::OK, &lease)
@@ -53,7 +53,6 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> An
     request_body(content = AcquireBody, example = json!({"holder": "worker-1", "ttl": 15, "wait": 5})),
     responses((status = 200, description = "You hold the lease. Send `token` with everything that you write", body = Lease), (status = 409, description = "`lease` says who holds it. Or nobody has named voters yet")))]
 pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let key = request.idempotency_key()?;
     let id = key.map(|key| idempotency::lease_request(&name, key));
     let id = id.unwrap_or_else(|| Uuid::now_v7().as_u128());
@@ -72,7 +71,6 @@ pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiReques
     request_body(content = TokenBody, example = json!({"token": 1})),
     responses((status = 200, description = "You still hold the lease", body = Lease), (status = 409, description = "You have lost the lease. `lease` says who holds it now, if somebody does")))]
 pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let TokenBody { token } = request.json().await?;
     let renewed = request
         .state
@@ -88,7 +86,6 @@ pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest)
     request_body(content = TokenBody, example = json!({"token": 7})),
     responses((status = 204, description = "You do not hold the lease"), (status = 409, description = "Nobody has named voters yet")))]
 pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let TokenBody { token } = request.json().await?;
     let released = request
         .state
@@ -104,7 +101,6 @@ pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiReques
     params(LeasePath),
     responses((status = 200, description = "Server-sent events: `lease`, with the name and the new state of the lease", body = String, content_type = "text/event-stream")))]
 pub(super) async fn stream(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let service = request.state.service.clone();
     let listener = service.watch_lease(request.caller, name)?;
     Ok(events::stream(next(listener)))
@@ -132,7 +128,6 @@ fn encode(state: &LeaseState) -> String {
 #[utoipa::path(get, path = "/v1/cluster/voters", tag = "leases", operation_id = "getVoters",
     responses((status = 200, description = "The voters. Empty until somebody names them", body = Voters)))]
 pub(super) async fn voters(request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     json(
         StatusCode::OK,
         &request.state.voters(&request.caller).await?,
@@ -147,7 +142,6 @@ pub(super) async fn voters(request: ApiRequest) -> Answer {
     request_body(content = VotersBody, example = json!({"voters": ["here"]})),
     responses((status = 200, description = "The new voters", body = Voters), (status = 409, description = "`detail` says what is missing")))]
 pub(super) async fn set_voters(mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let asked: VotersBody = request.json().await?;
     let voters = request.state.set_voters(&request.caller, &asked).await?;
     json(StatusCode::OK, &voters)

@@ -4,10 +4,8 @@ use axum::http::StatusCode;
 use serde_json::{Map, Value};
 
 use super::{
-    kv::parse_ttl,
-    openapi::describe::{
-        Conditional, Fenced, FieldPath, MapPath, NumberFieldPath, Paged, Prefixed, Seen,
-    },
+    kv::TtlQuery,
+    openapi::describe::{Conditional, Fenced, FieldPath, MapPath, NumberFieldPath, Seen},
     problem::Problem,
     request::{
         api_request::{Answer, ApiRequest, PathOf},
@@ -16,6 +14,7 @@ use super::{
         cursor::ListKind,
         idempotency,
         outcome::set_expiry,
+        query::PrefixQuery,
     },
 };
 use crate::{
@@ -26,11 +25,11 @@ use crate::{
 
 /// List the maps
 #[utoipa::path(get, path = "/v1/maps", tag = "maps", operation_id = "listMaps",
-    params(Prefixed, Paged, Seen),
+    params(PrefixQuery, Seen),
     responses((status = 200, description = "A page, in the order of the keys", body = Page<MapEntry>)))]
-pub(super) async fn list(request: ApiRequest) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Maps);
-    let asked = request.page(kind)?;
+    let asked = request.query.page(kind)?;
     let reader = request.read().await?;
     page(kind, reader.maps(asked, to_json).await?)
 }
@@ -41,7 +40,6 @@ pub(super) async fn list(request: ApiRequest) -> Answer {
     responses((status = 200, description = "The fields", body = Object, headers(("Grapevine-Expires" = String, description = "When the map expires, if it does (RFC 3339)"))), (status = 404, description = "")))]
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = map_id(key)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let (fields, expires_ms) = reader.map(&id, |map| Ok((map.to_json(), map.expires_ms)))?;
@@ -54,13 +52,13 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Ans
 ///
 /// Replaces all fields. If other clients change other fields at the same time, those changes stay.
 #[utoipa::path(put, path = "/v1/maps/{map}", tag = "maps", operation_id = "putMap",
-    params(MapPath, ("ttl" = Option<u64>, Query, description = "The lifetime of the map, in seconds", example = 3600, minimum = 1, maximum = 3_153_600_000_u64), Conditional, Fenced, Seen),
+    params(MapPath, TtlQuery, Conditional, Fenced, Seen),
     request_body(content = Object, example = json!({"theme": "dark", "visits": 7})),
     responses((status = 200, description = "The fields", body = Object, headers(("Grapevine-Expires" = String, description = "When the map expires, if it does (RFC 3339)"))), (status = 201, description = "The fields of the new map", body = Object)))]
-pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<TtlQuery>) -> Answer {
     let id = map_id(key)?;
-    let ttl_s = request.parameters(&["ttl"])?.text("ttl").map(parse_ttl);
-    let expires_ms = request.state.expires_ms(ttl_s.transpose()?)?;
+    let ttl_s = request.query.seconds()?;
+    let expires_ms = request.state.expires_ms(ttl_s)?;
     let preconditions = request.preconditions()?;
     let fields = object(request.any_json().await?)?;
     let put = MapCommand::Put { fields, expires_ms };
@@ -76,7 +74,6 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest) ->
     responses((status = 200, description = "The fields", body = Object, headers(("Grapevine-Expires" = String, description = "When the map expires, if it does (RFC 3339)"))), (status = 201, description = "The fields of the new map", body = Object)))]
 pub(super) async fn patch(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = map_id(key)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let patch = object(request.any_json().await?)?;
     request
@@ -90,7 +87,6 @@ pub(super) async fn patch(PathOf(key): PathOf<String>, mut request: ApiRequest) 
     responses((status = 204, description = "The map is removed"), (status = 404, description = "")))]
 pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = map_id(key)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     request.write(id, MapCommand::Delete, preconditions).await
 }
@@ -104,7 +100,6 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
     responses((status = 200, description = "All conflicts, in one page", body = Page<LostField>), (status = 404, description = "")))]
 pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = map_id(key)?;
-    request.parameters(&[])?;
     let reader = request.read().await?;
     let items = reader.lost_fields(&id)?;
     json(StatusCode::OK, &Page { items, next: None })
@@ -119,7 +114,6 @@ pub(super) async fn get_field(
     request: ApiRequest,
 ) -> Answer {
     let id = map_id(key)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let value = reader.map(&id, |map| map.get(&field).ok_or_else(no_field))?;
@@ -136,7 +130,6 @@ pub(super) async fn put_field(
     mut request: ApiRequest,
 ) -> Answer {
     let id = map_id(key)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let value = request.any_json().await?;
     request
@@ -153,7 +146,6 @@ pub(super) async fn delete_field(
     request: ApiRequest,
 ) -> Answer {
     let id = map_id(key)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     request
         .write(id, MapCommand::DeleteField(field), preconditions)
@@ -172,7 +164,6 @@ pub(super) async fn add(
     mut request: ApiRequest,
 ) -> Answer {
     let id = map_id(key)?;
-    request.parameters(&[])?;
     idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;
     let AddBody { by } = request.json_or_default().await?;

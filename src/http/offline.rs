@@ -30,7 +30,6 @@ pub const MAX_EDITS_PER_MERGE: usize = 1_000;
     ]})),
     responses((status = 200, description = "The result of each edit, in the order of the request", body = MergeResults)))]
 pub(super) async fn post(mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let MergeBody { now, edits } = request.json().await?;
     let now = read_instant(&now).ok_or_else(|| {
         let detail =

@@ -4,13 +4,14 @@ use axum::http::StatusCode;
 use serde_json::Value;
 
 use super::{
-    openapi::describe::{Conditional, MemberPath, Paged, Prefixed, Seen, SetPath},
+    openapi::describe::{Conditional, MemberPath, Seen, SetPath},
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf, page_of},
+        api_request::{Answer, ApiRequest, PathOf},
         body::{empty, page, to_json, with_token},
         conditions::answer_read,
         cursor::ListKind,
+        query::{PageQuery, PrefixQuery},
     },
 };
 use crate::{
@@ -24,11 +25,11 @@ use crate::{
 
 /// List the sets
 #[utoipa::path(get, path = "/v1/sets", tag = "sets", operation_id = "listSets",
-    params(Prefixed, Paged, Seen),
+    params(PrefixQuery, Seen),
     responses((status = 200, description = "A page, in the order of the keys", body = Page<SetEntry>)))]
-pub(super) async fn list(request: ApiRequest) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Sets;
-    let asked = request.page(kind)?;
+    let asked = request.query.page(kind)?;
     let reader = request.read().await?;
     page(kind, reader.sets(asked, to_json).await?)
 }
@@ -41,7 +42,6 @@ pub(super) async fn list(request: ApiRequest) -> Answer {
     responses((status = 200, description = "The set, without its members", body = SetEntry)))]
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     answer_read(&preconditions, &reader.set(&key)?)
@@ -55,7 +55,6 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Ans
     responses((status = 204, description = "The members are removed")))]
 pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    request.parameters(&[])?;
     let deleted = request
         .state
         .delete_set(&request.caller, request.session, key);
@@ -64,12 +63,12 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 
 /// List the members of a set
 #[utoipa::path(get, path = "/v1/sets/{set}/members", tag = "sets", operation_id = "listMembers",
-    params(SetPath, Paged, Seen),
+    params(SetPath, PageQuery, Seen),
     responses((status = 200, description = "A page. A member that is not text is an object such as `{\"$base64\": \"AP8=\"}`", body = Page<Value>)))]
-pub(super) async fn members(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn members(PathOf(key): PathOf<String>, request: ApiRequest<PageQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Sets);
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    let asked = page_of(&request.parameters(&["limit", "cursor"])?, kind)?;
+    let asked = request.query.page(kind)?;
     let reader = request.read().await?;
     let members = reader.members(key, asked, |member| to_json(&member.to_json()));
     page(kind, members.await?)
@@ -84,7 +83,6 @@ pub(super) async fn member(
     request: ApiRequest,
 ) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     if !reader.has_member(&key, member.as_bytes())? {
@@ -100,7 +98,6 @@ pub(super) async fn member(
     responses((status = 200, description = "The number of new members", body = SetChange, example = json!({"key": "online", "changed": 1}))))]
 pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    request.parameters(&[])?;
     let MembersBody { members } = request.json().await?;
     let add = SetCommand::Add(key.clone(), read_members(members)?);
     request.write(key.id(), add, Preconditions::default()).await
@@ -115,7 +112,6 @@ pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) ->
     responses((status = 200, description = "The number of removed members", body = SetChange, example = json!({"key": "online", "changed": 1}))))]
 pub(super) async fn remove(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    request.parameters(&[])?;
     let MembersBody { members } = request.json().await?;
     let remove = SetCommand::Remove(key.clone(), read_members(members)?);
     request

@@ -7,13 +7,14 @@ use grapevine_crdt::MAX_WRITER_BYTES;
 
 use super::{
     counters::counter_id,
-    openapi::describe::{Conditional, CounterPath, Paged, Seen, WriterPath},
+    openapi::describe::{Conditional, CounterPath, Seen, WriterPath},
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf, page_of},
+        api_request::{Answer, ApiRequest, PathOf},
         body::json,
         conditions::answer_read,
         cursor::{self, ListKind},
+        query::PageQuery,
     },
 };
 use crate::{
@@ -24,14 +25,11 @@ use crate::{
 
 /// List the external counts of a counter
 #[utoipa::path(get, path = "/v1/counters/{name}/tallies", tag = "counters", operation_id = "listTallies",
-    params(CounterPath, Paged, Seen),
+    params(CounterPath, PageQuery, Seen),
     responses((status = 200, description = "A page of external counts, sorted by writer", body = Page<Tally>)))]
-pub(super) async fn list(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn list(PathOf(name): PathOf<String>, request: ApiRequest<PageQuery>) -> Answer {
     let id = counter_id(name)?;
-    let asked = page_of(
-        &request.parameters(&["limit", "cursor"])?,
-        ListKind::Tallies,
-    )?;
+    let asked = request.query.page(ListKind::Tallies)?;
     let reader = request.read().await?;
     let mut items = reader.tallies(&id)?;
     if let Some(after) = asked.after {
@@ -50,7 +48,6 @@ pub(super) async fn list(PathOf(name): PathOf<String>, request: ApiRequest) -> A
     responses((status = 200, description = "The external count", body = Tally, example = json!({"writer": "kiosk-7", "value": 12, "counted": 12})), (status = 404, description = "The writer has sent no count")))]
 pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
     let (id, writer) = read_path(path)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let tally = reader.tally(&id, &writer)?;
@@ -67,7 +64,6 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
     responses((status = 200, description = "The external count: the greatest count that the writer has sent", body = Tally, example = json!({"writer": "kiosk-7", "value": 12, "counted": 12})), (status = 409, description = "The counter has too many external counts, or would overflow")))]
 pub(super) async fn put(PathOf(path): PathOf<(String, String)>, mut request: ApiRequest) -> Answer {
     let (id, writer) = read_path(path)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let TallyBody { value } = request.json().await?;
     let command = CounterCommand::RaiseTally { writer, value };

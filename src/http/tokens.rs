@@ -4,13 +4,13 @@ use axum::http::StatusCode;
 use utoipa::IntoParams;
 
 use super::{
-    openapi::describe::Paged,
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf, page_of},
+        api_request::{Answer, ApiRequest, PathOf},
         body::{empty, json, located, page, to_json},
         cursor::ListKind,
         idempotency,
+        query::PageQuery,
     },
 };
 use crate::{
@@ -42,11 +42,11 @@ pub(super) async fn create_first(mut request: ApiRequest) -> Answer {
 
 /// List the access tokens
 #[utoipa::path(get, path = "/v1/tokens", tag = "access", operation_id = "listTokens",
-    params(Paged),
+    params(PageQuery),
     responses((status = 200, description = "A page of tokens, without their secrets", body = Page<TokenInfo>)))]
-pub(super) async fn list(request: ApiRequest) -> Answer {
+pub(super) async fn list(request: ApiRequest<PageQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Tokens);
-    let asked = page_of(&request.parameters(&["limit", "cursor"])?, kind)?;
+    let asked = request.query.page(kind)?;
     let tokens = request.state.tokens(&request.caller, asked, to_json);
     page(kind, tokens.await?)
 }
@@ -56,7 +56,6 @@ pub(super) async fn list(request: ApiRequest) -> Answer {
     params(TokenPath),
     responses((status = 200, description = "The token, without its secret", body = TokenInfo, example = json!({"id": "0123456789abcdef", "name": "kiosk", "role": "write", "collection": "counters", "prefix": "visits/", "key": null, "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null})), (status = 404, description = "")))]
 pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let token = request.state.token(&request.caller, token_id(&id)?)?;
     json(StatusCode::OK, &token)
 }
@@ -67,7 +66,6 @@ pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answ
 #[utoipa::path(get, path = "/v1/tokens/self", tag = "access", operation_id = "getOwnToken",
     responses((status = 200, description = "The token, without its secret", body = TokenInfo, example = json!({"id": "0123456789abcdef", "name": "kiosk", "role": "read", "collection": "counters", "prefix": null, "key": null, "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null})), (status = 404, description = "The request has no token, and needs none")))]
 pub(super) async fn get_own(request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     json(StatusCode::OK, &request.caller.token()?)
 }
 
@@ -78,7 +76,6 @@ pub(super) async fn get_own(request: ApiRequest) -> Answer {
 #[utoipa::path(post, path = "/v1/tickets", tag = "access", operation_id = "createTicket",
     responses((status = 200, description = "The ticket: use it within a minute", body = Ticket)))]
 pub(super) async fn create_ticket(request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let ticket = request.state.create_ticket(&request.caller)?;
     json(StatusCode::OK, &ticket)
 }
@@ -88,7 +85,6 @@ pub(super) async fn create_ticket(request: ApiRequest) -> Answer {
     params(TokenPath),
     responses((status = 204, description = "The token is no longer valid"), (status = 404, description = "")))]
 pub(super) async fn revoke(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let id = token_id(&id)?;
     request.state.revoke_token(&request.caller, id).await?;
     Ok(empty(StatusCode::NO_CONTENT))
@@ -102,7 +98,6 @@ fn token_id(id: &str) -> Result<GrantId, Problem> {
 /// Refuses parameters, and an idempotency key. A token is shown only once, so a repeated request could not get the same
 /// response.
 fn check(request: &ApiRequest) -> Result<(), Problem> {
-    request.parameters(&[])?;
     if request.idempotency_key()?.is_some() {
         let detail = "a token is shown only once, so this request cannot be repeated under a key; send it without one, and revoke a token whose response was lost";
         return Err(Problem::invalid(idempotency::FIELD, detail));

@@ -1,13 +1,14 @@
 //! `/v1/topics` and `/v1/topics/{topic}`: the list of topics, and how many messages each one keeps.
 
 use super::{
-    openapi::describe::{Conditional, Paged, Seen, TopicPath},
+    openapi::describe::{Conditional, Seen, TopicPath},
     request::{
-        api_request::{Answer, ApiRequest, PathOf, page_of},
+        api_request::{Answer, ApiRequest, PathOf},
         body::{page, to_json},
         conditions::answer_read,
         cursor::ListKind,
         outcome::answer,
+        query::PageQuery,
     },
 };
 use crate::{
@@ -17,11 +18,11 @@ use crate::{
 
 /// List the topics
 #[utoipa::path(get, path = "/v1/topics", tag = "topics", operation_id = "listTopics",
-    params(Paged, Seen),
+    params(PageQuery, Seen),
     responses((status = 200, description = "A page of topics, sorted by name", body = Page<TopicSettings>)))]
-pub(super) async fn list(request: ApiRequest) -> Answer {
+pub(super) async fn list(request: ApiRequest<PageQuery>) -> Answer {
     let kind = ListKind::Topics;
-    let asked = page_of(&request.parameters(&["limit", "cursor"])?, kind)?;
+    let asked = request.query.page(kind)?;
     let reader = request.read().await?;
     page(kind, reader.topics(asked, to_json).await?)
 }
@@ -32,7 +33,6 @@ pub(super) async fn list(request: ApiRequest) -> Answer {
     responses((status = 200, description = "How many messages the topic keeps, and for how long", body = TopicSettings)))]
 pub(super) async fn get(PathOf(topic): PathOf<String>, request: ApiRequest) -> Answer {
     let topic = Topic::new(topic)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     answer_read(&preconditions, &reader.topic(&topic)?)
@@ -45,7 +45,6 @@ pub(super) async fn get(PathOf(topic): PathOf<String>, request: ApiRequest) -> A
     responses((status = 200, description = "The new retention", body = TopicSettings)))]
 pub(super) async fn put(PathOf(topic): PathOf<String>, mut request: ApiRequest) -> Answer {
     let topic = Topic::new(topic)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let retention = request.json().await?;
     let write = request

@@ -3,19 +3,21 @@
 use axum::http::StatusCode;
 use grapevine_crdt::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
 use serde_json::Value;
 use utoipa::IntoParams;
 
 use super::{
-    openapi::describe::{Conditional, Once, Paged, Seen, TopicPath},
+    openapi::describe::{Conditional, Once, Seen, TopicPath},
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf, page_of},
+        api_request::{Answer, ApiRequest, PathOf},
         body::{json_bytes, located, page, to_json},
         conditions::answer_tagged,
         cursor::ListKind,
         idempotency,
         outcome::answer,
+        query::{Cursor, Limit},
     },
 };
 use crate::{
@@ -43,7 +45,6 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     ))]
 pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest) -> Answer {
     let topic = Topic::new(topic)?;
-    request.parameters(&[])?;
     let key = request.idempotency_key()?;
     let key = key.map(|key| idempotency::message_request(topic.name(), key));
     let message = request.json().await?;
@@ -58,18 +59,45 @@ pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest)
     located(answer(&reply, &token)?, &location)
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct MessagesQuery {
+    /// Only messages from this time on: RFC 3339, or milliseconds since 1970.
+    #[param(
+        example = "2025-06-01T00:00:00Z",
+        pattern = "^([0-9]{1,13}|[0-9]{4}-[0-9]{2}-[0-9]{2}T.+)$"
+    )]
+    since: Option<String>,
+    /// Which messages come first: `oldest` (the default) or `newest`. A cursor is valid only for
+    /// the order of its list.
+    #[param(example = "newest", pattern = "^(oldest|newest)$")]
+    order: Option<String>,
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 16384)]
+    cursor: Cursor,
+}
+
 /// List the messages of a topic
 ///
 /// The order is the same on every node.
 #[utoipa::path(get, path = "/v1/topics/{topic}/messages", tag = "topics", operation_id = "listMessages",
-    params(TopicPath, ("since" = Option<String>, Query, description = "Only messages from this time on: RFC 3339, or milliseconds since 1970", example = "2025-06-01T00:00:00Z", pattern = "^([0-9]{1,13}|[0-9]{4}-[0-9]{2}-[0-9]{2}T.+)$"), ("order" = Option<String>, Query, description = "Which messages come first: `oldest` (the default) or `newest`. A cursor is valid only for the order of its list", example = "newest", pattern = "^(oldest|newest)$"), Paged, Seen),
+    params(TopicPath, MessagesQuery, Seen),
     responses((status = 200, description = "A page of messages, in the given order", body = Page<Message>)))]
-pub(super) async fn list(PathOf(topic): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn list(
+    PathOf(topic): PathOf<String>,
+    request: ApiRequest<MessagesQuery>,
+) -> Answer {
     let topic = Topic::new(topic)?;
-    let parameters = request.parameters(&["limit", "cursor", "since", "order"])?;
-    let since = parameters.text("since").map(read_time).transpose()?;
+    let query = &request.query;
+    let since = query.since.as_deref().map(read_time).transpose()?;
     // A cursor is valid only for the order of its list.
-    let (order, kind) = match parameters.text("order") {
+    let (order, kind) = match query.order.as_deref() {
         None | Some("oldest") => (MessageOrder::Oldest, ListKind::Entities(Collection::Topics)),
         Some("newest") => (MessageOrder::Newest, ListKind::NewestMessages),
         Some(_) => {
@@ -77,7 +105,7 @@ pub(super) async fn list(PathOf(topic): PathOf<String>, request: ApiRequest) -> 
             return Err(Problem::malformed("order", detail));
         }
     };
-    let asked = page_of(&parameters, kind)?;
+    let asked = query.cursor.page(kind, query.limit.0)?;
     let reader = request.read().await?;
     let messages = reader.messages(topic, since, order, asked, to_json);
     page(kind, messages.await?)
@@ -100,7 +128,6 @@ pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
     responses((status = 200, description = "The message", body = Message, example = json!({"id": "01974c2e-8a00-7000-8000-000000000000", "topic": "news", "author": "ada", "body": "hello", "at": "2025-06-01T12:00:00.000Z"})), (status = 404, description = "")))]
 pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
     let (topic, id) = read_path(path)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let message = reader.message(&topic, id)?;
@@ -116,7 +143,6 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
     responses((status = 204, description = "The message is deleted"), (status = 404, description = "")))]
 pub(super) async fn delete(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
     let (topic, id) = read_path(path)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let command = Command::Topic(TopicCommand::Delete);
     let id = topic.message_id(&id);

@@ -12,7 +12,6 @@ use crate::http::request::{
 #[utoipa::path(get, path = "/v1/admin/log-level", tag = "cluster", operation_id = "getLogLevel",
     responses((status = 200, description = "The log level, or levels by module", body = LogLevel), (status = 409, description = "The log of this process is not managed by Grapevine")))]
 pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     json(StatusCode::OK, &request.state.log_level(&request.caller)?)
 }
 
@@ -23,7 +22,6 @@ pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
     request_body(content = LogLevel, example = json!({"level": null})),
     responses((status = 200, description = "The log level, or levels by module", body = LogLevel), (status = 409, description = "The log of this process is not managed by Grapevine")))]
 pub(in crate::http) async fn put(mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let level: LogLevel = request.json().await?;
     let level = request.state.set_log_level(&request.caller, &level)?;
     json(StatusCode::OK, &level)

@@ -4,16 +4,21 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use grapevine_crdt::ReplicaId;
+use serde::Deserialize;
 use serde_json::json;
+use utoipa::IntoParams;
 use uuid::Uuid;
 
-use crate::api::{ClusterStatus, Converged, Left, Nothing};
 use crate::http::{
     problem::{Problem, ProblemKind},
     request::{
         api_request::{Answer, ApiRequest, PathOf},
         body::{empty, json},
     },
+};
+use crate::{
+    api::{ClusterStatus, Converged, Left, Nothing},
+    http::request::query::Wait,
 };
 
 /// The longest that a request may wait for agreement.
@@ -28,20 +33,28 @@ const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
 #[utoipa::path(get, path = "/v1/cluster", tag = "cluster", operation_id = "getCluster",
     responses((status = 200, description = "The cluster as this node sees it", body = ClusterStatus)))]
 pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     json(
         StatusCode::OK,
         &request.state.cluster_status(&request.caller).await?,
     )
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct ConvergenceQuery {
+    /// How long to wait for agreement, such as 500ms, 10s or 1m; at most 60s.
+    #[serde(default)]
+    #[param(value_type = String, example = "10s")]
+    wait: Wait,
+}
+
 /// Check whether all live members agree
 #[utoipa::path(get, path = "/v1/cluster/convergence", tag = "cluster", operation_id = "getConvergence",
-    params(("wait" = Option<String>, Query, description = "How long to wait for agreement, such as 500ms, 10s or 1m; at most 60s", example = "10s")),
+    params(ConvergenceQuery),
     responses((status = 200, description = "All live members agree", body = Converged, example = json!({"converged": true})), (status = 504, description = "`disagreeing` lists the members that do not agree")))]
-pub(in crate::http) async fn convergence(request: ApiRequest) -> Answer {
-    let wait = request.parameters(&["wait"])?;
-    let wait = wait.duration("wait", MAX_CONVERGENCE_WAIT)?;
+pub(in crate::http) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> Answer {
+    let wait = request.query.wait.at_most(MAX_CONVERGENCE_WAIT)?;
     let disagreeing = request
         .state
         .disagreeing(&request.caller, wait.unwrap_or_default());
@@ -64,7 +77,6 @@ pub(in crate::http) async fn convergence(request: ApiRequest) -> Answer {
     params(("id" = String, Path, description = "The replica id of the member", example = "01974c2e-8a00-7000-8000-00000000000a", pattern = "^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$")),
     responses((status = 204, description = "The member is removed"), (status = 404, description = "There is no such member"), (status = 409, description = "The member is alive")))]
 pub(in crate::http) async fn forget(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
         Problem::malformed("id", detail)
@@ -77,17 +89,27 @@ pub(in crate::http) async fn forget(PathOf(id): PathOf<String>, request: ApiRequ
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct LeaveQuery {
+    /// How long to wait for the live members, such as 500ms, 10s or 1m; at most 60s, and 10s by
+    /// default.
+    #[serde(default)]
+    #[param(value_type = String, example = "30s")]
+    wait: Wait,
+}
+
 /// Make the answering node leave the cluster
 ///
 /// The node stops taking writes, waits until the live members hold all its data, and removes itself from the
 /// member list. It still answers reads until it is stopped. After a restart it joins again.
 #[utoipa::path(post, path = "/v1/cluster/leave", tag = "cluster", operation_id = "leaveCluster",
-    params(("wait" = Option<String>, Query, description = "How long to wait for the live members, such as 500ms, 10s or 1m; at most 60s, and 10s by default", example = "30s")),
+    params(LeaveQuery),
     request_body(content = Option<Nothing>),
     responses((status = 200, description = "The node has left", body = Left, example = json!({"left": true})), (status = 409, description = "No other member is alive, or the node is already leaving"), (status = 504, description = "Some live members still lack data; the node stays in the cluster")))]
-pub(in crate::http) async fn leave(mut request: ApiRequest) -> Answer {
-    let wait = request.parameters(&["wait"])?;
-    let wait = wait.duration("wait", MAX_LEAVE_WAIT)?;
+pub(in crate::http) async fn leave(mut request: ApiRequest<LeaveQuery>) -> Answer {
+    let wait = request.query.wait.at_most(MAX_LEAVE_WAIT)?;
     let Nothing {} = request.json_or_default().await?;
     let wait = wait.unwrap_or(DEFAULT_LEAVE_WAIT);
     request.state.leave_cluster(&request.caller, wait).await?;

@@ -16,7 +16,6 @@ use crate::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_process, real};
 #[utoipa::path(get, path = "/metrics", tag = "health", operation_id = "getMetrics",
     responses((status = 200, description = "The metrics, in the Prometheus text format", body = String, content_type = "text/plain; version=0.0.4; charset=utf-8")))]
 pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let mut out = Exposition::default();
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
     let help = "The version of this node, as a label; the value is always 1";

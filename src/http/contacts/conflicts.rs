@@ -9,11 +9,12 @@ use crate::{
     api::{Conflict, Contact, Nothing, Page},
     contacts::Settlement,
     http::{
-        openapi::describe::{Conditional, ContactPath, Paged, Seen},
+        openapi::describe::{Conditional, ContactPath, Seen},
         request::{
-            api_request::{Answer, ApiRequest, PathOf, page_of},
+            api_request::{Answer, ApiRequest, PathOf},
             body::{page, to_json},
             cursor::ListKind,
+            query::PageQuery,
         },
     },
     model::EntityId,
@@ -23,9 +24,9 @@ use crate::{
 /// List the conflicts of all contacts
 ///
 /// The order is that of the contact ids.
-#[utoipa::path(get, path = "/v1/conflicts", tag = "conflicts", operation_id = "listAllConflicts", params(Paged, Seen),
+#[utoipa::path(get, path = "/v1/conflicts", tag = "conflicts", operation_id = "listAllConflicts", params(PageQuery, Seen),
     responses((status = 200, description = "A page", body = Page<Conflict>)))]
-pub(in crate::http) async fn list_all(request: ApiRequest) -> Answer {
+pub(in crate::http) async fn list_all(request: ApiRequest<PageQuery>) -> Answer {
     answer(request, ListKind::Conflicts, None).await
 }
 
@@ -33,15 +34,22 @@ pub(in crate::http) async fn list_all(request: ApiRequest) -> Answer {
 ///
 /// A conflict is a value that lost a merge and that the writer of the winning value had not seen.
 #[utoipa::path(get, path = "/v1/contacts/{id}/conflicts", tag = "conflicts", operation_id = "listConflicts",
-    params(ContactPath, Paged, Seen),
+    params(ContactPath, PageQuery, Seen),
     responses((status = 200, description = "A page", body = Page<Conflict>), (status = 404, description = "")))]
-pub(in crate::http) async fn list(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(in crate::http) async fn list(
+    PathOf(id): PathOf<String>,
+    request: ApiRequest<PageQuery>,
+) -> Answer {
     let id = contact_id(&id)?;
     answer(request, ListKind::ContactConflicts, Some(id)).await
 }
 
-async fn answer(request: ApiRequest, kind: ListKind, contact: Option<EntityId>) -> Answer {
-    let asked = page_of(&request.parameters(&["limit", "cursor"])?, kind)?;
+async fn answer(
+    request: ApiRequest<PageQuery>,
+    kind: ListKind,
+    contact: Option<EntityId>,
+) -> Answer {
+    let asked = request.query.page(kind)?;
     let (caller, session) = (&request.caller, &request.session);
     let conflicts = request
         .state

@@ -38,7 +38,6 @@ use crate::{
         (status = 409, description = "The idempotency key was used for another request, or the contact that it created was deleted")
     ))]
 pub(in crate::http) async fn create(mut request: ApiRequest) -> Answer {
-    request.parameters(&[])?;
     let made = request.idempotency_key()?;
     let made = made.map(|key| idempotency::derived_id(Collection::Contacts, key));
     let body: ContactBody = request.json().await?;
@@ -65,7 +64,6 @@ pub(in crate::http) async fn create(mut request: ApiRequest) -> Answer {
             "conflicts": 0, "vcard": []})), (status = 404, description = "")))]
 pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     answer_read(&preconditions, &reader.contact(&id)?)
@@ -83,7 +81,6 @@ pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest
     responses((status = 200, description = "The contact is updated", body = Contact), (status = 201, description = "The contact is created", body = Contact)))]
 pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let draft = ContactDraft::new(Some(id.key()), request.json().await?)?;
     let command = ContactCommand::Put(Box::new(draft));
@@ -101,7 +98,6 @@ pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiReq
     responses((status = 200, description = "The contact is updated", body = Contact), (status = 404, description = "")))]
 pub(in crate::http) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let patch = request.any_json().await?;
     request
@@ -118,7 +114,6 @@ pub(in crate::http) async fn patch(PathOf(id): PathOf<String>, mut request: ApiR
     responses((status = 204, description = "The contact is removed"), (status = 404, description = "")))]
 pub(in crate::http) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     request
         .write(id, ContactCommand::Delete, preconditions)
@@ -132,7 +127,6 @@ pub(super) async fn change_without_body(
     command: ContactCommand,
 ) -> Answer {
     let id = contact_id(id)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await

@@ -3,11 +3,12 @@
 use crate::{
     api::{Duplicates, Page},
     http::{
-        openapi::describe::{Paged, Seen},
+        openapi::describe::Seen,
         request::{
-            api_request::{Answer, ApiRequest, limit_of, place_of},
+            api_request::{Answer, ApiRequest},
             body::{page, to_json},
             cursor::ListKind,
+            query::PageQuery,
         },
     },
 };
@@ -16,12 +17,12 @@ use crate::{
 ///
 /// Contacts of a group share a phone number, an address or a name.
 #[utoipa::path(get, path = "/v1/contacts/duplicates", tag = "contacts", operation_id = "listDuplicates",
-    params(Paged, Seen),
+    params(PageQuery, Seen),
     responses((status = 200, description = "A page of groups", body = Page<Duplicates>)))]
-pub(in crate::http) async fn list(request: ApiRequest) -> Answer {
-    let parameters = request.parameters(&["limit", "cursor"])?;
-    let after = place_of(&parameters, ListKind::Duplicates)?;
-    let limit = limit_of(&parameters)?;
+pub(in crate::http) async fn list(request: ApiRequest<PageQuery>) -> Answer {
+    let query = &request.query;
+    let after = query.cursor.decode(ListKind::Duplicates)?;
+    let limit = query.limit.0;
     let (caller, session) = (&request.caller, &request.session);
     let groups = request
         .state

@@ -4,6 +4,8 @@ use axum::{
     http::{HeaderMap, HeaderValue, header},
     response::Response,
 };
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::{
     api::ExportFormat,
@@ -12,7 +14,6 @@ use crate::{
         problem::Problem,
         request::{
             api_request::{Answer, ApiRequest},
-            query::Parameters,
             streamed::streamed,
         },
     },
@@ -20,8 +21,8 @@ use crate::{
 
 /// Returns the format that a request asks for: by its parameter, else by `Accept`, else vCard 3.0, which most
 /// programs read.
-fn format_of(parameters: &Parameters, headers: &HeaderMap) -> Result<ExportFormat, Problem> {
-    let Some(name) = parameters.text("format") else {
+fn format_of(query: &ExportQuery, headers: &HeaderMap) -> Result<ExportFormat, Problem> {
+    let Some(name) = query.format.as_deref() else {
         return Ok(accepted(headers).unwrap_or(ExportFormat::VCard3));
     };
     let found = ExportFormat::ALL
@@ -72,23 +73,36 @@ fn accepted(headers: &HeaderMap) -> Option<ExportFormat> {
     preferred.first().map(|(_, format)| *format)
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct ExportQuery {
+    /// `vcard3`, `vcard4` or `csv`; the default is the format in `Accept`, or `vcard3`.
+    #[param(example = "vcard4", pattern = "^(vcard3|vcard4|csv)$")]
+    format: Option<String>,
+    /// Export only the contacts that this search finds.
+    #[param(example = "lov", max_length = 64)]
+    q: Option<String>,
+    /// Export only the contacts in this group.
+    #[param(example = "friends", max_length = 128)]
+    group: Option<String>,
+}
+
 /// Export contacts to a file
 ///
 /// The file has vCards or CSV, in the order of the contact ids. Imported data is exported completely.
 #[utoipa::path(get, path = "/v1/contacts/export", tag = "contacts", operation_id = "exportContacts",
     params(
-        ("format" = Option<String>, Query, description = "`vcard3`, `vcard4` or `csv`; the default is the format in `Accept`, or `vcard3`", example = "vcard4", pattern = "^(vcard3|vcard4|csv)$"),
-        ("q" = Option<String>, Query, description = "Export only the contacts that this search finds", example = "lov", max_length = 64),
-        ("group" = Option<String>, Query, description = "Export only the contacts in this group", example = "friends", max_length = 128),
+        ExportQuery,
         Seen
     ),
     responses((status = 200, description = "The file, as a stream", content(
         (String = "text/vcard; version=3.0; charset=utf-8"), (String = "text/vcard; version=4.0; charset=utf-8"),
         (String = "text/csv; charset=utf-8; header=present")))))]
-pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
-    let parameters = request.parameters(&["format", "q", "group"])?;
-    let format = format_of(&parameters, request.headers())?;
-    let (search, group) = (parameters.text("q"), parameters.text("group"));
+pub(in crate::http) async fn get(request: ApiRequest<ExportQuery>) -> Answer {
+    let query = &request.query;
+    let format = format_of(query, request.headers())?;
+    let (search, group) = (query.q.as_deref(), query.group.as_deref());
     let search = search.unwrap_or_default();
     let (caller, session) = (&request.caller, &request.session);
     let export = request

@@ -4,19 +4,33 @@
 //! The history is local: it has the changes in the order in which this node received them. Undo and restore
 //! are ordinary edits: they are durable, they are replicated, and they merge with concurrent edits.
 
+use serde::Deserialize;
+use utoipa::IntoParams;
+
 use super::contact::{change_without_body, contact_id};
 use crate::{
     api::{Contact, ContactChange, Nothing, Page},
     http::{
         openapi::describe::{Conditional, ContactPath, Seen},
         request::{
-            api_request::{Answer, ApiRequest, PathOf, page_of},
+            api_request::{Answer, ApiRequest, PathOf},
             body::{page, to_json},
             cursor::ListKind,
+            query::Cursor,
         },
     },
-    service::{ContactCommand, PageRequest},
+    service::ContactCommand,
 };
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct HistoryQuery {
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 16384)]
+    cursor: Cursor,
+}
 
 /// Show the history of a contact
 ///
@@ -24,14 +38,14 @@ use crate::{
 /// the fields. The settings `contact_history_versions` and `contact_history_age_s` limit it. The creation of
 /// the contact is not listed.
 #[utoipa::path(get, path = "/v1/contacts/{id}/history", tag = "contacts", operation_id = "getContactHistory",
-    params(ContactPath, ("cursor" = Option<String>, Query, description = "The `next` of the previous page"), Seen),
+    params(ContactPath, HistoryQuery, Seen),
     responses((status = 200, description = "The changes; a page ends at 8 MiB", body = Page<ContactChange>), (status = 404, description = "There is no such contact, and this node has no history of it")))]
-pub(in crate::http) async fn history(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(in crate::http) async fn history(
+    PathOf(id): PathOf<String>,
+    request: ApiRequest<HistoryQuery>,
+) -> Answer {
     let id = contact_id(&id)?;
-    let asked = PageRequest {
-        limit: usize::MAX,
-        ..page_of(&request.parameters(&["cursor"])?, ListKind::History)?
-    };
+    let asked = request.query.cursor.page(ListKind::History, usize::MAX)?;
     let (caller, session) = (&request.caller, &request.session);
     let changes = request
         .state

@@ -9,12 +9,14 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::Response,
 };
+use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
+use utoipa::IntoParams;
 
 use crate::http::{
     HttpState,
-    openapi::describe::{CsvMap, Seen},
+    openapi::describe::Seen,
     problem::{Problem, ProblemKind},
     request::{
         api_request::{Answer, ApiRequest},
@@ -40,20 +42,30 @@ const MAX_CARDS_REPORTED: usize = 20_000;
 const MAX_CHUNKS_WAITING: usize = 1;
 const JSON_LINES: &str = "application/x-ndjson";
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct ImportQuery {
+    /// For CSV: the fields of columns whose headers are not known, such as
+    /// `Nom=name;Tel=phone:home`.
+    #[param(max_length = 4096)]
+    map: Option<String>,
+}
+
 /// Import contacts from vCards or CSV
 ///
 /// A second import of the same file changes nothing, on any node. With `Accept: application/x-ndjson`, the
 /// answer has one line for each card as soon as it is imported.
 #[utoipa::path(post, path = "/v1/contacts/import", tag = "contacts", operation_id = "importContacts",
-    params(CsvMap, Seen),
+    params(ImportQuery, Seen),
     request_body(content(
         (String = "text/vcard", example = json!("BEGIN:VCARD\r\nVERSION:4.0\r\nUID:urn:uuid:2f6e0a3c-5f6b-4f0e-9d52-2a8f0c1b7e11\r\nFN:Grace Hopper\r\nTEL:+1 202 555 0100\r\nEND:VCARD\r\n")),
         (String = "text/csv", example = json!("Name,E-mail,Phone\r\nGrace Hopper,grace@example.org,+1 202 555 0100\r\n")),
     ), description = "vCards (2.1, 3.0 or 4.0), one after another, or CSV rows under a header"),
     responses((status = 200, description = "The result of each card", body = ImportReport), (status = 415, description = ""), (status = 422, description = "")))]
-pub(in crate::http) async fn import(mut request: ApiRequest) -> Answer {
-    let parameters = request.parameters(&["map"])?;
-    let format = format_of(request.headers(), parameters.text("map"))?;
+pub(in crate::http) async fn import(mut request: ApiRequest<ImportQuery>) -> Answer {
+    let query = &request.query;
+    let format = format_of(request.headers(), query.map.as_deref())?;
     let is_streamed = accepts_lines(request.headers());
     let (state, body) = (request.state.clone(), request.take_body());
     let permit = state.permit_import(&request.caller)?;

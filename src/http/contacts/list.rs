@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use serde::Deserialize;
 use serde_json::Value;
+use utoipa::IntoParams;
 
 use crate::http::{
-    openapi::describe::{Paged, Seen},
+    openapi::describe::Seen,
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, limit_of, place_of},
+        api_request::{Answer, ApiRequest},
         body::{page, to_json},
         cursor::ListKind,
-        query::Parameters,
+        query::{Cursor, Limit},
     },
 };
 use crate::{
@@ -45,32 +47,68 @@ const FIELDS: [&str; 21] = [
     "vcard",
 ];
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct ContactsQuery {
+    /// Search text: each word must begin a word of the name, the organization, a group or an e-mail
+    /// address, or the digits of a phone number. The best matches come first.
+    #[param(example = "lov", max_length = 64)]
+    q: Option<String>,
+    /// List only the contacts in this group.
+    #[param(example = "friends", max_length = 128)]
+    group: Option<String>,
+    /// Sort by `name`, `family` (family name) or `given` (given name). The last two need
+    /// `name_parts`; a contact without them is sorted by its name. Not allowed with `q`.
+    #[param(pattern = "^(name|family|given)$")]
+    sort: Option<String>,
+    /// The language whose order is used to sort names, such as `sv` or `vi-VN`; the default is the
+    /// setting `locale`.
+    #[param(example = "sv", pattern = "^(sv|vi|de|cs)(-[A-Z]{2})?$")]
+    locale: Option<String>,
+    /// The fields to return, separated by commas; `id` is always returned.
+    #[param(example = "name,phones", pattern = "^[a-z_]+(,[a-z_]+)*$")]
+    fields: Option<String>,
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 16384)]
+    cursor: Cursor,
+}
+
 /// List or search contacts
 ///
 /// Without a search, the list is sorted by name, in the order of the reader's language. A search finds the
 /// beginnings of words and numbers, and ignores case and accents.
 #[utoipa::path(get, path = "/v1/contacts", tag = "contacts", operation_id = "listContacts",
     params(
-        ("q" = Option<String>, Query, description = "Search text: each word must begin a word of the name, the organization, a group or an e-mail address, or the digits of a phone number. The best matches come first", example = "lov", max_length = 64),
-        ("group" = Option<String>, Query, description = "List only the contacts in this group", example = "friends", max_length = 128),
-        ("sort" = Option<String>, Query, description = "Sort by `name`, `family` (family name) or `given` (given name). The last two need `name_parts`; a contact without them is sorted by its name. Not allowed with `q`", pattern = "^(name|family|given)$"),
-        ("locale" = Option<String>, Query, description = "The language whose order is used to sort names, such as `sv` or `vi-VN`; the default is the setting `locale`", example = "sv", pattern = "^(sv|vi|de|cs)(-[A-Z]{2})?$"),
-        ("fields" = Option<String>, Query, description = "The fields to return, separated by commas; `id` is always returned", example = "name,phones", pattern = "^[a-z_]+(,[a-z_]+)*$"),
-        Paged, Seen
+        ContactsQuery, Seen
     ),
     responses((status = 200, description = "A page of contacts, with the requested fields", body = Page<Value>)))]
-pub(in crate::http) async fn list(request: ApiRequest) -> Answer {
-    let known = ["q", "group", "sort", "locale", "fields", "limit", "cursor"];
-    let parameters = request.parameters(&known)?;
-    let fields = parameters.text("fields").map(read_fields).transpose()?;
+pub(in crate::http) async fn list(request: ApiRequest<ContactsQuery>) -> Answer {
+    let query = &request.query;
+    let fields = query.fields.as_deref().map(read_fields).transpose()?;
     let locales = "a language, such as sv or vi-VN";
     let asked = ContactsRequest {
-        search: parameters.text("q").unwrap_or_default().to_owned(),
-        group: parameters.text("group").map(str::to_owned),
-        sort: read_named(&parameters, "sort", SortBy::named, "name, family or given")?,
-        locale: read_named(&parameters, "locale", SortLocale::named, locales)?,
-        after: place_of(&parameters, ListKind::Contacts)?,
-        limit: limit_of(&parameters)?,
+        search: query.q.as_deref().unwrap_or_default().to_owned(),
+        group: query.group.as_deref().map(str::to_owned),
+        sort: read_named(
+            query.sort.as_deref(),
+            "sort",
+            SortBy::named,
+            "name, family or given",
+        )?,
+        locale: read_named(
+            query.locale.as_deref(),
+            "locale",
+            SortLocale::named,
+            locales,
+        )?,
+        after: query.cursor.decode(ListKind::Contacts)?,
+        limit: query.limit.0,
     };
     let (caller, session) = (&request.caller, &request.session);
     let contacts = request
@@ -83,12 +121,11 @@ pub(in crate::http) async fn list(request: ApiRequest) -> Answer {
 
 /// Parses a parameter, if it is given. `expected` describes the valid values for the error message.
 fn read_named<T>(
-    parameters: &Parameters,
+    text: Option<&str>,
     name: &str,
     read: impl Fn(&str) -> Option<T>,
     expected: &str,
 ) -> Result<Option<T>, Problem> {
-    let text = parameters.text(name);
     text.map(|text| {
         read(text).ok_or_else(|| Problem::malformed(name, format!("{name} must be {expected}")))
     })

@@ -24,7 +24,6 @@ pub(in crate::http) async fn post(
     mut request: ApiRequest,
 ) -> Answer {
     let ids = [contact_id(&id)?, contact_id(&other)?];
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
     let merged = request

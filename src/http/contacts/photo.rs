@@ -36,7 +36,6 @@ use crate::{
         (status = 404, description = "The contact has no photo, or the photo is at another address (`uri`) or cannot be read")))]
 pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let photo = reader.photo(&id)?;
@@ -80,7 +79,6 @@ pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest
     ))]
 pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     let media_type = media_type(request.headers())?.unwrap_or_default();
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_PHOTO_BYTES);
@@ -98,7 +96,6 @@ pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiReq
     responses((status = 204, description = "The photo is removed"), (status = 404, description = "")))]
 pub(in crate::http) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
-    request.parameters(&[])?;
     let preconditions = request.preconditions()?;
     request
         .write(id, ContactCommand::DeletePhoto, preconditions)

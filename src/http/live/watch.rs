@@ -13,18 +13,16 @@ use axum::{
     },
     http::{HeaderMap, header},
 };
+use serde::Deserialize;
 use tokio::time::timeout;
 use utoipa::IntoParams;
 
 use super::events;
 use crate::{
     http::{
-        openapi::describe::{Prefixed, TopicPath},
+        openapi::describe::TopicPath,
         problem::Problem,
-        request::{
-            api_request::{Answer, ApiRequest, PathOf},
-            query::Parameters,
-        },
+        request::api_request::{Answer, ApiRequest, PathOf},
         topics::read_time,
     },
     model::{Collection, Since, Topic},
@@ -40,16 +38,32 @@ const MAX_SEND_TIME: Duration = Duration::from_secs(30);
 /// The maximum size in bytes of a message from the client. Such messages are ignored.
 const MAX_CLIENT_MESSAGE_BYTES: usize = 4_096;
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct StreamQuery {
+    /// Start with the messages from this time on: RFC 3339, or milliseconds since 1970. Or continue
+    /// after an event: its `id`, from any node.
+    #[param(example = "2025-06-01T00:00:00Z", max_length = 100)]
+    since: Option<String>,
+    /// A ticket of `/v1/tickets`, in place of the access token.
+    #[serde(rename = "ticket")]
+    _ticket: Option<String>,
+}
+
 /// Stream the messages of a topic
 ///
 /// Sends each message that this node receives, from clients and from other nodes.
 #[utoipa::path(get, path = "/v1/topics/{topic}/stream", tag = "live", operation_id = "streamTopic",
-    params(TopicPath, ("since" = Option<String>, Query, description = "Start with the messages from this time on: RFC 3339, or milliseconds since 1970. Or continue after an event: its `id`, from any node", example = "2025-06-01T00:00:00Z", max_length = 100), WithTicket, LastEvent),
+    params(TopicPath, StreamQuery, LastEvent),
     responses((status = 200, description = "Server-sent events: `message` for each message, and `overflow` before the node disconnects a client that reads too slowly", body = String, content_type = "text/event-stream")))]
-pub(in crate::http) async fn stream(PathOf(topic): PathOf<String>, request: ApiRequest) -> Answer {
+pub(in crate::http) async fn stream(
+    PathOf(topic): PathOf<String>,
+    request: ApiRequest<StreamQuery>,
+) -> Answer {
     let topic = Topic::new(topic)?;
-    let parameters = request.parameters(&["since", "ticket"])?;
-    let (from, since) = match (last_event(request.headers())?, parameters.text("since")) {
+    let query = &request.query;
+    let (from, since) = match (last_event(request.headers())?, query.since.as_deref()) {
         (Some(since), _) => (None, Some(since)),
         (None, Some(text)) => match Since::from_text(text) {
             Ok(since) => (None, Some(since)),
@@ -62,21 +76,39 @@ pub(in crate::http) async fn stream(PathOf(topic): PathOf<String>, request: ApiR
     Ok(events::answer(listener, "message"))
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct WatchQuery {
+    /// Only this collection.
+    #[param(example = "kv", pattern = "^(contacts|counters|kv|maps|sets|topics)$")]
+    collection: Option<String>,
+    /// Only the keys that begin with this text.
+    #[serde(default)]
+    #[param(example = "gr")]
+    prefix: String,
+    /// Continue from this position: the `id` of an event, or a token of `/v1/changes`.
+    since: Option<String>,
+    /// A ticket of `/v1/tickets`, in place of the access token.
+    #[serde(rename = "ticket")]
+    _ticket: Option<String>,
+}
+
 /// Stream all changes
 ///
 /// As server-sent events, or as a WebSocket if the client asks for one.
 #[utoipa::path(get, path = "/v1/watch", tag = "live", operation_id = "watch",
-    params(("collection" = Option<String>, Query, description = "Only this collection", example = "kv", pattern = "^(contacts|counters|kv|maps|sets|topics)$"), Prefixed, ("since" = Option<String>, Query, description = "Continue from this position: the `id` of an event, or a token of `/v1/changes`"), WithTicket, LastEvent),
+    params(WatchQuery, LastEvent),
     responses((status = 101, description = "A WebSocket. Each change is a text message"), (status = 200, description = "Server-sent events: `change` with `collection`, `key`, `deleted` and `value`, and `overflow` before the node disconnects a client that reads too slowly", body = String, content_type = "text/event-stream"), (status = 410, description = "")))]
 pub(in crate::http) async fn watch(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
-    request: ApiRequest,
+    request: ApiRequest<WatchQuery>,
 ) -> Answer {
-    let parameters = request.parameters(&["collection", "prefix", "since", "ticket"])?;
-    let filter = read_filter(&parameters)?;
+    let query = &request.query;
+    let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
     let since = match last_event(request.headers())? {
         Some(since) => Some(since),
-        None => read_position("since", parameters.text("since"))?,
+        None => read_position("since", query.since.as_deref())?,
     };
     let place = request.parts().extensions.get::<Arc<Place>>().cloned();
     let is_upgrade = request.headers().contains_key(header::UPGRADE);
@@ -100,11 +132,11 @@ pub(in crate::http) async fn watch(
 }
 
 /// Reads the collection and the prefix that a client asks for.
-pub(super) fn read_filter(parameters: &Parameters) -> Result<Filter, Problem> {
-    let collection = parameters.text("collection").map(read_collection);
+pub(super) fn read_filter(collection: Option<&str>, prefix: &str) -> Result<Filter, Problem> {
+    let collection = collection.map(read_collection);
     Ok(Filter {
         collection: collection.transpose()?,
-        prefix: parameters.text("prefix").unwrap_or_default().to_owned(),
+        prefix: prefix.to_owned(),
     })
 }
 
@@ -180,15 +212,6 @@ fn messages(event: &Event) -> Vec<Message> {
 const fn close(code: u16, reason: &'static str) -> Message {
     let reason = Utf8Bytes::from_static(reason);
     Message::Close(Some(CloseFrame { code, reason }))
-}
-
-/// The ticket of a browser, which cannot send an access token with a stream.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Query)]
-#[allow(dead_code, reason = "it describes a parameter")]
-struct WithTicket {
-    /// A ticket of `/v1/tickets`, in place of the access token.
-    ticket: Option<String>,
 }
 
 /// The position at which a stream ended.

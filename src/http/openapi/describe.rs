@@ -1,4 +1,4 @@
-//! Shared parts of the API description: path parameters, query parameters, headers and answers that many
+//! Shared parts of the API description: path parameters, headers and answers that many
 //! routes have.
 //!
 //! A route is described at its handler, by `#[utoipa::path]`, and registered in `router` with `routes!`.
@@ -31,15 +31,6 @@ pub(in crate::http) struct ContactPath {
         pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@-]*$"
     )]
     id: String,
-}
-
-/// The meaning of CSV columns.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(in crate::http) struct CsvMap {
-    /// For CSV: the fields of columns whose headers are not known, such as `Nom=name;Tel=phone:home`.
-    #[param(max_length = 4096)]
-    map: Option<String>,
 }
 
 /// The counter that a path names.
@@ -154,27 +145,6 @@ pub(in crate::http) struct TopicPath {
         pattern = "^[^/\\x00-\\x1f\\x7f-\\x9f]+$"
     )]
     topic: String,
-}
-
-/// The page of a list.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(in crate::http) struct Paged {
-    /// The maximum number of items in a page; the default is 100.
-    #[param(example = 10, minimum = 1, maximum = 1000)]
-    limit: Option<u16>,
-    /// The `next` of the previous page. Send it back unchanged.
-    #[param(max_length = 16384)]
-    cursor: Option<String>,
-}
-
-/// The prefix of the keys in a list.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(in crate::http) struct Prefixed {
-    /// List only the keys that begin with this text.
-    #[param(example = "gr")]
-    prefix: Option<String>,
 }
 
 /// The session of a client.

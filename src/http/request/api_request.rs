@@ -14,41 +14,33 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{
-    body, conditions,
-    cursor::{self, ListKind},
-    idempotency, json, outcome,
-    query::Parameters,
+    body, conditions, idempotency, json, outcome,
+    query::{self, NoQuery},
 };
 use crate::{
     http::{HttpState, problem::Problem, server::authorization::refused},
     model::EntityId,
     service::{
-        Caller, Command, MAX_PAGE_LIMIT, PageRequest, Preconditions, Reader, RequestSource,
-        ServiceError, Session, Write,
+        Caller, Command, Preconditions, Reader, RequestSource, ServiceError, Session, Write,
     },
 };
-
-/// The maximum size, in bytes, of a place in a list. The longest is that of a conflict, with the id of a contact and
-/// the name of a group.
-const MAX_PLACE_BYTES: usize = 4_096;
-/// The number of items of a page if the request has no `limit`.
-const DEFAULT_PAGE_LIMIT: usize = 100;
 
 /// What a handler returns.
 pub(in crate::http) type Answer = Result<Response, Problem>;
 
-/// A request whose client was admitted.
-pub(in crate::http) struct ApiRequest {
+/// A request whose client was admitted. `Q` has all query parameters that it may have.
+pub(in crate::http) struct ApiRequest<Q = NoQuery> {
     pub(in crate::http) state: Arc<HttpState>,
     /// The client, with its rights.
     pub(in crate::http) caller: Caller,
     /// The session of the client.
     pub(in crate::http) session: Session,
+    pub(in crate::http) query: Q,
     parts: Parts,
     body: Body,
 }
 
-impl FromRequest<Arc<HttpState>> for ApiRequest {
+impl<Q: DeserializeOwned> FromRequest<Arc<HttpState>> for ApiRequest<Q> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &Arc<HttpState>) -> Result<Self, Problem> {
@@ -64,27 +56,20 @@ impl FromRequest<Arc<HttpState>> for ApiRequest {
             state: Arc::clone(state),
             caller,
             session: Session::parse(session_token(&parts.headers)?)?,
+            query: query::parse(&parts.uri)?,
             parts,
             body,
         })
     }
 }
 
-impl ApiRequest {
+impl<Q> ApiRequest<Q> {
     pub(in crate::http) const fn headers(&self) -> &HeaderMap {
         &self.parts.headers
     }
 
     pub(in crate::http) const fn parts(&self) -> &Parts {
         &self.parts
-    }
-
-    /// Reads the query parameters. Only `known` ones are allowed.
-    pub(in crate::http) fn parameters(&self, known: &[&str]) -> Result<Parameters, Problem> {
-        if self.parts.uri.query().is_none() {
-            return Ok(Parameters::default());
-        }
-        Parameters::read(&self.parts.uri, known)
     }
 
     /// Reads `If-Match` and `If-None-Match`.
@@ -95,11 +80,6 @@ impl ApiRequest {
     /// Returns the idempotency key, if there is one.
     pub(in crate::http) fn idempotency_key(&self) -> Result<Option<&str>, Problem> {
         idempotency::key(&self.parts.headers)
-    }
-
-    /// Reads `limit`, `cursor` and `prefix` for a page of a list whose places are keys.
-    pub(in crate::http) fn page(&self, kind: ListKind) -> Result<PageRequest, Problem> {
-        page_of(&self.parameters(&["limit", "cursor", "prefix"])?, kind)
     }
 
     /// Returns what this node holds, as soon as it has the writes of the session.
@@ -166,38 +146,6 @@ impl ApiRequest {
 
 fn no_body() -> Problem {
     Problem::malformed("body", "this request needs a JSON body")
-}
-
-/// Reads `limit`, `cursor` and `prefix` from `parameters`.
-pub(in crate::http) fn page_of(
-    parameters: &Parameters,
-    kind: ListKind,
-) -> Result<PageRequest, Problem> {
-    let after = parameters.text("cursor").map(|text| {
-        cursor::read_text(kind, text, MAX_PLACE_BYTES).ok_or_else(ServiceError::foreign_cursor)
-    });
-    Ok(PageRequest {
-        prefix: parameters.text("prefix").unwrap_or_default().to_owned(),
-        after: after.transpose()?,
-        limit: limit_of(parameters)?,
-    })
-}
-
-/// Reads `limit`.
-pub(in crate::http) fn limit_of(parameters: &Parameters) -> Result<usize, Problem> {
-    let limit = parameters.number("limit", 1..=MAX_PAGE_LIMIT)?;
-    Ok(limit.unwrap_or(DEFAULT_PAGE_LIMIT))
-}
-
-/// Reads `cursor` for a list whose places are bytes.
-pub(in crate::http) fn place_of(
-    parameters: &Parameters,
-    kind: ListKind,
-) -> Result<Option<Vec<u8>>, Problem> {
-    let place = parameters.text("cursor").map(|text| {
-        cursor::read(kind, text, MAX_PLACE_BYTES).ok_or_else(ServiceError::foreign_cursor)
-    });
-    Ok(place.transpose()?)
 }
 
 /// Returns the session token, if there is one.

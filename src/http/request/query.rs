@@ -1,96 +1,183 @@
 //! Query parameters. Each must be known, given at most once, and valid UTF-8.
+//!
+//! One struct both parses and describes the parameters of an operation. The handler takes an
+//! `ApiRequest` of this struct, and names the struct in the `params` of its description.
 
-use std::{collections::BTreeMap, str::FromStr, time::Duration};
+use std::time::Duration;
 
 use axum::{extract::Query, http::Uri};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
+use utoipa::IntoParams;
 
-use crate::http::problem::Problem;
+use super::cursor::{self, ListKind};
+use crate::{
+    http::problem::Problem,
+    service::{MAX_PAGE_LIMIT, PageRequest, ServiceError},
+};
 
 /// Decoding puts this character in place of bytes that are not UTF-8.
 const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 /// The same character as a client writes it in a URL.
 const REPLACEMENT_ESCAPED: &str = "%EF%BF%BD";
+/// Maximum size of a decoded cursor. The longest is that of a conflict, with the id of a contact
+/// and the name of a group.
+const MAX_CURSOR_BYTES: usize = 4_096;
+/// The number of items of a page if the request has no `limit`.
+const DEFAULT_PAGE_LIMIT: usize = 100;
 
-/// The query parameters of a request.
-#[derive(Debug, Default)]
-pub(in crate::http) struct Parameters(BTreeMap<String, String>);
+/// Parses the query of `uri`. Every field of `Q` is deserialized from a string.
+pub(super) fn parse<Q: DeserializeOwned>(uri: &Uri) -> Result<Q, Problem> {
+    serde_path_to_error::deserialize(Value::Object(decode(uri)?)).map_err(|error| {
+        let detail = error.inner().to_string();
+        let detail = detail.replacen("unknown field", "unknown parameter", 1);
+        let detail = detail.replace("there are no fields", "this operation has none");
+        Problem::malformed(&error.path().to_string(), detail)
+    })
+}
 
-impl Parameters {
-    /// Reads the query of `uri`. Only `known` parameters are allowed.
-    pub(in crate::http) fn read(uri: &Uri, known: &[&str]) -> Result<Self, Problem> {
-        let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
-            .map_err(|rejection| Problem::malformed("query", rejection.body_text()))?;
-        let raw = uri.query().unwrap_or_default().to_ascii_uppercase();
-        let is_literal = raw.contains(REPLACEMENT_ESCAPED) || raw.contains(REPLACEMENT);
-        let mut parameters = BTreeMap::new();
-        for (name, value) in pairs {
-            if !known.contains(&name.as_str()) {
-                let detail = if known.is_empty() {
-                    "this operation has no query parameters".to_owned()
-                } else {
-                    format!(
-                        "unknown parameter; this operation has: {}",
-                        known.join(", ")
-                    )
-                };
-                return Err(Problem::malformed(&name, detail));
-            }
-            if value.contains(REPLACEMENT) && !is_literal {
-                return Err(Problem::malformed(&name, "the value is not valid UTF-8"));
-            }
-            if parameters.contains_key(&name) {
-                return Err(Problem::malformed(&name, "the parameter is given twice"));
-            }
-            parameters.insert(name, value);
+fn decode(uri: &Uri) -> Result<Map<String, Value>, Problem> {
+    let mut parameters = Map::new();
+    let Some(raw) = uri.query().map(str::to_ascii_uppercase) else {
+        return Ok(parameters);
+    };
+    let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
+        .map_err(|rejection| Problem::malformed("query", rejection.body_text()))?;
+    let is_literal = raw.contains(REPLACEMENT_ESCAPED) || raw.contains(REPLACEMENT);
+    for (name, value) in pairs {
+        if value.contains(REPLACEMENT) && !is_literal {
+            return Err(Problem::malformed(&name, "the value is not valid UTF-8"));
         }
-        Ok(Self(parameters))
+        if parameters.contains_key(&name) {
+            return Err(Problem::malformed(&name, "the parameter is given twice"));
+        }
+        parameters.insert(name, value.into());
     }
+    Ok(parameters)
+}
 
-    pub(in crate::http) fn text(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+/// The query of an operation without parameters.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::http) struct NoQuery {}
+
+/// The query of a list.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct PageQuery {
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    pub(in crate::http) limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 16384)]
+    pub(in crate::http) cursor: Cursor,
+}
+
+impl PageQuery {
+    pub(in crate::http) fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
+        self.cursor.page(kind, self.limit.0)
     }
+}
 
-    /// Reads a whole number within `range`.
-    pub(in crate::http) fn number<T>(
-        &self,
-        name: &str,
-        range: std::ops::RangeInclusive<T>,
-    ) -> Result<Option<T>, Problem>
-    where
-        T: FromStr + PartialOrd + std::fmt::Display,
-    {
-        let Some(text) = self.text(name) else {
-            return Ok(None);
+/// The query of a list of keys.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct PrefixQuery {
+    /// Only the keys that begin with this text.
+    #[serde(default)]
+    #[param(example = "gr")]
+    prefix: String,
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 16384)]
+    cursor: Cursor,
+}
+
+impl PrefixQuery {
+    pub(in crate::http) fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
+        Ok(PageRequest {
+            prefix: self.prefix.clone(),
+            ..self.cursor.page(kind, self.limit.0)?
+        })
+    }
+}
+
+/// The parameter `limit`: from 1 to [`MAX_PAGE_LIMIT`].
+#[derive(Deserialize)]
+#[serde(try_from = "String")]
+pub(in crate::http) struct Limit(pub(in crate::http) usize);
+
+impl Default for Limit {
+    fn default() -> Self {
+        Self(DEFAULT_PAGE_LIMIT)
+    }
+}
+
+impl TryFrom<String> for Limit {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.parse() {
+            Ok(limit @ 1..=MAX_PAGE_LIMIT) => Ok(Self(limit)),
+            _ => Err(format!(
+                "limit must be a whole number from 1 to {MAX_PAGE_LIMIT}"
+            )),
+        }
+    }
+}
+
+/// The parameter `cursor`. The first page has none.
+#[derive(Default, Deserialize)]
+pub(in crate::http) struct Cursor(Option<String>);
+
+impl Cursor {
+    /// Decodes the cursor of a list that is sorted by bytes.
+    pub(in crate::http) fn decode(&self, kind: ListKind) -> Result<Option<Vec<u8>>, ServiceError> {
+        let decode = |text| {
+            cursor::read(kind, text, MAX_CURSOR_BYTES).ok_or_else(ServiceError::foreign_cursor)
         };
-        text.parse()
-            .ok()
-            .filter(|number| range.contains(number))
-            .map(Some)
-            .ok_or_else(|| {
-                let (least, most) = (range.start(), range.end());
-                let detail = format!("{name} must be a whole number from {least} to {most}");
-                Problem::malformed(name, detail)
-            })
+        self.0.as_deref().map(decode).transpose()
     }
 
-    /// Reads a duration such as `500ms`, `10s` or `1m`, of at most `most`.
-    pub(in crate::http) fn duration(
+    /// Requests the next `limit` items of a list that is sorted by text keys.
+    pub(in crate::http) fn page(
         &self,
-        name: &str,
-        most: Duration,
-    ) -> Result<Option<Duration>, Problem> {
-        let Some(text) = self.text(name) else {
-            return Ok(None);
+        kind: ListKind,
+        limit: usize,
+    ) -> Result<PageRequest, ServiceError> {
+        let decode = |text| {
+            cursor::read_text(kind, text, MAX_CURSOR_BYTES).ok_or_else(ServiceError::foreign_cursor)
         };
-        humantime::parse_duration(text)
-            .ok()
-            .filter(|duration| *duration <= most)
-            .map(Some)
-            .ok_or_else(|| {
-                let detail =
-                    format!("{name} must be a duration such as 500ms, 10s or 1m, at most {most:?}");
-                Problem::malformed(name, detail)
-            })
+        Ok(PageRequest {
+            prefix: String::new(),
+            after: self.0.as_deref().map(decode).transpose()?,
+            limit,
+        })
+    }
+}
+
+/// The parameter `wait`: a duration such as `500ms`, `10s` or `1m`.
+#[derive(Default, Deserialize)]
+pub(in crate::http) struct Wait(Option<String>);
+
+impl Wait {
+    pub(in crate::http) fn at_most(&self, max: Duration) -> Result<Option<Duration>, Problem> {
+        match self.0.as_deref().map(humantime::parse_duration) {
+            None => Ok(None),
+            Some(Ok(duration)) if duration <= max => Ok(Some(duration)),
+            Some(_) => Err(Problem::malformed(
+                "wait",
+                format!("wait must be a duration such as 500ms, 10s or 1m, at most {max:?}"),
+            )),
+        }
     }
 }
 
@@ -100,11 +187,11 @@ mod tests {
 
     #[test]
     fn bytes_that_are_not_utf8_are_refused_and_not_replaced() {
-        let read = |uri: &'static str| Parameters::read(&Uri::from_static(uri), &["prefix"]);
+        let read = |uri: &'static str| parse::<PrefixQuery>(&Uri::from_static(uri));
         assert!(read("/?prefix=%ff").is_err());
-        let parameters = read("/?prefix=%EF%BF%BD").expect("the client wrote the character itself");
-        assert_eq!(parameters.text("prefix"), Some("\u{fffd}"));
+        let query = read("/?prefix=%EF%BF%BD").expect("the client wrote the character itself");
+        assert_eq!(query.prefix, "\u{fffd}");
         assert!(read("/?prefix=a&prefix=b").is_err());
-        assert!(read("/?limit=1").is_err());
+        assert!(read("/?other=1").is_err());
     }
 }
