@@ -52,7 +52,7 @@ pub use state::State;
 pub use stats::{StoreHistograms, StoreStats};
 pub use upkeep::check::{Finding, Scrubbed, check_partition, check_search, scrub};
 pub use upkeep::clock_watch::{CLOCK_LEAP_MS, ClockWatch, LEAPS_COUNTED_FOR_MS, MAX_LEAPS};
-pub use upkeep::offline::{Compacted, Mended, compact, mend_clock, verify};
+pub use upkeep::offline::{ClockRepair, Compacted, compact, repair_clock, verify};
 pub use writing::batch::BatchWriter;
 pub use writing::commit::Commit;
 

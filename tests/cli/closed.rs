@@ -70,7 +70,7 @@ fn a_directory_of_an_earlier_version_is_refused_and_the_error_says_what_to_do() 
 async fn verify_reports_a_damaged_store_and_no_command_opens_a_store_in_use() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nowhere = directory.path().join("nowhere");
-    for command in ["verify", "compact", "mend-clock"] {
+    for command in ["verify", "compact", "repair-clock"] {
         assert_eq!(run_on(command, &nowhere).0, Some(2), "{command}");
         assert!(!nowhere.exists(), "{command} creates nothing");
     }
@@ -81,13 +81,13 @@ async fn verify_reports_a_damaged_store_and_no_command_opens_a_store_in_use() {
         .put_kv("k", "v")
         .await
         .expect("the write is acknowledged");
-    for command in ["verify", "compact", "mend-clock"] {
+    for command in ["verify", "compact", "repair-clock"] {
         let (code, message) = run_on(command, &data);
         assert_eq!(code, Some(2), "{message}");
         assert!(message.contains("in use"), "{message}");
     }
     node.terminate();
-    for command in ["verify", "compact", "mend-clock", "verify"] {
+    for command in ["verify", "compact", "repair-clock", "verify"] {
         let (code, message) = run_on(command, &data);
         assert_eq!(code, Some(0), "{command}: {message}");
     }

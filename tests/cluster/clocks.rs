@@ -302,7 +302,7 @@ async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
         let is_refused = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
         let report: Value = answer.json().await.expect("JSON");
         let reason = report["checks"]["clock"]["reason"].as_str()?;
-        (is_refused && reason.contains("mend-clock")).then_some(())
+        (is_refused && reason.contains("repair-clock")).then_some(())
     })
     .await;
     put(bob.store(), "sane", b"value").await;

@@ -13,7 +13,7 @@ use crate::{
     model::{Claim, EntityCells, Frontier, Op, PartitionId},
     store::{
         DeltaBudget, Outcome, Store, StoreError, StoreOptions, Table, WriteError, compact, indexed,
-        mend_clock, read_delta, scrub, verify,
+        read_delta, repair_clock, scrub, verify,
     },
 };
 
@@ -288,12 +288,12 @@ async fn writes_from_a_clock_in_the_year_2100_can_be_repaired() -> TestResult {
     delete(&wrong, "gone").await?;
     wrong.close().await;
     let (earliest, latest) = (time(NOW - 1_000_000), time(NOW + 1_000_000));
-    let mended = mend_clock(directory.path(), earliest, latest, NOW)?;
+    let mended = repair_clock(directory.path(), earliest, latest, NOW)?;
     assert_eq!(mended.entities, 2);
     assert!(mended.clock_before >= time(YEAR_2100));
     assert!(mended.clock_after < latest, "{mended:?}");
     assert_eq!(findings(directory.path())?, [""; 0]);
-    let again = mend_clock(directory.path(), earliest, latest, NOW)?;
+    let again = repair_clock(directory.path(), earliest, latest, NOW)?;
     assert_eq!((again.entities, again.clock_after), (0, mended.clock_after));
 
     let mended = Store::open(options(directory.path()), SetClock::at(NOW + 2_000))?;

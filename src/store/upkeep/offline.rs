@@ -32,7 +32,7 @@ pub struct Compacted {
 
 /// The result of a clock repair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Mended {
+pub struct ClockRepair {
     /// The number of entities that were rewritten.
     pub entities: u64,
     /// The clock's high-water mark before.
@@ -130,12 +130,12 @@ pub fn compact(directory: &Path) -> Result<Compacted, StoreError> {
 /// clock goes back to the latest time within the bounds.
 ///
 /// Copies of these edits on other nodes are not repaired. They come back with their old times.
-pub fn mend_clock(
+pub fn repair_clock(
     directory: &Path,
     earliest: Timestamp,
     latest: Timestamp,
     now_unix_ms: u64,
-) -> Result<Mended, StoreError> {
+) -> Result<ClockRepair, StoreError> {
     let (opener, mut files) = open(directory)?;
     let Recovered { held, base } = opener.recover(&mut files)?;
     let recovered = held.snapshot();
@@ -144,9 +144,9 @@ pub fn mend_clock(
     // Everything goes to `data.redb` first. A later replay would raise the clock again.
     files.data.apply(&recovered.active, &base, &state, &mark)?;
     drop((recovered, held));
-    let mut mended = Mended {
+    let mut mended = ClockRepair {
         clock_before: state.clock(),
-        ..Mended::default()
+        ..ClockRepair::default()
     };
     let sane = latest_within(&files.data, &state, mark, (earliest, latest))?;
     let before = state.clone();

@@ -305,7 +305,7 @@ impl Driver {
         (ahead_ms > MAX_CLOCK_AHEAD_MS && alone && self.shared.clocks.are_known(now)).then(|| {
             format!(
                 "peers refuse this node: its data has timestamps {ahead_ms} ms ahead of its clock, written while the clock was wrong; \
-                 stop the node and run `grapevine mend-clock`"
+                 stop the node and run `grapevine repair-clock`"
             )
         })
     }

@@ -1,4 +1,4 @@
-//! `grapevine mend-clock`: repairs a closed store that was written with a wrong clock.
+//! `grapevine repair-clock`: repairs a closed store that was written with a wrong clock.
 
 use std::process::ExitCode;
 
@@ -26,9 +26,9 @@ const LATEST_AHEAD_MS: u64 = 10 * 60 * 1_000;
 /// It cannot repair writes that other nodes have already received: they come back with their old times.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  grapevine mend-clock --data /var/lib/grapevine\n\nExit codes: 0 success, 1 failure, 2 the store cannot be opened."
+    after_help = "Example:\n  grapevine repair-clock --data /var/lib/grapevine\n\nExit codes: 0 success, 1 failure, 2 the store cannot be opened."
 )]
-pub(in crate::cli) struct MendClock {
+pub(in crate::cli) struct RepairClock {
     #[command(flatten)]
     store: ClosedStore,
     /// Earliest valid time, in milliseconds since 1970-01-01T00:00:00Z
@@ -39,7 +39,7 @@ pub(in crate::cli) struct MendClock {
     latest_unix_ms: Option<u64>,
 }
 
-impl MendClock {
+impl RepairClock {
     /// Repairs the store and prints the number of changed entities.
     pub(in crate::cli) fn run(&self) -> anyhow::Result<ExitCode> {
         let now = SystemClock.unix_ms();
@@ -53,13 +53,13 @@ impl MendClock {
             now_is_sane,
             "the clock of this machine is outside the valid range; set the clock first"
         );
-        match store::mend_clock(&self.store.data, earliest, latest, now) {
-            Ok(mended) => {
+        match store::repair_clock(&self.store.data, earliest, latest, now) {
+            Ok(repair) => {
                 println!(
                     "{} repaired; the stored clock was {} ms and is now {} ms",
-                    counted(mended.entities, "entity", "entities"),
-                    mended.clock_before.unix_ms(),
-                    mended.clock_after.unix_ms()
+                    counted(repair.entities, "entity", "entities"),
+                    repair.clock_before.unix_ms(),
+                    repair.clock_after.unix_ms()
                 );
                 Ok(ExitCode::SUCCESS)
             }
