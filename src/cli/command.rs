@@ -200,8 +200,10 @@ mod tests {
         leaves(&Cli::command(), "grapevine", &mut found);
         assert!(found.len() > 20, "{}", found.len());
         for (path, command) in found {
-            let help = command.get_after_help().map(ToString::to_string);
-            let help = help.unwrap_or_default();
+            let help = [command.get_after_help(), command.get_after_long_help()];
+            let help = help
+                .map(|text| text.map(ToString::to_string).unwrap_or_default())
+                .join("\n");
             let examples: Vec<&str> = help
                 .lines()
                 .filter_map(|line| Some(&line[line.find("grapevine ")?..]))

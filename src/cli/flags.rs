@@ -38,7 +38,8 @@ impl<const IDENTITY: bool> Args for SettingFlags<IDENTITY> {
             .long("config")
             .value_name("FILE")
             .value_parser(clap::value_parser!(PathBuf))
-            .help("TOML file with settings. The names are those of the flags, with `_` for `-` (seeds = [...] for --seed) [env: GRAPEVINE_CONFIG]");
+            .help("TOML file with settings")
+            .long_help("TOML file with settings. The names are those of the flags, with `_` for `-` (seeds = [...] for --seed) [env: GRAPEVINE_CONFIG]");
         command
             .arg(file)
             .args(Self::settings().map(Setting::to_arg))

@@ -19,7 +19,9 @@ use crate::{config::NodeConfig, logging::Logging, node::Node, traces::Traces};
 /// before the first start, with `grapevine token bootstrap --data DIR`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  grapevine serve --name ship --data ship --cluster-secret-file secret --peer 10.0.0.5:7901 --seed home.example:7901"
+    after_help = "Example:\n  grapevine serve --name ship --data ship",
+    after_long_help = "Example:\n  grapevine serve --name ship --data ship \
+        --cluster-secret-file secret --peer 10.0.0.5:7901 --seed home.example:7901"
 )]
 pub(super) struct Serve {
     #[command(flatten)]

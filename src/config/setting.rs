@@ -9,7 +9,20 @@ use clap::{
 };
 use serde_json::Value;
 
-use super::{LogConfig, NodeConfig};
+use super::{LogConfig, NodeConfig, node_config::IDENTITY_HEADINGS};
+
+/// The settings that `-h` shows, each with a short line. `--help` shows all settings.
+const SHORT_HELP: [(&str, &str); 9] = [
+    ("name", "Name of the node, unique in its cluster"),
+    ("data", "Data directory"),
+    ("http", "Address for HTTP clients"),
+    ("redis", "Address for Redis clients"),
+    ("peer", "Address for other nodes"),
+    ("seeds", "Peer address of a node to join"),
+    ("tls_cert", "Certificate chain, in PEM"),
+    ("tls_key", "Private key, in PEM"),
+    ("cluster_secret_file", "Secret from `grapevine secret new`"),
+];
 
 /// Everything that a user can set.
 #[derive(Debug, Parser)]
@@ -83,7 +96,7 @@ impl Setting {
     /// True if the setting identifies a node. The command `dev` chooses these settings for each of its nodes.
     #[must_use]
     pub fn is_identity(&self) -> bool {
-        self.0.get_help_heading().is_none()
+        IDENTITY_HEADINGS.contains(&self.0.get_help_heading().unwrap_or_default())
     }
 
     /// True if the setting is a list.
@@ -99,13 +112,19 @@ impl Setting {
         let (about, allowed, variable) = (self.about(), self.allowed(), self.variable());
         let default = self.default().map(|default| format!("; default {default}"));
         let default = default.unwrap_or_default();
+        let short = SHORT_HELP.iter().find(|(key, _)| *key == self.key());
+        let short = short.map(|(_, help)| match self.0.get_default_values() {
+            [value] => format!("{help} [default: {}]", value.display()),
+            _ => (*help).to_owned(),
+        });
         self.0
             .clone()
             .required(false)
             .default_value(Resettable::Reset)
             .value_parser(clap::value_parser!(String))
-            .help(format!("{about}: {allowed}{default} [env: {variable}]"))
-            .long_help(Resettable::Reset)
+            .long_help(format!("{about}: {allowed}{default} [env: {variable}]"))
+            .hide_short_help(short.is_none())
+            .help(short.unwrap_or(about))
     }
 
     /// Returns the values of a member of the settings file, or a hint which type it must have.

@@ -531,3 +531,14 @@ fn file(directory: &Path, text: &str) -> std::path::PathBuf {
     fs::write(&path, text).expect("the file can be written");
     path
 }
+
+#[test]
+fn the_short_help_of_serve_fits_on_a_screen() {
+    let help = run(grapevine().args(["serve", "-h"]));
+    let help = String::from_utf8_lossy(&help.stdout);
+    assert!(help.lines().count() <= 25, "{help}");
+    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+    for flag in ["--http", "--seed", "--cluster-secret-file", "--help"] {
+        assert!(help.contains(flag), "{help}");
+    }
+}
