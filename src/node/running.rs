@@ -39,7 +39,7 @@ use crate::{
     cluster::{ClusterView, Gossip, GossipConfig, GossipTotals, Member, MemberList},
     config::NodeConfig,
     lease::Leasing,
-    redis::Meter,
+    redis::{Meter, command_names},
     secret::Keyring,
     server::Tls,
     service::Checkpoints,
@@ -247,7 +247,9 @@ impl Node {
             known,
             has_seeds: !config.seeds.is_empty(),
         };
-        let redis = addresses.redis.map(|listener| (listener, Arc::default()));
+        let redis = addresses
+            .redis
+            .map(|listener| (listener, Arc::new(Meter::new(command_names()))));
         let redis_meter = redis.as_ref().map(|(_, meter)| Arc::clone(meter));
         let view = view(
             local,

@@ -2,147 +2,28 @@
 //!
 //! A client hears the messages that arrive while it is subscribed. One that reads too slowly is disconnected.
 
-use std::{collections::BTreeMap, future::pending, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     answer::{Answer, RedisError},
     client::Client,
-    glob::{literal_prefix, matches},
+    glob::literal_prefix,
     group::Plan,
     scan::checked_pattern,
+    subscriptions::Subject,
 };
 use crate::{
-    api::{Change, Message, MessageBody},
+    api::MessageBody,
     model::{Collection, Topic},
-    service::{ChangeItem, Event, Filter, Listener, ServiceError},
+    service::{Filter, ServiceError},
 };
 
 /// The maximum number of channels and patterns of one client.
 const MAX_SUBSCRIPTIONS: usize = 1_024;
-/// How many messages wait for one client. The others wait in the feed of the node, which all clients share.
-const MAX_WAITING: usize = 1;
 /// The author of messages whose client has no name.
 const AUTHOR: &str = "redis";
-
-/// What a client subscribes to: a channel, or all channels that match a pattern.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Subject {
-    Channel(Bytes),
-    Pattern(Bytes),
-}
-
-/// What a subscribed client gets.
-#[derive(Debug)]
-enum Delivery {
-    Message {
-        subject: Subject,
-        channel: String,
-        body: String,
-    },
-    /// The client was too slow, or the node stops.
-    End,
-}
-
-/// The subscriptions of a client.
-#[derive(Debug, Default)]
-pub(super) struct Subscriptions {
-    /// Each has a task that receives its messages.
-    tasks: BTreeMap<Subject, AbortOnDropHandle<()>>,
-    /// The messages of all tasks. A client that never subscribes has no queue.
-    queue: Option<(mpsc::Sender<Delivery>, mpsc::Receiver<Delivery>)>,
-}
-
-impl Subscriptions {
-    pub(super) fn is_empty(&self) -> bool {
-        self.tasks.is_empty()
-    }
-
-    /// Waits for the next message. Returns `None` if the connection must end.
-    pub(super) async fn next(&mut self) -> Option<Answer> {
-        let Some((_, deliveries)) = &mut self.queue else {
-            return pending().await;
-        };
-        loop {
-            match deliveries.recv().await? {
-                // Messages from before an `UNSUBSCRIBE` may still wait.
-                Delivery::Message { subject, .. } if !self.tasks.contains_key(&subject) => {}
-                Delivery::Message {
-                    subject,
-                    channel,
-                    body,
-                } => {
-                    return Some(Answer::Push(match subject {
-                        Subject::Channel(_) => vec!["message".into(), channel.into(), body.into()],
-                        Subject::Pattern(pattern) => vec![
-                            "pmessage".into(),
-                            Answer::Bytes(pattern),
-                            channel.into(),
-                            body.into(),
-                        ],
-                    }));
-                }
-                Delivery::End => return None,
-            }
-        }
-    }
-
-    fn add(&mut self, subject: Subject, listener: Listener) {
-        let (sender, _) = self.queue.get_or_insert_with(|| mpsc::channel(MAX_WAITING));
-        let receiving = receive(listener, subject.clone(), sender.clone());
-        let task = AbortOnDropHandle::new(tokio::spawn(receiving));
-        self.tasks.insert(subject, task);
-    }
-}
-
-/// Receives the messages of one subscription until it ends.
-async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<Delivery>) {
-    loop {
-        let changes = match listener.next().await {
-            Event::Changes(changes) => changes,
-            Event::Heartbeat => continue,
-            Event::Overflow | Event::End => break,
-        };
-        for item in changes.items.iter().filter(|item| is_about(&subject, item)) {
-            // The message is copied only when there is a place for it.
-            let Ok(place) = sender.reserve().await else {
-                return;
-            };
-            if let Some((channel, body)) = message(&subject, item) {
-                place.send(Delivery::Message {
-                    subject: subject.clone(),
-                    channel,
-                    body,
-                });
-            }
-        }
-    }
-    let _gone = sender.send(Delivery::End).await;
-}
-
-/// Returns true if a change is in a channel of the subscription.
-fn is_about(subject: &Subject, item: &ChangeItem) -> bool {
-    let Subject::Pattern(pattern) = subject else {
-        return true;
-    };
-    let parts = item.id.key().split_once('/');
-    parts.is_some_and(|(channel, _)| matches(pattern, channel.as_bytes()))
-}
-
-/// Returns the channel and the text of a change that is a message.
-fn message(subject: &Subject, item: &ChangeItem) -> Option<(String, String)> {
-    let message: Message = match subject {
-        Subject::Channel(_) => serde_json::from_slice(&item.json).ok()?,
-        Subject::Pattern(_) => {
-            let change: Change = serde_json::from_slice(&item.json).ok()?;
-            serde_json::from_value(change.value?).ok()?
-        }
-    };
-    Some((message.topic, message.body))
-}
 
 fn topic(channel: &[u8]) -> Result<Topic, RedisError> {
     let name = str::from_utf8(channel).unwrap_or_default();

@@ -6,16 +6,18 @@ use bytes::Bytes;
 
 use super::{
     answer::{Answer, Protocol, RedisError},
-    channels::Subscriptions,
     decoder::{CommandLimits, integer},
-    server::Shared,
-    server_info::VERSION,
+    shared::Shared,
+    subscriptions::Subscriptions,
     transaction::Transaction,
 };
 use crate::{
     access::{Admitted, Refusal},
     service::{Caller, ClientAddress, RequestId, RequestSource, Service, ServiceError},
 };
+
+/// The version of Redis whose commands and answers these are.
+pub(super) const VERSION: &str = "7.0.15";
 
 /// What a client may send that has no access token yet, as in Redis.
 const UNKNOWN: CommandLimits = CommandLimits {

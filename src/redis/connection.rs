@@ -13,8 +13,8 @@ use super::{
     answer::{Answer, Protocol, RedisError},
     client::{Client, wrong_arguments},
     decoder::Decoder,
-    group::{Answered, Group},
-    table::{Access, Alone, COMMANDS, Command, Place, Run, find},
+    group::{Answered, CommandIndex, Group},
+    table::{Access, Alone, COMMANDS, Command, Run, find},
 };
 use crate::{
     model::Role,
@@ -55,7 +55,7 @@ pub(super) struct Connection<S> {
 }
 
 /// A command that runs alone, after those before it.
-type RunsAlone = (Place, Vec<Bytes>);
+type RunsAlone = (CommandIndex, Vec<Bytes>);
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) fn new(stream: S, client: Client, slot: Arc<Slot>) -> Self {
@@ -278,7 +278,7 @@ fn take(client: &mut Client, arguments: Vec<Bytes>, group: &mut Group) -> Option
 /// Adds a command that the client may use to `group`, or returns it if it runs alone.
 fn add(
     client: &mut Client,
-    place: Place,
+    place: CommandIndex,
     arguments: Vec<Bytes>,
     group: &mut Group,
 ) -> Option<RunsAlone> {
@@ -296,7 +296,7 @@ fn add(
 /// Runs a command that runs alone. `group` is empty.
 async fn alone(
     client: &mut Client,
-    place: Place,
+    place: CommandIndex,
     arguments: &[Bytes],
     group: &mut Group,
 ) -> Answer {

@@ -2,10 +2,7 @@
 
 use std::{collections::VecDeque, vec};
 
-use super::{
-    answer::{Answer, RedisError},
-    table::Place,
-};
+use super::answer::{Answer, RedisError};
 use crate::{
     model::EntityId,
     service::{
@@ -16,6 +13,9 @@ use crate::{
 
 /// Once the data and the answers of a read have this size, the answers are sent, and other clients get their turn.
 const MAX_READ_BYTES: usize = 1_024 * 1_024;
+
+/// The index of a command in the table of all commands.
+pub(super) type CommandIndex = usize;
 
 /// What a command asks of the service, and how its answer looks.
 pub(super) struct Plan {
@@ -62,7 +62,7 @@ impl Plan {
 }
 
 /// The answer to a command, with the place of the command in the table.
-pub(super) type Answered = (Option<Place>, Answer);
+pub(super) type Answered = (Option<CommandIndex>, Answer);
 
 /// The answer to a command, or how it is made of the result.
 enum Step {
@@ -76,7 +76,7 @@ type Results = Vec<Result<Reply, ServiceError>>;
 /// Commands that were not answered yet.
 #[derive(Default)]
 pub(super) struct Group {
-    steps: VecDeque<(Option<Place>, Step)>,
+    steps: VecDeque<(Option<CommandIndex>, Step)>,
     /// What the waiting steps ask of the service, in the same order.
     writes: VecDeque<Result<Write, ServiceError>>,
     /// Whether any of it changes data.
@@ -91,12 +91,12 @@ impl Group {
     }
 
     /// Adds a command that needs nothing of the service.
-    pub(super) fn push_answer(&mut self, place: Option<Place>, answer: Answer) {
+    pub(super) fn push_answer(&mut self, place: Option<CommandIndex>, answer: Answer) {
         self.steps.push_back((place, Step::Answered(answer)));
     }
 
     /// Adds a command.
-    pub(super) fn push(&mut self, place: Place, plan: Plan) {
+    pub(super) fn push(&mut self, place: CommandIndex, plan: Plan) {
         self.has_changes |= !plan.is_read;
         self.writes.push_back(Ok(plan.write));
         self.steps

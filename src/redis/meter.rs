@@ -15,7 +15,7 @@ use prometheus_client::metrics::{
     histogram::{Histogram, exponential_buckets},
 };
 
-use super::table::{COMMANDS, Place};
+use super::group::CommandIndex;
 use crate::metrics::Exposition;
 
 /// The results of a command.
@@ -24,31 +24,33 @@ const OUTCOMES: [&str; 2] = ["ok", "error"];
 /// The metrics of the server for Redis clients.
 #[derive(Debug)]
 pub struct Meter {
-    /// By the place of the command, then by the result. The last entry is for unknown commands.
+    names: Vec<&'static str>,
+    /// By the index of the command, then by the result. The last entry is for unknown commands.
     commands: Vec<[AtomicU64; OUTCOMES.len()]>,
     seconds: Histogram,
     connections: Gauge,
     accepted: AtomicU64,
 }
 
-impl Default for Meter {
-    fn default() -> Self {
+impl Meter {
+    /// Creates the metrics for the commands with these names.
+    #[must_use]
+    pub fn new(names: Vec<&'static str>) -> Self {
         Self {
             commands: std::iter::repeat_with(Default::default)
-                .take(COMMANDS.len() + 1)
+                .take(names.len() + 1)
                 .collect(),
             // 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
             seconds: Histogram::new(exponential_buckets(0.000_1, 2.5, 14)),
             connections: Gauge::default(),
             accepted: AtomicU64::default(),
+            names,
         }
     }
-}
 
-impl Meter {
     /// Counts an answered command.
-    pub(super) fn answered(&self, place: Option<Place>, is_error: bool) {
-        let counts = &self.commands[place.unwrap_or(COMMANDS.len())];
+    pub(super) fn answered(&self, place: Option<CommandIndex>, is_error: bool) {
+        let counts = &self.commands[place.unwrap_or(self.names.len())];
         counts[usize::from(is_error)].fetch_add(1, Ordering::Relaxed);
     }
 
@@ -69,7 +71,7 @@ impl Meter {
 
     /// Writes the metrics to `out`.
     pub fn measure(&self, out: &mut Exposition) {
-        let names = COMMANDS.iter().map(|command| command.name);
+        let names = self.names.iter().copied();
         let names = names.chain(["unknown"]).zip(&self.commands);
         let counts = names.flat_map(|(name, counts)| {
             OUTCOMES.iter().zip(counts).map(move |(outcome, count)| {

@@ -3,16 +3,12 @@
 //! The cursor of a `SCAN` is a number for clients, but the next page begins after a key. So the node remembers the keys
 //! of the last cursors. A connection can go on with the cursor of another one, but not on another node.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
-
 use bytes::Bytes;
 
 use super::{
     answer::{Answer, RedisError},
     client::Client,
+    cursors::ScanPosition,
     decoder::integer,
     glob::{literal_prefix, matches},
     group::Group,
@@ -25,8 +21,6 @@ use crate::{
     service::{KEY_COLLECTIONS, MAX_PAGE_LIMIT, Page, PageRequest, Session},
 };
 
-/// The maximum number of cursors that a node remembers.
-const MAX_CURSORS: usize = 16_384;
 /// The number of keys in a page, if the client gives none.
 const DEFAULT_COUNT: usize = 10;
 /// The maximum size in bytes of what `KEYS` and `SMEMBERS` return.
@@ -36,56 +30,9 @@ const ITEM_BYTES: usize = 16;
 /// The maximum length of a pattern in bytes. No key is longer.
 const MAX_PATTERN_BYTES: usize = MAX_KEY_BYTES;
 
-/// Where a page begins: in which of [`KEY_COLLECTIONS`], and after which key.
-type Place = (usize, Option<String>);
-
-/// The cursors that clients may still use.
-pub(super) struct Cursors(Mutex<Remembered>);
-
-struct Remembered {
-    /// The number of the first cursor in `places`.
-    first: u64,
-    /// Where the page after each cursor begins.
-    places: VecDeque<Place>,
-}
-
-impl Default for Cursors {
-    /// Begins at a random number, so that a cursor of an earlier run is not taken for one of this run. All numbers are
-    /// exact in JavaScript.
-    fn default() -> Self {
-        Self(Mutex::new(Remembered {
-            first: (u64::from(rand::random::<u32>()) + 1) << 20,
-            places: VecDeque::new(),
-        }))
-    }
-}
-
-impl Cursors {
-    /// Returns the cursor for the page that begins at `place`.
-    fn remember(&self, place: Place) -> u64 {
-        let mut held = self.held();
-        if held.places.len() == MAX_CURSORS {
-            held.places.pop_front();
-            held.first += 1;
-        }
-        held.places.push_back(place);
-        held.first + held.places.len() as u64 - 1
-    }
-
-    fn place(&self, cursor: u64) -> Option<Place> {
-        let held = self.held();
-        let number = usize::try_from(cursor.checked_sub(held.first)?).ok()?;
-        held.places.get(number).cloned()
-    }
-
-    fn held(&self) -> MutexGuard<'_, Remembered> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// What a scan asks for.
 struct Asked {
-    place: Place,
+    place: ScanPosition,
     pattern: Bytes,
     count: usize,
     /// The collections of the keys that it asks for.
@@ -97,9 +44,9 @@ impl Client {
     async fn page(
         &self,
         pattern: &Bytes,
-        (collection, after): Place,
+        (collection, after): ScanPosition,
         limit: usize,
-    ) -> Result<(Vec<Vec<u8>>, Option<Place>), RedisError> {
+    ) -> Result<(Vec<Vec<u8>>, Option<ScanPosition>), RedisError> {
         let session = Session::default();
         let reader = self.service.read(self.caller()?, &session).await?;
         let request = PageRequest {
@@ -262,7 +209,7 @@ impl Client {
     }
 
     /// Returns the answer to a scan: the cursor of the next page, and the items.
-    fn found(&self, next: Option<Place>, items: Answer) -> Answer {
+    fn found(&self, next: Option<ScanPosition>, items: Answer) -> Answer {
         let next = next.map_or(0, |place| self.shared.cursors.remember(place));
         Answer::Array(vec![next.to_string().into(), items])
     }
@@ -296,7 +243,7 @@ impl Client {
     }
 }
 
-fn next_collection(collection: usize) -> Option<Place> {
+fn next_collection(collection: usize) -> Option<ScanPosition> {
     let next = collection + 1;
     (next < KEY_COLLECTIONS.len()).then_some((next, None))
 }

@@ -1,6 +1,6 @@
 //! Serves Redis clients on a listener.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc};
 
 use tokio::{io::AsyncWriteExt as _, net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -8,47 +8,17 @@ use tokio_util::sync::CancellationToken;
 use super::{
     client::Client,
     connection::{Connection, leave},
-    decoder::CommandLimits,
+    cursors::Cursors,
     meter::Meter,
-    scan::Cursors,
+    shared::{RedisLimits, Shared},
 };
 use crate::{
-    config::NodeConfig,
-    server::{Accepted, Answers, DrainTimes, Opened, RequestMemory, Server, Tls},
+    server::{Accepted, Answers, Opened, RequestMemory, Server, Tls},
     service::Service,
 };
 
-/// The maximum number of arguments of a command.
-const MAX_ARGUMENTS: usize = 65_536;
 /// The maximum number of long answers, such as that of `KEYS`, that are made at a time.
 const MAX_LONG_ANSWERS: usize = 4;
-/// What a command may have beside its largest argument.
-const MORE_BYTES: usize = 64 * 1_024;
-
-/// The configurable limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RedisLimits {
-    /// What a client may send.
-    pub commands: CommandLimits,
-    /// How long the rest of a command may take to arrive.
-    pub command_timeout: Duration,
-    /// How the server shuts down.
-    pub drain: DrainTimes,
-}
-
-impl From<&NodeConfig> for RedisLimits {
-    fn from(config: &NodeConfig) -> Self {
-        Self {
-            commands: CommandLimits {
-                arguments: MAX_ARGUMENTS,
-                argument_bytes: config.max_body_bytes,
-                command_bytes: config.max_body_bytes + MORE_BYTES,
-            },
-            command_timeout: Duration::from_millis(config.request_timeout_ms),
-            drain: DrainTimes::from(config),
-        }
-    }
-}
 
 /// The service, and what only Redis clients need.
 pub struct RedisState {
@@ -60,18 +30,6 @@ pub struct RedisState {
     pub tls: Option<Arc<Tls>>,
     /// The metrics.
     pub meter: Arc<Meter>,
-}
-
-/// What all connections share.
-pub(super) struct Shared {
-    pub(super) limits: RedisLimits,
-    pub(super) meter: Arc<Meter>,
-    pub(super) answers: Answers,
-    pub(super) answers_to_strangers: Answers,
-    pub(super) memory: RequestMemory,
-    pub(super) cursors: Cursors,
-    /// The long answers that are being made.
-    pub(super) long_answers: Semaphore,
 }
 
 /// Serves Redis clients until `shutdown` is ready.

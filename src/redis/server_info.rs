@@ -6,14 +6,10 @@ use bytes::Bytes;
 
 use super::{
     answer::{Answer, Protocol, RedisError},
-    client::{Client, unknown_subcommand, wrong_arguments},
+    client::{Client, VERSION, unknown_subcommand, wrong_arguments},
     decoder::integer,
     glob::matches,
-    table::{Access, COMMANDS, Command, find},
 };
-
-/// The version of Redis whose commands and answers these are.
-pub(super) const VERSION: &str = "7.0.15";
 
 /// What `CONFIG GET` returns. Some clients ask for it.
 const SETTINGS: [(&str, &str); 6] = [
@@ -111,42 +107,4 @@ pub(super) fn config(_: &mut Client, arguments: &[Bytes]) -> Result<Answer, Redi
         [other, ..] => Err(unknown_subcommand("CONFIG", other)),
         [] => Err(wrong_arguments("config")),
     }
-}
-
-/// `COMMAND`, `COMMAND COUNT`, `COMMAND INFO` and `COMMAND DOCS`. There are no texts for the last one.
-pub(super) fn command(_: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
-    let Some(subcommand) = arguments.get(1) else {
-        return Ok(Answer::Array(COMMANDS.iter().map(described).collect()));
-    };
-    let names = &arguments[2..];
-    match subcommand.to_ascii_lowercase().as_slice() {
-        b"count" => Ok(Answer::count(COMMANDS.len())),
-        b"docs" => Ok(Answer::Map(Vec::new())),
-        b"info" if names.is_empty() => Ok(Answer::Array(COMMANDS.iter().map(described).collect())),
-        b"info" => {
-            let found = names.iter().map(|name| find(name));
-            let found =
-                found.map(|found| found.map_or(Answer::Nothing, |it| described(&COMMANDS[it])));
-            Ok(Answer::Array(found.collect()))
-        }
-        _ => Err(unknown_subcommand("COMMAND", subcommand)),
-    }
-}
-
-fn described(command: &Command) -> Answer {
-    let flags = match command.access {
-        Access::Read => vec![Answer::Status("readonly")],
-        Access::Add | Access::Write => vec![Answer::Status("write")],
-        Access::Open => vec![Answer::Status("no_auth")],
-        Access::Nothing => Vec::new(),
-    };
-    let mut described = vec![
-        command.name.into(),
-        Answer::Integer(command.arity.into()),
-        Answer::Array(flags),
-    ];
-    described.extend(command.keys.map(|place| Answer::Integer(place.into())));
-    // Access categories, tips, key specifications and subcommands.
-    described.extend([const { Answer::Array(Vec::new()) }; 4]);
-    Answer::Array(described)
 }

@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::{
     answer::{Answer, RedisError},
-    client::Client,
-    group::Plan,
-    hashes, keys, server_info, sets, transaction,
+    client::{Client, unknown_subcommand},
+    group::{CommandIndex, Plan},
+    hashes, keys, multi, server_info, sets,
 };
 
 /// A command.
@@ -163,33 +163,18 @@ pub(super) static COMMANDS: [Command; 78] = [
         Access::Nothing,
         Run::Own(super::channels::unsubscribe),
     ),
-    other("multi", 1, Access::Nothing, Run::Own(transaction::multi)),
+    other("multi", 1, Access::Nothing, Run::Own(multi::multi)),
     other("exec", 1, Access::Nothing, Run::Alone(Alone::Exec)),
-    other(
-        "discard",
-        1,
-        Access::Nothing,
-        Run::Own(transaction::discard),
-    ),
-    other("watch", -2, Access::Nothing, Run::Own(transaction::watch)),
-    other(
-        "unwatch",
-        1,
-        Access::Nothing,
-        Run::Own(transaction::unwatch),
-    ),
+    other("discard", 1, Access::Nothing, Run::Own(multi::discard)),
+    other("watch", -2, Access::Nothing, Run::Own(multi::watch)),
+    other("unwatch", 1, Access::Nothing, Run::Own(multi::unwatch)),
     other("ping", -1, Access::Nothing, Run::Own(server_info::ping)),
     other("echo", 2, Access::Nothing, Run::Own(server_info::echo)),
     other("select", 2, Access::Nothing, Run::Own(server_info::select)),
     other("time", 1, Access::Nothing, Run::Own(server_info::time)),
     other("info", -1, Access::Nothing, Run::Own(server_info::info)),
     other("config", -2, Access::Nothing, Run::Own(server_info::config)),
-    other(
-        "command",
-        -1,
-        Access::Nothing,
-        Run::Own(server_info::command),
-    ),
+    other("command", -1, Access::Nothing, Run::Own(command)),
     other("client", -2, Access::Nothing, Run::Own(Client::client)),
     other("auth", -2, Access::Open, Run::OwnAfterOthers(Client::auth)),
     other(
@@ -204,46 +189,18 @@ pub(super) static COMMANDS: [Command; 78] = [
     other("post", -1, Access::Open, Run::Own(Client::foreign)),
     other("host:", -1, Access::Open, Run::Own(Client::foreign)),
     // Programs in Lua cannot merge. The names are here for a clear error.
-    other("eval", -1, Access::Nothing, Run::Own(transaction::script)),
-    other(
-        "evalsha",
-        -1,
-        Access::Nothing,
-        Run::Own(transaction::script),
-    ),
-    other(
-        "eval_ro",
-        -1,
-        Access::Nothing,
-        Run::Own(transaction::script),
-    ),
-    other(
-        "evalsha_ro",
-        -1,
-        Access::Nothing,
-        Run::Own(transaction::script),
-    ),
-    other("script", -1, Access::Nothing, Run::Own(transaction::script)),
-    other("fcall", -1, Access::Nothing, Run::Own(transaction::script)),
-    other(
-        "fcall_ro",
-        -1,
-        Access::Nothing,
-        Run::Own(transaction::script),
-    ),
-    other(
-        "function",
-        -1,
-        Access::Nothing,
-        Run::Own(transaction::script),
-    ),
+    other("eval", -1, Access::Nothing, Run::Own(multi::script)),
+    other("evalsha", -1, Access::Nothing, Run::Own(multi::script)),
+    other("eval_ro", -1, Access::Nothing, Run::Own(multi::script)),
+    other("evalsha_ro", -1, Access::Nothing, Run::Own(multi::script)),
+    other("script", -1, Access::Nothing, Run::Own(multi::script)),
+    other("fcall", -1, Access::Nothing, Run::Own(multi::script)),
+    other("fcall_ro", -1, Access::Nothing, Run::Own(multi::script)),
+    other("function", -1, Access::Nothing, Run::Own(multi::script)),
 ];
 
-/// The place of a command in [`COMMANDS`].
-pub(super) type Place = usize;
-
 /// Finds the command with this name.
-pub(super) fn find(name: &[u8]) -> Option<Place> {
+pub(super) fn find(name: &[u8]) -> Option<CommandIndex> {
     let is_it = |command: &Command| command.name.as_bytes().eq_ignore_ascii_case(name);
     COMMANDS.iter().position(is_it)
 }
@@ -258,4 +215,48 @@ impl Command {
             arguments == wanted
         }
     }
+}
+
+/// Returns the names of all commands, by their index.
+#[must_use]
+pub fn command_names() -> Vec<&'static str> {
+    COMMANDS.iter().map(|command| command.name).collect()
+}
+
+/// `COMMAND`, `COMMAND COUNT`, `COMMAND INFO` and `COMMAND DOCS`. There are no texts for the last one.
+fn command(_: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    let Some(subcommand) = arguments.get(1) else {
+        return Ok(Answer::Array(COMMANDS.iter().map(described).collect()));
+    };
+    let names = &arguments[2..];
+    match subcommand.to_ascii_lowercase().as_slice() {
+        b"count" => Ok(Answer::count(COMMANDS.len())),
+        b"docs" => Ok(Answer::Map(Vec::new())),
+        b"info" if names.is_empty() => Ok(Answer::Array(COMMANDS.iter().map(described).collect())),
+        b"info" => {
+            let found = names.iter().map(|name| find(name));
+            let found =
+                found.map(|found| found.map_or(Answer::Nothing, |it| described(&COMMANDS[it])));
+            Ok(Answer::Array(found.collect()))
+        }
+        _ => Err(unknown_subcommand("COMMAND", subcommand)),
+    }
+}
+
+fn described(command: &Command) -> Answer {
+    let flags = match command.access {
+        Access::Read => vec![Answer::Status("readonly")],
+        Access::Add | Access::Write => vec![Answer::Status("write")],
+        Access::Open => vec![Answer::Status("no_auth")],
+        Access::Nothing => Vec::new(),
+    };
+    let mut described = vec![
+        command.name.into(),
+        Answer::Integer(command.arity.into()),
+        Answer::Array(flags),
+    ];
+    described.extend(command.keys.map(|place| Answer::Integer(place.into())));
+    // Access categories, tips, key specifications and subcommands.
+    described.extend([const { Answer::Array(Vec::new()) }; 4]);
+    Answer::Array(described)
 }

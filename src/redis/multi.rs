@@ -1,0 +1,51 @@
+//! The commands that begin and discard a transaction, and those that are refused.
+//!
+//! There is no `WATCH`, because another node may change a key at any time.
+
+use bytes::Bytes;
+
+use super::{
+    answer::{Answer, RedisError},
+    client::Client,
+    transaction::Transaction,
+};
+
+const NO_WATCH: RedisError = RedisError::new(
+    "ERR WATCH is not supported: another node can change the key at the same time, and both changes are kept. Use a database with consensus for transactions that depend on what they read",
+);
+const NO_SCRIPTS: RedisError = RedisError::new(
+    "ERR scripts are not supported: their result could not be merged with that of another node",
+);
+
+pub(super) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    if client.transaction.is_some() {
+        return Err(RedisError::new("ERR MULTI calls can not be nested"));
+    }
+    let memory = client.shared.memory.reservation(client.is_public());
+    client.transaction = Some(Transaction::new(memory));
+    Ok(Answer::OK)
+}
+
+pub(super) fn discard(client: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    let transaction = client.transaction.take();
+    transaction.map_or_else(
+        || Err(RedisError::new("ERR DISCARD without MULTI")),
+        |_| Ok(Answer::OK),
+    )
+}
+
+pub(super) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    if client.transaction.is_some() {
+        return Err(RedisError::new("ERR WATCH inside MULTI is not allowed"));
+    }
+    Err(NO_WATCH)
+}
+
+/// `UNWATCH` has nothing to undo. Clients send it when they clean up.
+pub(super) fn unwatch(_: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    Ok(Answer::OK)
+}
+
+pub(super) fn script(_: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    Err(NO_SCRIPTS)
+}

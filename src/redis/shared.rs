@@ -1,0 +1,53 @@
+//! The limits and the state that all connections share.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::sync::Semaphore;
+
+use super::{cursors::Cursors, decoder::CommandLimits, meter::Meter};
+use crate::{
+    config::NodeConfig,
+    server::{Answers, DrainTimes, RequestMemory},
+};
+
+/// The maximum number of arguments of a command.
+const MAX_ARGUMENTS: usize = 65_536;
+/// What a command may have beside its largest argument.
+const MORE_BYTES: usize = 64 * 1_024;
+
+/// The configurable limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RedisLimits {
+    /// What a client may send.
+    pub commands: CommandLimits,
+    /// How long the rest of a command may take to arrive.
+    pub command_timeout: Duration,
+    /// How the server shuts down.
+    pub drain: DrainTimes,
+}
+
+impl From<&NodeConfig> for RedisLimits {
+    fn from(config: &NodeConfig) -> Self {
+        Self {
+            commands: CommandLimits {
+                arguments: MAX_ARGUMENTS,
+                argument_bytes: config.max_body_bytes,
+                command_bytes: config.max_body_bytes + MORE_BYTES,
+            },
+            command_timeout: Duration::from_millis(config.request_timeout_ms),
+            drain: DrainTimes::from(config),
+        }
+    }
+}
+
+/// What all connections share.
+pub(super) struct Shared {
+    pub(super) limits: RedisLimits,
+    pub(super) meter: Arc<Meter>,
+    pub(super) answers: Answers,
+    pub(super) answers_to_strangers: Answers,
+    pub(super) memory: RequestMemory,
+    pub(super) cursors: Cursors,
+    /// The long answers that are being made.
+    pub(super) long_answers: Semaphore,
+}
