@@ -3,10 +3,7 @@
 //! An element stores the address as one text: the parts in the order of `ADR`, with a separator between them
 //! that no part may contain. So equal addresses are equal texts, and can be compared like phone numbers.
 
-use super::{
-    draft::checked,
-    rules::{InvalidField, MAX_ADDRESS_PART_CHARS, TextRule},
-};
+use super::rules::{InvalidField, MAX_ADDRESS_PART_CHARS, TextRule, checked};
 
 /// Separates the parts in the stored text: a control character, which no part may contain.
 const SEPARATOR: char = '\u{1f}';

@@ -20,7 +20,7 @@ use super::{
     element::{Element, Kind},
     kept::{KEPT_PREFIX, KeptProperty},
     name_parts::NameParts,
-    photo::{self, PHOTO},
+    photo::view::{self as photo, PHOTO},
 };
 use crate::model::short_hash;
 

@@ -19,7 +19,7 @@ use super::{
     conflicts::conflicts,
     element::{Element, ElementDraft, Kind},
     kept::KeptProperty,
-    photo,
+    photo::view as photo,
 };
 pub use crate::api::{Contact, Entry};
 use crate::{

@@ -11,11 +11,11 @@ use super::{
     contact::{Contact, Entry},
     element::{ElementDraft, Kind},
     name_parts::NameParts,
-    photo,
+    photo::view as photo,
     rules::{
         InvalidField, MAX_ELEMENT_ID_CHARS, MAX_ELEMENTS, MAX_EMAIL_CHARS, MAX_GROUP_CHARS,
-        MAX_LABEL_CHARS, MAX_NUMBER_CHARS, MAX_URL_CHARS, TextRule, check_birthday, contact_key,
-        scalar_rule,
+        MAX_LABEL_CHARS, MAX_NUMBER_CHARS, MAX_URL_CHARS, TextRule, check_birthday, checked,
+        contact_key, scalar_rule,
     },
 };
 use crate::api::{AddressBody, ContactBody, EmailBody, PhoneBody, UrlBody};
@@ -358,19 +358,6 @@ pub(super) fn read_json<T: DeserializeOwned>(json: &Value, at: &str) -> Result<T
         };
         invalid
     })
-}
-
-/// Checks the text of `field`. An empty text is a missing one.
-pub(super) fn checked(
-    text: Option<String>,
-    field: impl Into<String>,
-    check: impl Fn(&str) -> Result<(), String>,
-) -> Result<Option<String>, InvalidField> {
-    let text = text.filter(|text| !text.is_empty());
-    match text.as_deref().map_or(Ok(()), check) {
-        Ok(()) => Ok(text),
-        Err(detail) => Err(InvalidField::new(field, detail)),
-    }
 }
 
 fn check_length(field: &str, items: usize, advice: &str) -> Result<(), InvalidField> {

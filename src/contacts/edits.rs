@@ -14,7 +14,7 @@ use super::{
     element::{Element, Kind, place},
     kept::KEPT_PREFIX,
     name_parts::NameParts,
-    photo::photos,
+    photo::view::photos,
 };
 use crate::model::{Difference, difference, merged};
 

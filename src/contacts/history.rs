@@ -16,7 +16,7 @@ use super::{
     attributes::{Attributes, NAME, is_bookkeeping, shown},
     conflicts::{shown_value, split},
     edits::{WriteStamp, delete, diff},
-    photo::{self, PHOTO},
+    photo::view::{self as photo, PHOTO},
 };
 pub use crate::api::{ChangeKind, FieldChange};
 

@@ -3,10 +3,7 @@
 
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::{
-    draft::checked,
-    rules::{InvalidField, MAX_LINE_CHARS, MAX_NAME_CHARS, TextRule},
-};
+use super::rules::{InvalidField, MAX_LINE_CHARS, MAX_NAME_CHARS, TextRule, checked};
 pub use crate::api::NameParts;
 use crate::codec;
 

@@ -9,11 +9,11 @@ use super::{
     Region,
     attributes::{GROUP_PREFIX, NAME, SCALARS, TOUCHED},
     conflicts,
-    draft::{check_element_id, check_group, check_scalar, checked, element, read_json},
+    draft::{check_element_id, check_group, check_scalar, element, read_json},
     element::{Element, ElementDraft, Kind},
     kept::KEPT_PREFIX,
     name_parts::NameParts,
-    rules::{InvalidField, MAX_ELEMENTS},
+    rules::{InvalidField, MAX_ELEMENTS, checked},
 };
 use crate::model::{Fate, Later, offline_edit::bring_back, rfc3339};
 

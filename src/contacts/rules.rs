@@ -156,6 +156,19 @@ fn parse_day(text: &str) -> Option<Date> {
     is_plain.then(|| Date::parse(text, format).ok())?
 }
 
+/// Checks the text of `field`. An empty text is a missing one.
+pub(super) fn checked(
+    text: Option<String>,
+    field: impl Into<String>,
+    check: impl Fn(&str) -> Result<(), String>,
+) -> Result<Option<String>, InvalidField> {
+    let text = text.filter(|text| !text.is_empty());
+    match text.as_deref().map_or(Ok(()), check) {
+        Ok(()) => Ok(text),
+        Err(detail) => Err(InvalidField::new(field, detail)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,8 +13,10 @@ mod export_laws;
 pub(in crate::contacts) mod fields;
 pub(in crate::contacts) mod groups;
 pub(in crate::contacts) mod lines;
+pub(in crate::contacts) mod media_types;
 pub(in crate::contacts) mod property;
 pub(in crate::contacts) mod reading;
+mod rejected;
 pub(in crate::contacts) mod text;
 pub(in crate::contacts) mod version;
 
@@ -35,6 +37,7 @@ use super::{
     },
 };
 
+pub use self::rejected::RejectedCard;
 pub use crate::api::RejectedProperty;
 
 /// All cards of a file.
@@ -72,19 +75,6 @@ pub enum CardForm {
     Card(Option<CardVersion>),
     /// A CSV row.
     Row,
-}
-
-/// A card that does not become a contact.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RejectedCard {
-    /// The reason why it is rejected; empty if it is a group.
-    pub problem: String,
-    /// The name of the group, if the card is a group. Its members are then put into this group.
-    pub group: Option<String>,
-    /// The names of the properties that were used, one for each line.
-    pub taken_names: Vec<String>,
-    /// The properties that were not used, each with the reason.
-    pub rejected: Vec<RejectedProperty>,
 }
 
 impl CardFile {

@@ -32,7 +32,7 @@ use crate::contacts::{
     kept::{KEPT_PREFIX, KeptProperty},
     merge::SINGLE,
     name_parts::NameParts,
-    photo::{PHOTO, is_photo},
+    photo::view::{PHOTO, is_photo},
     rules::InvalidField,
     vcard::{Card, CardFile},
 };

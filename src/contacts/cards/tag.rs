@@ -18,7 +18,7 @@ use crate::{
         attributes::{Attributes, is_bookkeeping},
         element::{Element, Kind},
         kept::{KEPT_PREFIX, KeptProperty},
-        photo::{is_photo, reading::PhotoReading},
+        photo::{reading::PhotoReading, view::is_photo},
         vcard::{convert::line_in, version::CardVersion},
     },
     model::EntityVersion,

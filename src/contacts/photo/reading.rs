@@ -14,8 +14,8 @@ use crate::contacts::{
     kept::KeptProperty,
     rules::MAX_URL_CHARS,
     vcard::{
-        convert::media_type_named,
         lines::{Head, head},
+        media_types::media_type_named,
         text::{readable, split_unquoted, unescaped},
     },
 };

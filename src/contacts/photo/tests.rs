@@ -1,6 +1,7 @@
 //! Tests of photos from cards and from clients: one of several is shown, and none is lost unseen.
 
 use grapevine_crdt::{Dot, LwwMap, ReplicaId, Seq, Timestamp};
+use serde_json::json;
 
 use super::*;
 use crate::contacts::{

@@ -7,6 +7,7 @@
 use super::{
     fields::{OMIT_YEAR, day_line, read_day},
     lines::{Head, head},
+    media_types::{MEDIA_TYPES, media_type_named},
     property::Property,
     text::{escaped, readable, split_unquoted},
     version::CardVersion,
@@ -18,21 +19,6 @@ const BARE_VALUES: [&str; 4] = ["INLINE", "URL", "CID", "CONTENT-ID"];
 const BARE_ENCODINGS: [&str; 4] = ["QUOTED-PRINTABLE", "BASE64", "8BIT", "7BIT"];
 /// Properties whose values can be data.
 const DATA: [&str; 4] = ["PHOTO", "LOGO", "SOUND", "KEY"];
-/// The names of media types in vCard 3.0, and their usual names.
-const MEDIA_TYPES: [(&str, &str); 12] = [
-    ("JPEG", "image/jpeg"),
-    ("JPG", "image/jpeg"),
-    ("PNG", "image/png"),
-    ("GIF", "image/gif"),
-    ("WEBP", "image/webp"),
-    ("BMP", "image/bmp"),
-    ("TIFF", "image/tiff"),
-    ("HEIC", "image/heic"),
-    ("WAVE", "audio/wav"),
-    ("BASIC", "audio/basic"),
-    ("X509", "application/pkix-cert"),
-    ("PGP", "application/pgp-keys"),
-];
 
 /// Properties that hold a date or a time.
 const TIMES: [&str; 4] = ["BDAY", "ANNIVERSARY", "DEATHDATE", "REV"];
@@ -258,14 +244,6 @@ pub(in crate::contacts) fn media_type_of(parameter: &str) -> Option<&'static str
     let (name, value) = parameter.split_once('=')?;
     let is_type = name.eq_ignore_ascii_case("TYPE") || name.eq_ignore_ascii_case("MEDIATYPE");
     is_type.then(|| media_type_named(value)).flatten()
-}
-
-/// Returns the media type with the name `value`, in vCard 3.0 or in general.
-pub(in crate::contacts) fn media_type_named(value: &str) -> Option<&'static str> {
-    let (_, found) = MEDIA_TYPES.iter().find(|(name, full)| {
-        name.eq_ignore_ascii_case(value) || full.eq_ignore_ascii_case(value)
-    })?;
-    Some(found)
 }
 
 /// Removes line breaks from a line. An `AGENT` of vCard 2.1 contains a whole card, which becomes text.

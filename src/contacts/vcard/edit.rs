@@ -13,7 +13,7 @@ use crate::{
         identity::{Source, is_among, was_last},
         kept::{KEPT_PREFIX, KeptProperty, MAX_KEPT_BYTES, MAX_KEPT_PROPERTIES},
         merge::SINGLE,
-        photo::{is_photo, photos},
+        photo::view::{is_photo, photos},
         rules::InvalidField,
     },
     model::merged,

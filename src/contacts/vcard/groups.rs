@@ -10,11 +10,14 @@ use std::{
 };
 
 use super::{
-    RejectedCard, RejectedProperty,
     lines::{Line, RawCards, head},
     property::Property,
+    rejected::RejectedCard,
 };
-use crate::contacts::{draft::fit_group, identity::id_of_uid};
+use crate::{
+    api::RejectedProperty,
+    contacts::{draft::fit_group, identity::id_of_uid},
+};
 
 /// The most memberships of all groups in a file.
 pub const MAX_MEMBERSHIPS: usize = 1_000_000;

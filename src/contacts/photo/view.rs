@@ -1,0 +1,117 @@
+//! Finds the visible photo of a contact. This module must not know how contacts are edited.
+
+use grapevine_crdt::Entity;
+use serde_json::{Value, json};
+
+use super::reading::{BROKEN, PhotoReading as Reading, decode};
+use crate::{api::Photo, contacts::kept::KeptProperty};
+
+/// The attribute of a photo that a client set.
+pub(in crate::contacts) const PHOTO: &str = "vcard/photo";
+/// The name of the field, as it is shown and as errors name it.
+pub(in crate::contacts) const FIELD: &str = "photo";
+pub(super) const PROPERTY: &str = "PHOTO";
+
+/// The photo of a contact, for a download.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PhotoContent {
+    /// The server has the photo.
+    Held {
+        /// The media type.
+        media_type: String,
+        /// The image.
+        bytes: Vec<u8>,
+    },
+    /// The photo is on the web, at this http or https URI.
+    Elsewhere(String),
+    /// The photo came from an imported card, and cannot be read. The text is the reason.
+    Unreadable(String),
+}
+
+/// Returns the photo of the contact `id`. `kept` is the result of [`KeptProperty::shown`].
+pub(in crate::contacts) fn shown_photo(id: &str, kept: &[(String, KeptProperty)]) -> Option<Photo> {
+    Some(match shown(kept)? {
+        Reading::Inline {
+            media_type, bytes, ..
+        } => Photo::Held {
+            media_type,
+            bytes,
+            href: format!("/v1/contacts/{id}/photo"),
+        },
+        Reading::Elsewhere(uri) => Photo::Elsewhere { uri },
+        Reading::Unreadable(problem) => Photo::Unreadable {
+            problem: problem.to_owned(),
+        },
+    })
+}
+
+/// Returns the photo of the contact that `entity` shows.
+#[must_use]
+pub fn content(entity: &Entity) -> Option<PhotoContent> {
+    Some(match shown(&KeptProperty::shown(entity))? {
+        Reading::Inline {
+            media_type, base64, ..
+        } => match decode(&base64) {
+            Some(bytes) => PhotoContent::Held { media_type, bytes },
+            None => PhotoContent::Unreadable(BROKEN.to_owned()),
+        },
+        Reading::Elsewhere(uri) => PhotoContent::Elsewhere(uri),
+        Reading::Unreadable(problem) => PhotoContent::Unreadable(problem.to_owned()),
+    })
+}
+
+/// Whether the contact that `entity` shows has a photo, even if it cannot be read.
+#[must_use]
+pub fn has_photo(entity: &Entity) -> bool {
+    photos(entity).next().is_some()
+}
+
+/// Returns the names of the attributes that are photos.
+pub(in crate::contacts) fn photos(entity: &Entity) -> impl Iterator<Item = String> {
+    let kept = KeptProperty::shown(entity).into_iter();
+    kept.filter(|(_, kept)| is_photo(kept))
+        .map(|(name, _)| name)
+}
+
+pub(in crate::contacts) fn is_photo(kept: &KeptProperty) -> bool {
+    kept.property == PROPERTY
+}
+
+/// The value of a photo in a conflict. It includes the image, because the user must see it to choose.
+pub(in crate::contacts) fn value(kept: &KeptProperty) -> Value {
+    match Reading::of(kept) {
+        Reading::Inline {
+            media_type,
+            base64,
+            bytes,
+        } => {
+            let uri = format!("data:{media_type};base64,{base64}");
+            json!({"media_type": media_type, "bytes": bytes, "uri": uri})
+        }
+        Reading::Elsewhere(_) | Reading::Unreadable(_) => Value::String(kept.line.clone()),
+    }
+}
+
+/// Removes the image from the result of [`value`].
+pub(in crate::contacts) fn brief(mut value: Value) -> Value {
+    if let Some(members) = value.as_object_mut() {
+        members.remove("uri");
+    }
+    value
+}
+
+/// Returns the photo to show.
+fn shown(kept: &[(String, KeptProperty)]) -> Option<Reading<'_>> {
+    let (set, imported): (Vec<_>, Vec<_>) = kept
+        .iter()
+        .filter(|(_, kept)| is_photo(kept))
+        .partition(|(name, _)| name == PHOTO);
+    let mut first = None;
+    for (_, kept) in set.into_iter().chain(imported) {
+        match Reading::of(kept) {
+            Reading::Unreadable(problem) => first = first.or(Some(problem)),
+            readable @ (Reading::Inline { .. } | Reading::Elsewhere(_)) => return Some(readable),
+        }
+    }
+    first.map(Reading::Unreadable)
+}
