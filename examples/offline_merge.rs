@@ -1,14 +1,13 @@
 //! Two sites edit the same address book while they are disconnected, and then merge.
 //!
 //! The example uses Grapevine as a library: it starts the nodes in this process and writes to their stores
-//! directly. The contacts are real vCards.
+//! directly.
 //!
 //! `cargo run --example offline_merge`
 
 use std::{
     collections::BTreeMap,
     error::Error,
-    fs,
     net::SocketAddr,
     path::Path,
     time::{Duration, Instant},
@@ -25,8 +24,8 @@ use serde_json::json;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// The directory with the vCards.
-const CARDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/vcards");
+/// A small address book.
+const CARDS: &[u8] = include_bytes!("contacts.vcf");
 
 /// The time limit for the nodes to converge.
 const AGREEMENT_DEADLINE: Duration = Duration::from_secs(30);
@@ -39,7 +38,7 @@ async fn main() -> Result<(), Failure> {
     println!("Two connected sites: the shore imports an address book, and the ship receives it");
     let shore = start("shore", directory, vec![]).await?;
     let ship = start("ship", directory, vec![shore.peer_addr().to_string()]).await?;
-    import(&shore, Path::new(CARDS)).await?;
+    import(&shore).await?;
     count(&shore, Direction::Increment, 100).await?;
     let nodes = [shore, ship];
     converge(&nodes).await?;
@@ -98,23 +97,16 @@ async fn start(name: &str, directory: &Path, seeds: Vec<String>) -> Result<Node,
     Ok(Node::start(config).await?)
 }
 
-/// Imports all vCard files of a directory.
-async fn import(node: &Node, directory: &Path) -> Result<(), Failure> {
-    let mut files = fs::read_dir(directory)?
-        .map(|entry| entry.map(|entry| entry.path()))
-        .collect::<Result<Vec<_>, _>>()?;
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "vcf"));
-    files.sort();
-    for path in files {
-        for card in CardFile::read(&fs::read(&path)?, None, 1_000)?.cards {
-            let card = card.map_err(|rejected| rejected.problem)?;
-            let id = EntityId::new(Collection::Contacts, card.identity.id.clone())?;
-            node.store()
-                .write(id, move |edit| {
-                    edit::import_alone(edit.entity, &card, stamp(&edit))
-                })
-                .await?;
-        }
+/// Imports the address book.
+async fn import(node: &Node) -> Result<(), Failure> {
+    for card in CardFile::read(CARDS, None, 1_000)?.cards {
+        let card = card.map_err(|rejected| rejected.problem)?;
+        let id = EntityId::new(Collection::Contacts, card.identity.id.clone())?;
+        node.store()
+            .write(id, move |edit| {
+                edit::import_alone(edit.entity, &card, stamp(&edit))
+            })
+            .await?;
     }
     Ok(())
 }

@@ -175,11 +175,11 @@ mod tests {
 
     #[test]
     fn all_forms_of_a_uuid_have_the_same_key() {
-        let key = "477343c8-e6bf-375a-9bac-1f96a5000837";
+        let key = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
         for id in [
             key,
-            "477343C8E6BF375A9BAC1F96A5000837",
-            "urn:uuid:477343c8-e6bf-375a-9bac-1f96a5000837",
+            "9D2B61F04A7C3E58B1C6D0937F5E2A84",
+            "urn:uuid:9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84",
         ] {
             assert_eq!(contact_key(id).as_deref(), Ok(key));
         }

@@ -124,8 +124,8 @@ async fn put_creates_a_missing_contact_and_replaces_an_existing_one() {
 #[tokio::test]
 async fn a_uuid_names_the_same_contact_in_upper_and_lower_case() {
     let server = TestServer::start().await;
-    let upper = "/v1/contacts/477343C8-E6BF-375A-9BAC-1F96A5000837";
-    let lower = "477343c8-e6bf-375a-9bac-1f96a5000837";
+    let upper = "/v1/contacts/9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84";
+    let lower = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
     let made = expect(
         server.json("PUT", upper, &json!({"name": "Ada"})).await,
         201,

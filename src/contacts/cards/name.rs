@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_card_that_no_program_named_leads_to_its_contact() {
-        for id in ["ada", "477343c8-e6bf-375a-9bac-1f96a5000837", "~x", "a.vcf"] {
+        for id in ["ada", "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84", "~x", "a.vcf"] {
             let name = card_name(id, &Entity::default());
             assert_eq!(contact_of_card(&name).as_deref(), Some(id), "{name}");
         }
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn a_card_named_after_its_uid_is_the_contact_that_an_import_makes() {
-        for uid in ["477343C8-E6BF-375A-9BAC-1F96A5000837", "pas-id-1", "a b"] {
+        for uid in ["9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84", "pas-id-1", "a b"] {
             assert_eq!(contact_of_card(&format!("{uid}.vcf")), Some(id_of_uid(uid)));
         }
         assert_ne!(contact_of_card("a"), contact_of_card("a.vcf"));

@@ -8,15 +8,15 @@ use crate::contacts::{
     Change, Contact, ContactDraft, WriteStamp, conflicts::conflicts, edits::put,
 };
 
-const NAME: &str = "477343c8-e6bf-375a-9bac-1f96a5000837.vcf";
-const ID: &str = "477343c8-e6bf-375a-9bac-1f96a5000837";
+const NAME: &str = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84.vcf";
+const ID: &str = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
 
 /// As a phone writes it, with properties that no field holds.
 const CARD: &str = "BEGIN:VCARD\r\nVERSION:3.0\r\nPRODID:-//Apple Inc.//iPhone OS 17.5//EN\r\nN:Lovelace;Ada;;;\r\n\
                     FN:Ada Lovelace\r\nORG:Engines;\r\nitem1.TEL;type=CELL;type=VOICE;type=pref:+44 20 7946 0000\r\n\
                     item1.X-ABLabel:_$!<Mobile>!$_\r\nEMAIL;type=INTERNET;type=HOME:ada@example.org\r\n\
                     PHOTO;ENCODING=b;TYPE=JPEG:/9j/4AAQ\r\nX-SOCIALPROFILE;type=x:https://x.example/ada\r\n\
-                    CATEGORIES:friends\r\nREV:2025-05-01T08:00:00Z\r\nUID:477343C8-E6BF-375A-9BAC-1F96A5000837\r\n\
+                    CATEGORIES:friends\r\nREV:2025-05-01T08:00:00Z\r\nUID:9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84\r\n\
                     END:VCARD\r\n";
 
 /// A contact on one node.
@@ -171,7 +171,7 @@ fn a_card_comes_back_with_every_property_that_was_sent() {
     let held = Held::of(CARD);
     assert_eq!(lines(&held.served(CardVersion::V3)), lines(CARD));
     let plain = "BEGIN:VCARD\r\nVERSION:4.0\r\nFN:Ada\r\nKIND:individual\r\nTEL;VALUE=uri;PREF=1:tel:+1-555\r\n\
-                 X-FOO;A=\"b;c\":d\r\nRELATED:urn:uuid:1\r\nUID:urn:uuid:477343c8-e6bf-375a-9bac-1f96a5000837\r\nN:;Ada;;;\r\n\
+                 X-FOO;A=\"b;c\":d\r\nRELATED:urn:uuid:1\r\nUID:urn:uuid:9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84\r\nN:;Ada;;;\r\n\
                  END:VCARD\r\n";
     let held = Held::of(plain);
     assert_eq!(lines(&held.served(CardVersion::V4)), lines(plain));
@@ -310,7 +310,7 @@ fn a_program_that_adds_a_card_again_deletes_nothing() {
 fn a_card_keeps_a_name_and_a_uid_that_do_not_belong_together() {
     let (name, uid) = ("1f.vcf", "pas-id-7");
     let id = contact_of_card(name).expect("the name is valid");
-    let card = CARD.replace("477343C8-E6BF-375A-9BAC-1F96A5000837", uid);
+    let card = CARD.replace("9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84", uid);
     let sent = SentCard::read(card.as_bytes()).expect("the card is valid");
     let mut held = Held::default();
     let stamp = held.stamp();

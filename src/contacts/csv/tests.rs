@@ -140,10 +140,10 @@ fn the_columns_of_outlook_are_known_and_an_unclear_date_is_reported() {
     let card = one(
         "Title;First Name;Last Name;Suffix;Company;Job Title;Business Street;Business City;Home City;Business Phone;\
          Home Fax;E-mail Address;Birthday;Categories;Anniversary;Web Page\n\
-         Mr.;Michael;Angstadt;Jr.;TheCompany;Manager;222 Broadway;New York;Albany;(111) 555-1111;2;m@example.org;\
-         3/10/1922;Friends;0/0/00;http://m.example\n",
+         Mr.;Tobias;Quillfeather;Jr.;Inkworks;Manager;17 Vellum Row;Paper Falls;Albany;(802) 555-0111;2;m@example.org;\
+         7/4/1931;Friends;0/0/00;http://m.example\n",
     );
-    assert_eq!(card.draft.name, "Mr. Michael Angstadt Jr.");
+    assert_eq!(card.draft.name, "Mr. Tobias Quillfeather Jr.");
     let parts = card.draft.name_parts.as_ref().expect("the name has parts");
     assert_eq!(parts.prefix.as_deref(), Some("Mr."));
     assert_eq!(parts.suffix.as_deref(), Some("Jr."));
@@ -158,7 +158,11 @@ fn the_columns_of_outlook_are_known_and_an_unclear_date_is_reported() {
             &addresses[0]["street"],
             &addresses[0]["locality"]
         ),
-        (&json!("work"), &json!("222 Broadway"), &json!("New York"))
+        (
+            &json!("work"),
+            &json!("17 Vellum Row"),
+            &json!("Paper Falls")
+        )
     );
     assert_eq!(
         (&addresses[1]["label"], &addresses[1]["locality"]),

@@ -324,8 +324,8 @@ mod tests {
             ("REV:2024-05-01T08:00:00+02:00", "REV:20240501T080000+0200"),
             ("BDAY;X-APPLE-OMIT-YEAR=1604:1604-05-09", "BDAY:--0509"),
             (
-                "ANNIVERSARY:2009-08-08T14:30-05:00",
-                "ANNIVERSARY:20090808T1430-0500",
+                "ANNIVERSARY:2015-06-20T11:00-04:00",
+                "ANNIVERSARY:20150620T1100-0400",
             ),
             ("GEO:37.38;-122.08", "GEO:geo:37.38,-122.08"),
             ("TEL;TYPE=home;TYPE=pref:1", "TEL;TYPE=home;PREF=1:1"),

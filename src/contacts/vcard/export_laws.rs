@@ -79,7 +79,7 @@ fn check(id: &str, entity: &Entity) {
     }
 }
 
-fn real_cards() -> Vec<(String, Card)> {
+fn sample_cards() -> Vec<(String, Card)> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/vcards");
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).expect("the test data exists") {
@@ -96,15 +96,15 @@ fn real_cards() -> Vec<(String, Card)> {
 }
 
 #[test]
-fn real_cards_are_unchanged_after_import_and_export() {
-    for (_, card) in real_cards() {
+fn sample_cards_are_unchanged_after_import_and_export() {
+    for (_, card) in sample_cards() {
         check(&card.identity.id, &imported(&card));
     }
 }
 
 #[test]
-fn kept_lines_of_real_cards_are_exported_unchanged_in_the_same_version() {
-    for (from, card) in real_cards() {
+fn kept_lines_of_sample_cards_are_exported_unchanged_in_the_same_version() {
+    for (from, card) in sample_cards() {
         let entity = imported(&card);
         for version in VERSIONS {
             let text =
@@ -455,7 +455,7 @@ fn line() -> impl Strategy<Value = String> {
         Just("data:image/png;base64,iVBORw0KGgo=".to_owned()),
         Just("a;b;c;d;e".to_owned()),
         Just("a\\,  b;c,d;;\\n;e\\\\;f".to_owned()),
-        Just("Doe;John;Richter\\, James;Mr.;Sr.".to_owned()),
+        Just("Tidewell;Maren;Ilse\\, Runa;Dr.;PhD".to_owned()),
         Just(";;Street 1;Town;;1234;Land".to_owned()),
         Just(";a\\nb\\, c;Street 1,2nd floor;Town;;1234;".to_owned()),
         Just(";;12\\;  Square;;;;".to_owned()),

@@ -37,7 +37,7 @@ fn check_account(bytes: &[u8]) -> usize {
 }
 
 #[test]
-fn every_line_of_a_real_card_is_reported() {
+fn every_line_of_a_sample_card_is_reported() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/vcards");
     let mut lines = 0;
     for entry in fs::read_dir(directory).expect("the test data exists") {
@@ -46,11 +46,11 @@ fn every_line_of_a_real_card_is_reported() {
             lines += check_account(&fs::read(path).expect("the file can be read"));
         }
     }
-    assert_eq!(lines, REAL_LINES);
+    assert_eq!(lines, SAMPLE_LINES);
 }
 
-/// The number of properties of the real cards without VERSION, counted independently of this code.
-const REAL_LINES: usize = 167;
+/// The number of properties of the sample cards without VERSION, counted independently of this code.
+const SAMPLE_LINES: usize = 167;
 
 #[test]
 fn a_line_is_kept_if_its_field_does_not_hold_all_of_it() {

@@ -144,12 +144,12 @@ async fn a_csv_export_can_be_imported_without_a_loss() {
 #[tokio::test]
 async fn a_csv_row_keeps_what_a_card_left_for_export() {
     let server = TestServer::start().await;
-    let card = "BEGIN:VCARD\nVERSION:3.0\nUID:477343c8-e6bf-375a-9bac-1f96a5000837\nFN:Ada\nX-SPOUSE:William\nEND:VCARD\n";
+    let card = "BEGIN:VCARD\nVERSION:3.0\nUID:9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84\nFN:Ada\nX-SPOUSE:William\nEND:VCARD\n";
     let request = server.request("POST", "/v1/contacts/import");
     expect(send(request.body(card)).await, 200).await;
-    let row = "Id,Name\n477343c8-e6bf-375a-9bac-1f96a5000837,Ada L.\n";
+    let row = "Id,Name\n9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84,Ada L.\n";
     assert_eq!(import(&server, row).await["updated"], 1);
-    let at = "/v1/contacts/477343c8-e6bf-375a-9bac-1f96a5000837";
+    let at = "/v1/contacts/9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
     let contact = expect(server.get(at).await, 200).await;
     assert_eq!(
         (&contact["name"], &contact["vcard"]),

@@ -1,4 +1,4 @@
-//! Import of vCards that real programs wrote.
+//! Import of vCards in the styles of several programs.
 
 use std::{fs, path::PathBuf};
 
@@ -10,14 +10,14 @@ use crate::support::{
 };
 
 const FILES: [(&str, usize); 8] = [
-    ("John_Doe_ANDROID.vcf", 6),
-    ("John_Doe_EVOLUTION.vcf", 1),
-    ("John_Doe_GMAIL.vcf", 1),
-    ("John_Doe_IPHONE.vcf", 1),
-    ("gmail-list.vcf", 3),
-    ("outlook-2007.vcf", 1),
-    ("rfc2426-example.vcf", 2),
-    ("rfc6350-example.vcf", 1),
+    ("android.vcf", 6),
+    ("evolution.vcf", 1),
+    ("gmail.vcf", 1),
+    ("iphone.vcf", 1),
+    ("gmail-several.vcf", 3),
+    ("outlook.vcf", 1),
+    ("plain-3.0.vcf", 2),
+    ("plain-4.0.vcf", 1),
 ];
 
 fn file(name: &str) -> Vec<u8> {
@@ -71,7 +71,7 @@ fn kept(contact: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn every_real_file_is_imported_and_a_second_import_changes_nothing() {
+async fn every_sample_file_is_imported_and_a_second_import_changes_nothing() {
     let server = TestServer::start().await;
     let other = TestServer::start().await;
     for (name, cards) in FILES {
@@ -97,29 +97,32 @@ async fn every_real_file_is_imported_and_a_second_import_changes_nothing() {
 
 #[tokio::test]
 async fn android_vcard_21_with_quoted_printable_and_charsets() {
-    let cards = contacts("John_Doe_ANDROID.vcf").await;
+    let cards = contacts("android.vcf").await;
     assert_eq!(
-        cards[0]["name"], "john.doe@company.com",
+        cards[0]["name"], "ferry@harbour.example",
         "a card without a name gets its e-mail address as name"
     );
     assert_eq!(cards[0]["groups"], json!(["My Contacts"]));
-    assert_eq!(cards[2]["name"], "Ñ Ñ Ñ Ñ Ñ");
-    assert_eq!(numbers(&cards[2]), [("cell", "123456789")]);
+    assert_eq!(cards[2]["name"], "Þóra Ýr Ásdal");
+    assert_eq!(numbers(&cards[2]), [("cell", "5550140")]);
     assert_eq!(
-        cards[3]["name"], "Ñ Ñ Ñ Ñ Ñ Ñ Ñ Ñ Ñ Ñ Ñ",
+        cards[3]["name"], "Василиса Пчёлкина",
         "a soft line break within a name"
     );
     assert_eq!(
         numbers(&cards[3]),
         [
-            ("cell", "123456"),
-            ("home", "234567"),
-            ("cell", "3456789"),
-            ("home", "45678901")
+            ("cell", "5550141"),
+            ("home", "5550142"),
+            ("cell", "5550143"),
+            ("home", "5550144")
         ]
     );
     let note = cards[3]["note"].as_str().expect("a note");
-    assert!(note.starts_with("Ñ Ñ Ñ") && !note.contains('='), "{note}");
+    assert!(
+        note.starts_with("Приносит мёд по пятницам") && !note.contains('='),
+        "{note}"
+    );
     assert_eq!(
         kept(&cards[3])
             .iter()
@@ -130,25 +133,25 @@ async fn android_vcard_21_with_quoted_printable_and_charsets() {
     assert_eq!(
         numbers(&cards[4]),
         [
-            ("cell", "123456"),
-            ("work", "123456"),
-            ("work fax", "123456")
+            ("cell", "5550141"),
+            ("work", "5550141"),
+            ("work fax", "5550141")
         ]
     );
-    assert_eq!(cards[4]["emails"][0]["address"], "bob@company.com");
-    assert_eq!(cards[4]["emails"][1]["address"], "Ñ".repeat(14));
-    assert_eq!(cards[4]["organization"], "Ñ".repeat(12));
+    assert_eq!(cards[4]["emails"][0]["address"], "ozgur@bakery.example");
+    assert_eq!(cards[4]["emails"][1]["address"], "henüzöğrenemediğimadres");
+    assert_eq!(cards[4]["organization"], "Güneş Fırını ve Çörekçisi");
     assert!(kept(&cards[4]).contains(&"PHOTO"));
     let urls: Vec<&Value> = (0..2)
         .map(|place| &cards[4]["urls"][place]["url"])
         .collect();
-    assert_eq!(urls, ["www.company.com", "http://www.company.com"]);
+    assert_eq!(urls, ["www.bakery.example", "http://www.bakery.example"]);
     assert!(
         !kept(&cards[4]).contains(&"URL"),
         "a field has all of the URL"
     );
     let organization = cards[5]["organization"].as_str().expect("all of them");
-    assert!(organization.starts_with(&("Ñ".repeat(44) + "; ")));
+    assert!(organization.starts_with("Συνεταιρισμός Ελαιοπαραγωγών Κάτω Λιμανιού; "));
     assert_eq!(
         kept(&cards[5])
             .iter()
@@ -160,23 +163,23 @@ async fn android_vcard_21_with_quoted_printable_and_charsets() {
 
 #[tokio::test]
 async fn evolution_vcard_30_with_folding_and_a_uuid() {
-    let card = &contacts("John_Doe_EVOLUTION.vcf").await[0];
-    assert_eq!(card["id"], "477343c8-e6bf-375a-9bac-1f96a5000837");
-    assert_eq!(card["name"], "Mr. John Richter, James Doe Sr.");
-    assert_eq!(card["organization"], "IBM");
-    assert_eq!(card["title"], "Money Counter");
-    assert_eq!(card["birthday"], "1980-03-22");
+    let card = &contacts("evolution.vcf").await[0];
+    assert_eq!(card["id"], "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84");
+    assert_eq!(card["name"], "Dr. Maren Ilse, Runa Tidewell PhD");
+    assert_eq!(card["organization"], "Seamark");
+    assert_eq!(card["title"], "Tide Analyst");
+    assert_eq!(card["birthday"], "1974-09-17");
     assert_eq!(
         numbers(card),
-        [("cell", "905-666-1234"), ("work", "905-555-1234")]
+        [("cell", "207-555-0102"), ("work", "207-555-0101")]
     );
-    assert_eq!(card["emails"][0]["address"], "john.doe@ibm.com");
+    assert_eq!(card["emails"][0]["address"], "maren@seamark.example");
     assert_eq!(card["emails"][0]["label"], "work");
-    assert_eq!(card["urls"][0]["url"], "http://www.ibm.com");
+    assert_eq!(card["urls"][0]["url"], "http://www.seamark.example");
     assert_eq!(
         address(card, 0),
-        json!({"label": "home", "po_box": "ASB-123", "street": "15 Crescent moon drive", "locality": "Albaney",
-            "region": "New York", "postal_code": "12345", "country": "United States of America"})
+        json!({"label": "home", "po_box": "Box 41", "street": "8 Cormorant Terrace", "locality": "Gullhaven",
+            "region": "Outer Banks", "postal_code": "04999", "country": "Free Northern Isles"})
     );
     assert_eq!(card["address"], Value::Null);
     assert!(
@@ -186,12 +189,12 @@ async fn evolution_vcard_30_with_folding_and_a_uuid() {
     assert_eq!(card["groups"], json!(["VIP"]));
     let note = card["note"].as_str().expect("a note");
     assert!(note.starts_with(
-        "THIS SOFTWARE IS PROVIDED BY THE COPYRIGHT HOLDERS AND CONTRIBUTORS \"AS IS\" AND ANY"
+        "She keeps the tide tables of the northern islands, and calls them \"the book\" when"
     ));
-    assert!(note.ends_with("THE POSSIBILITY OF SUCH DAMAGE."));
+    assert!(note.ends_with("if the wind allows it."));
     assert_eq!(
         card["name_parts"],
-        json!({"family": "Doe", "given": "John", "additional": "Richter, James", "prefix": "Mr.", "suffix": "Sr."})
+        json!({"family": "Tidewell", "given": "Maren", "additional": "Ilse, Runa", "prefix": "Dr.", "suffix": "PhD"})
     );
     for name in [
         "ORG",
@@ -212,21 +215,20 @@ async fn evolution_vcard_30_with_folding_and_a_uuid() {
 
 #[tokio::test]
 async fn gmail_vcard_30_with_groups_and_lines_within_an_address() {
-    let card = &contacts("John_Doe_GMAIL.vcf").await[0];
-    assert_eq!(card["name"], "Mr. John Richter, James Doe Sr.");
+    let card = &contacts("gmail.vcf").await[0];
+    assert_eq!(card["name"], "Dr. Maren Ilse, Runa Tidewell PhD");
     assert_eq!(
         address(card, 0),
-        json!({"label": "home", "extended": "Crescent moon drive\n555-asd\nNice Area, Albaney, New York 12345\nUnited \
-            States of America"})
+        json!({"label": "home", "extended": "Cormorant Terrace\nFlat 2\nOld Quay, Gullhaven 04999\nFree Northern Isles"})
     );
     assert_eq!(card["emails"][0]["label"], "home");
     assert_eq!(
         numbers(card),
-        [("cell", "905-555-1234"), ("home", "905-666-1234")]
+        [("cell", "207-555-0101"), ("home", "207-555-0102")]
     );
     let note = card["note"].as_str().expect("a note");
     assert!(
-        note.contains("\"AS IS\"") && note.ends_with("DAMAGE.\nFavotire Color: Blue"),
+        note.contains("\"the book\"") && note.ends_with("allows it.\nTea: green"),
         "{note}"
     );
     assert_eq!(
@@ -241,19 +243,19 @@ async fn gmail_vcard_30_with_groups_and_lines_within_an_address() {
 
 #[tokio::test]
 async fn iphone_vcard_30_with_custom_labels_and_a_photo() {
-    let card = &contacts("John_Doe_IPHONE.vcf").await[0];
-    assert_eq!(card["name"], "Mr. John Richter James Doe Sr.");
-    assert_eq!(card["birthday"], "2012-06-06");
+    let card = &contacts("iphone.vcf").await[0];
+    assert_eq!(card["name"], "Dr. Maren Ilse Runa Tidewell PhD");
+    assert_eq!(card["birthday"], "1974-09-18");
     assert_eq!(
         numbers(card),
         [
-            ("cell", "905-555-1234"),
-            ("home", "905-666-1234"),
-            ("work", "905-777-1234"),
-            ("home fax", "905-888-1234"),
-            ("work fax", "905-999-1234"),
-            ("pager", "905-111-1234"),
-            ("AssistantPhone", "905-222-1234"),
+            ("cell", "207-555-0101"),
+            ("home", "207-555-0102"),
+            ("work", "207-555-0103"),
+            ("home fax", "207-555-0104"),
+            ("work fax", "207-555-0105"),
+            ("pager", "207-555-0106"),
+            ("AssistantPhone", "207-555-0107"),
         ]
     );
     assert_eq!(
@@ -261,7 +263,7 @@ async fn iphone_vcard_30_with_custom_labels_and_a_photo() {
             &card["addresses"][0]["street"],
             &card["addresses"][1]["street"]
         ],
-        ["Silicon Alley 5,", "Street4\nBuilding 6\nFloor 8"]
+        ["Cormorant Terrace 8,", "Pier 3\nSignal Tower\nRoom 12"]
     );
     assert_eq!(card["addresses"][1]["label"], "work");
     for name in ["PHOTO", "PRODID", "X-ABADR", "ADR", "URL"] {
@@ -271,29 +273,28 @@ async fn iphone_vcard_30_with_custom_labels_and_a_photo() {
 
 #[tokio::test]
 async fn outlook_vcard_21_with_bare_types() {
-    let card = &contacts("outlook-2007.vcf").await[0];
-    assert_eq!(card["name"], "Mr. Michael Angstadt Jr.");
-    assert_eq!(card["organization"], "TheCompany");
-    assert_eq!(card["birthday"], "1922-03-10");
+    let card = &contacts("outlook.vcf").await[0];
+    assert_eq!(card["name"], "Mr. Tobias Quillfeather Jr.");
+    assert_eq!(card["organization"], "Inkworks");
+    assert_eq!(card["birthday"], "1931-07-04");
     assert_eq!(
         numbers(card),
         [
-            ("work", "(111) 555-1111"),
-            ("home", "(111) 555-2222"),
-            ("cell", "(111) 555-4444"),
-            ("work fax", "(111) 555-3333"),
+            ("work", "(802) 555-0111"),
+            ("home", "(802) 555-0112"),
+            ("cell", "(802) 555-0114"),
+            ("work fax", "(802) 555-0113"),
         ]
     );
-    assert_eq!(card["emails"][0]["address"], "mike.angstadt@gmail.com");
+    assert_eq!(card["emails"][0]["address"], "tobias@inkworks.example");
     assert_eq!(
         card["note"],
-        "This is the NOTE field\t\nI assume it encodes this text inside a NOTE vCard type.\nBut I'm not sure \
-         because there's text formatting going on here.\nIt does not preserve the formatting"
+        "Open orders\t\nTwo atlases in linen.\nThe captain's log isn't dry yet.\nCall on Monday"
     );
     assert_eq!(
         address(card, 0),
-        json!({"label": "work", "extended": "TheOffice", "street": "222 Broadway", "locality": "New York",
-            "region": "NY", "postal_code": "99999", "country": "USA"})
+        json!({"label": "work", "extended": "Back Office", "street": "17 Vellum Row", "locality": "Paper Falls",
+            "region": "VT", "postal_code": "05999", "country": "USA"})
     );
     for name in [
         "KEY",
@@ -309,28 +310,28 @@ async fn outlook_vcard_21_with_bare_types() {
 }
 
 #[tokio::test]
-async fn the_examples_of_the_rfcs() {
-    let cards = contacts("rfc2426-example.vcf").await;
-    assert_eq!(cards[0]["name"], "Frank Dawson");
+async fn plain_vcards_30_and_40_are_imported() {
+    let cards = contacts("plain-3.0.vcf").await;
+    assert_eq!(cards[0]["name"], "Ansel Thornapple");
     assert_eq!(
         address(&cards[0], 0),
-        json!({"label": "work", "street": "6544 Battleford Drive", "locality": "Raleigh", "region": "NC",
-            "postal_code": "27613-3502", "country": "U.S.A."})
+        json!({"label": "work", "street": "310 Cider Lane", "locality": "Pippin", "region": "WA",
+            "postal_code": "98999-0310", "country": "U.S.A."})
     );
-    assert_eq!(cards[0]["emails"][1]["address"], "fdawson@earthlink.net");
-    assert_eq!(cards[1]["organization"], "Netscape Communications Corp.");
-    assert_eq!(cards[1]["addresses"][0]["locality"], "Mountain View");
-    let card = &contacts("rfc6350-example.vcf").await[0];
-    assert_eq!(card["name"], "Simon Perreault");
-    assert_eq!(card["birthday"], "--02-03");
+    assert_eq!(cards[0]["emails"][1]["address"], "ansel@mail.example");
+    assert_eq!(cards[1]["organization"], "Meadow Seeds Corp.");
+    assert_eq!(cards[1]["addresses"][0]["locality"], "Clover Hill");
+    let card = &contacts("plain-4.0.vcf").await[0];
+    assert_eq!(card["name"], "Odile Brisevent");
+    assert_eq!(card["birthday"], "--11-05");
     assert_eq!(
         numbers(card),
         [
-            ("work", "+1-418-656-9254;ext=102"),
-            ("work cell video text", "+1-418-262-6501")
+            ("work", "+1-506-555-0131;ext=27"),
+            ("work cell video text", "+1-506-555-0132")
         ]
     );
-    assert_eq!(card["organization"], "Viagenie");
+    assert_eq!(card["organization"], "Atelier Girouette");
     for name in [
         "N",
         "ANNIVERSARY",
@@ -343,14 +344,14 @@ async fn the_examples_of_the_rfcs() {
     ] {
         assert!(kept(card).contains(&name), "{name}");
     }
-    assert_eq!(card["name_parts"]["suffix"], "ing. jr, M.Sc.");
+    assert_eq!(card["name_parts"]["suffix"], "arch. dipl, Ph.D.");
     let url = &card["urls"][0];
     assert_eq!(
         (&url["label"], &url["url"]),
-        (&json!("home"), &json!("http://nomis80.org"))
+        (&json!("home"), &json!("http://odile.example"))
     );
-    let plain = &contacts("gmail-list.vcf").await;
-    assert_eq!(plain[2]["name"], "Doug White");
+    let plain = &contacts("gmail-several.vcf").await;
+    assert_eq!(plain[2]["name"], "Wren Saltmarsh");
 }
 
 pub(crate) fn card(lines: &str) -> String {
