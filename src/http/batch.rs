@@ -42,15 +42,33 @@ pub const MAX_WRITES_PER_BATCH: usize = 1_000;
 ///
 /// The writes run in order, and each sees the writes before it. A failed write changes nothing and does not
 /// stop the others. If the request names a lease, it must hold for all of them.
-#[utoipa::path(post, path = "/v1/batch", tag = "many", operation_id = "batch",
+#[utoipa::path(
+    post, path = "/v1/batch", tag = "many", operation_id = "batch",
     params(Once, Fenced, Seen),
-    request_body(content = BatchBody, example = json!({"writes": [
-        {"collection": "contacts", "op": "put", "key": "grace", "contact": {"name": "Grace Hopper"}},
-        {"collection": "counters", "op": "increment", "key": "visits", "by": 2},
-        {"collection": "kv", "op": "put", "key": "greetings/bye", "text": "bye", "ttl": 3600},
-        {"collection": "topics", "op": "post", "key": "news", "message": {"author": "ada", "body": "three written"}}
-    ]})),
-    responses((status = 200, description = "The results, in the order of the writes", body = BatchResults)))]
+    request_body(
+        content = BatchBody,
+        example = json!({
+            "writes": [
+                {
+                    "collection": "contacts", "op": "put", "key": "grace",
+                    "contact": {"name": "Grace Hopper"}
+                },
+                {"collection": "counters", "op": "increment", "key": "visits", "by": 2},
+                {
+                    "collection": "kv", "op": "put", "key": "greetings/bye", "text": "bye",
+                    "ttl": 3600
+                },
+                {
+                    "collection": "topics", "op": "post", "key": "news",
+                    "message": {"author": "ada", "body": "three written"}
+                }
+            ]
+        })
+    ),
+    responses((
+        status = 200, description = "The results, in the order of the writes", body = BatchResults
+    ))
+)]
 pub(super) async fn post(mut request: ApiRequest) -> Answer {
     let key = request.idempotency_key()?.map(str::to_owned);
     let lease = conditions::lease(request.headers())?;

@@ -42,9 +42,14 @@ pub(super) struct BundleQuery {
 }
 
 /// Export a bundle
-#[utoipa::path(get, path = "/v1/bundle", tag = "bundles", operation_id = "exportBundle",
+#[utoipa::path(
+    get, path = "/v1/bundle", tag = "bundles", operation_id = "exportBundle",
     params(BundleQuery),
-    responses((status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))), (status = 410, description = "")))]
+    responses(
+        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))),
+        (status = 410, description = "")
+    )
+)]
 pub(super) async fn get(request: ApiRequest<BundleQuery>) -> Answer {
     let query = &request.query;
     answer(
@@ -56,9 +61,14 @@ pub(super) async fn get(request: ApiRequest<BundleQuery>) -> Answer {
 }
 
 /// Export a bundle since a token that is too long for a URL
-#[utoipa::path(post, path = "/v1/bundle/export", tag = "bundles", operation_id = "exportBundleSince",
+#[utoipa::path(
+    post, path = "/v1/bundle/export", tag = "bundles", operation_id = "exportBundleSince",
     request_body(content = Option<ExportBody>, example = json!({"since": null})),
-    responses((status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))), (status = 410, description = "")))]
+    responses(
+        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))),
+        (status = 410, description = "")
+    )
+)]
 pub(super) async fn post_export(mut request: ApiRequest) -> Answer {
     let ExportBody { since } = request.json_or_default().await?;
     answer(
@@ -72,8 +82,10 @@ pub(super) async fn post_export(mut request: ApiRequest) -> Answer {
 /// Get a token for everything that this node holds
 ///
 /// Give it to another node as `since`: that node then exports only what is missing here.
-#[utoipa::path(get, path = "/v1/bundle/token", tag = "bundles", operation_id = "getBundleToken",
-    responses((status = 200, description = "The bundle token", body = BundleToken)))]
+#[utoipa::path(
+    get, path = "/v1/bundle/token", tag = "bundles", operation_id = "getBundleToken",
+    responses((status = 200, description = "The bundle token", body = BundleToken))
+)]
 pub(super) async fn token(request: ApiRequest) -> Answer {
     json(
         StatusCode::OK,
@@ -85,9 +97,25 @@ pub(super) async fn token(request: ApiRequest) -> Answer {
 ///
 /// The file is checked to its end before any of it is applied. A second import of the same file changes
 /// nothing.
-#[utoipa::path(post, path = "/v1/bundle", tag = "bundles", operation_id = "importBundle",
-    request_body(content(("application/vnd.grapevine.bundle")), description = "A bundle that another node exported"),
-    responses((status = 200, description = "What was imported; `changes` is 0 if this node had everything already", body = BundleImported), (status = 409, description = "The bundle belongs to another cluster, has times far in the future, needs data that this node does not hold, or one of the two nodes was evicted")))]
+#[utoipa::path(
+    post, path = "/v1/bundle", tag = "bundles", operation_id = "importBundle",
+    request_body(
+        content(("application/vnd.grapevine.bundle")),
+        description = "A bundle that another node exported"
+    ),
+    responses(
+        (
+            status = 200,
+            description = "What was imported; `changes` is 0 if this node had everything already",
+            body = BundleImported
+        ),
+        (
+            status = 409,
+            description = "The bundle belongs to another cluster, has times far in the future, \
+                needs data that this node does not hold, or one of the two nodes was evicted"
+        )
+    )
+)]
 pub(super) async fn post(mut request: ApiRequest) -> Answer {
     let body = request.take_body();
     let import = request.state.begin_bundle_import(&request.caller)?;
@@ -99,8 +127,13 @@ pub(super) async fn post(mut request: ApiRequest) -> Answer {
 ///
 /// The backup has everything that this node holds at this moment. Writes go on meanwhile. A node makes one
 /// backup at a time.
-#[utoipa::path(get, path = "/v1/backup", tag = "bundles", operation_id = "backUp",
-    responses((status = 200, description = "The backup; `grapevine restore` reads it", content(("application/vnd.grapevine.bundle")))))]
+#[utoipa::path(
+    get, path = "/v1/backup", tag = "bundles", operation_id = "backUp",
+    responses((
+        status = 200, description = "The backup; `grapevine restore` reads it",
+        content(("application/vnd.grapevine.bundle"))
+    ))
+)]
 pub(super) async fn backup(request: ApiRequest) -> Answer {
     answer(request.state.backup(&request.caller)?).await
 }

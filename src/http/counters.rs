@@ -27,9 +27,14 @@ use crate::{
 pub(super) const MAX_COUNTER_WAIT: Duration = Duration::from_secs(60);
 
 /// List the counters
-#[utoipa::path(get, path = "/v1/counters", tag = "counters", operation_id = "listCounters",
+#[utoipa::path(
+    get, path = "/v1/counters", tag = "counters", operation_id = "listCounters",
     params(PrefixQuery, Seen),
-    responses((status = 200, description = "A page, in the order of the names", body = Page<Counter>, example = json!({"items": [{"name": "visits", "value": 42}], "next": null}))))]
+    responses((
+        status = 200, description = "A page, in the order of the names", body = Page<Counter>,
+        example = json!({"items": [{"name": "visits", "value": 42}], "next": null})
+    ))
+)]
 pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Counters);
     let asked = request.query.page(kind)?;
@@ -55,11 +60,21 @@ pub(super) struct CounterQuery {
 /// Get a counter
 ///
 /// A counter that was never changed stands at 0.
-#[utoipa::path(get, path = "/v1/counters/{name}", tag = "counters", operation_id = "getCounter",
-    params(CounterPath,
-        CounterQuery,
-        Conditional, Seen),
-    responses((status = 200, description = "The counter", body = Counter, example = json!({"name": "visits", "value": 42})), (status = 409, description = "The counter did not reach the value in time; `value` is its current value")))]
+#[utoipa::path(
+    get, path = "/v1/counters/{name}", tag = "counters", operation_id = "getCounter",
+    params(CounterPath, CounterQuery, Conditional, Seen),
+    responses(
+        (
+            status = 200, description = "The counter", body = Counter,
+            example = json!({"name": "visits", "value": 42})
+        ),
+        (
+            status = 409,
+            description = "The counter did not reach the value in time; `value` is its current \
+                value"
+        )
+    )
+)]
 pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest<CounterQuery>) -> Answer {
     let id = counter_id(name)?;
     let query = &request.query;
@@ -89,10 +104,23 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest<Counte
 /// Increment a counter
 ///
 /// By 1 if the request has no body.
-#[utoipa::path(post, path = "/v1/counters/{name}/increment", tag = "counters", operation_id = "incrementCounter",
+#[utoipa::path(
+    post, path = "/v1/counters/{name}/increment", tag = "counters",
+    operation_id = "incrementCounter",
     params(CounterPath, Once, Seen),
     request_body(content = Option<CountBody>, example = json!({"by": 3})),
-    responses((status = 200, description = "The counter after the change", body = Counter, example = json!({"name": "visits", "value": 42})), (status = 409, description = "The counter would overflow or takes no more keys now, or the key is too old or was used for another count")))]
+    responses(
+        (
+            status = 200, description = "The counter after the change", body = Counter,
+            example = json!({"name": "visits", "value": 42})
+        ),
+        (
+            status = 409,
+            description = "The counter would overflow or takes no more keys now, or the key is too \
+                old or was used for another count"
+        )
+    )
+)]
 pub(super) async fn increment(name: PathOf<String>, request: ApiRequest) -> Answer {
     count(name, request, Direction::Increment).await
 }
@@ -100,10 +128,23 @@ pub(super) async fn increment(name: PathOf<String>, request: ApiRequest) -> Answ
 /// Decrement a counter
 ///
 /// By 1 if the request has no body.
-#[utoipa::path(post, path = "/v1/counters/{name}/decrement", tag = "counters", operation_id = "decrementCounter",
+#[utoipa::path(
+    post, path = "/v1/counters/{name}/decrement", tag = "counters",
+    operation_id = "decrementCounter",
     params(CounterPath, Once, Seen),
     request_body(content = Option<CountBody>, example = json!({"by": 3})),
-    responses((status = 200, description = "The counter after the change", body = Counter, example = json!({"name": "visits", "value": 42})), (status = 409, description = "The counter would overflow or takes no more keys now, or the key is too old or was used for another count")))]
+    responses(
+        (
+            status = 200, description = "The counter after the change", body = Counter,
+            example = json!({"name": "visits", "value": 42})
+        ),
+        (
+            status = 409,
+            description = "The counter would overflow or takes no more keys now, or the key is too \
+                old or was used for another count"
+        )
+    )
+)]
 pub(super) async fn decrement(name: PathOf<String>, request: ApiRequest) -> Answer {
     count(name, request, Direction::Decrement).await
 }
@@ -127,10 +168,12 @@ async fn count(
 /// Reset a counter to 0
 ///
 /// Counts that this node has not received yet are kept.
-#[utoipa::path(post, path = "/v1/counters/{name}/reset", tag = "counters", operation_id = "resetCounter",
+#[utoipa::path(
+    post, path = "/v1/counters/{name}/reset", tag = "counters", operation_id = "resetCounter",
     params(CounterPath, Conditional, Seen),
     request_body(content = Option<Nothing>),
-    responses((status = 200, description = "The counter after the reset", body = Counter)))]
+    responses((status = 200, description = "The counter after the reset", body = Counter))
+)]
 pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = counter_id(name)?;
     idempotency::refuse(
@@ -147,9 +190,14 @@ pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest)
 /// Remove a counter
 ///
 /// Resets the counter, and hides it until it is changed again.
-#[utoipa::path(delete, path = "/v1/counters/{name}", tag = "counters", operation_id = "deleteCounter",
+#[utoipa::path(
+    delete, path = "/v1/counters/{name}", tag = "counters", operation_id = "deleteCounter",
     params(CounterPath, Conditional, Seen),
-    responses((status = 204, description = "The counter is removed"), (status = 404, description = "")))]
+    responses(
+        (status = 204, description = "The counter is removed"),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn delete(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;

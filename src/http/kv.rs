@@ -36,9 +36,13 @@ use crate::{
 /// List the keys
 ///
 /// The list has the sizes and types of the values, but not their bytes.
-#[utoipa::path(get, path = "/v1/kv", tag = "key-values", operation_id = "listKeyValues",
+#[utoipa::path(
+    get, path = "/v1/kv", tag = "key-values", operation_id = "listKeyValues",
     params(PrefixQuery, Seen),
-    responses((status = 200, description = "A page, in the order of the keys", body = Page<KeyEntry>)))]
+    responses((
+        status = 200, description = "A page, in the order of the keys", body = Page<KeyEntry>
+    ))
+)]
 pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Kv);
     let asked = request.query.page(kind)?;
@@ -57,9 +61,21 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
 }
 
 /// Get the value of a key
-#[utoipa::path(get, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "getKeyValue",
+#[utoipa::path(
+    get, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "getKeyValue",
     params(KeyPath, Conditional, Seen),
-    responses((status = 200, description = "The value, with its content type", content(("*/*")), headers(("Grapevine-Expires" = String, description = "When the value expires, if it does (RFC 3339)"))), (status = 404, description = "")))]
+    responses(
+        (
+            status = 200, description = "The value, with its content type",
+            content(("*/*")),
+            headers((
+                "Grapevine-Expires" = String,
+                description = "When the value expires, if it does (RFC 3339)"
+            ))
+        ),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
@@ -96,10 +112,23 @@ impl TtlQuery {
 /// Store a value under a key
 ///
 /// The content type is stored with the value. A value has at most 8 MiB.
-#[utoipa::path(put, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "putKeyValue",
+#[utoipa::path(
+    put, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "putKeyValue",
     params(KeyPath, TtlQuery, Conditional, Fenced, Seen),
-    request_body(content(("application/octet-stream"), (String = "text/plain", example = json!("hello")))),
-    responses((status = 204, description = "The value is stored", headers(("Grapevine-Expires" = String, description = "When the value expires, if it does (RFC 3339)"))), (status = 422, description = "`ttl` or `Content-Type` is not valid")))]
+    request_body(
+        content(("application/octet-stream"), (String = "text/plain", example = json!("hello")))
+    ),
+    responses(
+        (
+            status = 204, description = "The value is stored",
+            headers((
+                "Grapevine-Expires" = String,
+                description = "When the value expires, if it does (RFC 3339)"
+            ))
+        ),
+        (status = 422, description = "`ttl` or `Content-Type` is not valid")
+    )
+)]
 pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<TtlQuery>) -> Answer {
     let id = kv_id(key)?;
     let ttl_s = request.query.seconds()?;
@@ -115,9 +144,11 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<Ttl
 /// Remove a key
 ///
 /// The answer is 204 even if the key did not exist.
-#[utoipa::path(delete, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "deleteKeyValue",
+#[utoipa::path(
+    delete, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "deleteKeyValue",
     params(KeyPath, Conditional, Fenced, Seen),
-    responses((status = 204, description = "The key does not exist any more")))]
+    responses((status = 204, description = "The key does not exist any more"))
+)]
 pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
@@ -128,10 +159,22 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 ///
 /// By 1 if the request has no body. A key without a value stands at 0. If another client stores a number at the same
 /// time, the result is that number with everything that was added to it.
-#[utoipa::path(post, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "addToKeyValue",
+#[utoipa::path(
+    post, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "addToKeyValue",
     params(NumberPath, Conditional, Fenced, Seen),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
-    responses((status = 200, description = "The number after the change", body = Number, headers(("Grapevine-Expires" = String, description = "When the value expires, if it does (RFC 3339)")), example = json!({"key": "stock/apples", "value": 42})), (status = 409, description = "The value is not a whole number, or would not fit 64 bits")))]
+    responses(
+        (
+            status = 200, description = "The number after the change", body = Number,
+            headers((
+                "Grapevine-Expires" = String,
+                description = "When the value expires, if it does (RFC 3339)"
+            )),
+            example = json!({"key": "stock/apples", "value": 42})
+        ),
+        (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
+    )
+)]
 pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = kv_id(key)?;
     idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;

@@ -24,9 +24,14 @@ use crate::{
 };
 
 /// List the leases that are held
-#[utoipa::path(get, path = "/v1/leases", tag = "leases", operation_id = "listLeases",
+#[utoipa::path(
+    get, path = "/v1/leases", tag = "leases", operation_id = "listLeases",
     params(PrefixQuery),
-    responses((status = 200, description = "A page, in the order of the names", body = Page<Lease>), (status = 409, description = "Nobody has named voters yet")))]
+    responses(
+        (status = 200, description = "A page, in the order of the names", body = Page<Lease>),
+        (status = 409, description = "Nobody has named voters yet")
+    )
+)]
 pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Leases;
     let asked = request.query.page(kind)?;
@@ -35,9 +40,18 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
 }
 
 /// Get a lease
-#[utoipa::path(get, path = "/v1/leases/{lease}", tag = "leases", operation_id = "getLease",
+#[utoipa::path(
+    get, path = "/v1/leases/{lease}", tag = "leases", operation_id = "getLease",
     params(LeasePath),
-    responses((status = 200, description = "Who holds the lease, since when and until when", body = Lease), (status = 404, description = "Nobody holds the lease"), (status = 409, description = "Nobody has named voters yet")))]
+    responses(
+        (
+            status = 200, description = "Who holds the lease, since when and until when",
+            body = Lease
+        ),
+        (status = 404, description = "Nobody holds the lease"),
+        (status = 409, description = "Nobody has named voters yet")
+    )
+)]
 pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
     let lease = request.state.find_lease(&request.caller, name).await?;
     let lease = lease.ok_or_else(|| Problem::not_found("nobody holds this lease"))?;
@@ -48,10 +62,22 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> An
 ///
 /// With `wait`, the answer comes as soon as the lease is free. Clients get it in the order in which they asked. Renew the
 /// lease before its time is over, and stop working if you cannot.
-#[utoipa::path(post, path = "/v1/leases/{lease}/acquire", tag = "leases", operation_id = "acquireLease",
+#[utoipa::path(
+    post, path = "/v1/leases/{lease}/acquire", tag = "leases", operation_id = "acquireLease",
     params(LeasePath, Once),
-    request_body(content = AcquireBody, example = json!({"holder": "worker-1", "ttl": 15, "wait": 5})),
-    responses((status = 200, description = "You hold the lease. Send `token` with everything that you write", body = Lease), (status = 409, description = "`lease` says who holds it. Or nobody has named voters yet")))]
+    request_body(
+        content = AcquireBody,
+        example = json!({"holder": "worker-1", "ttl": 15, "wait": 5})
+    ),
+    responses(
+        (
+            status = 200,
+            description = "You hold the lease. Send `token` with everything that you write",
+            body = Lease
+        ),
+        (status = 409, description = "`lease` says who holds it. Or nobody has named voters yet")
+    )
+)]
 pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
     let key = request.idempotency_key()?;
     let id = key.map(|key| idempotency::lease_request(&name, key));
@@ -66,10 +92,18 @@ pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiReques
 /// Renew a lease
 ///
 /// The lease lasts its full time again, from the moment at which you sent the request.
-#[utoipa::path(post, path = "/v1/leases/{lease}/renew", tag = "leases", operation_id = "renewLease",
+#[utoipa::path(
+    post, path = "/v1/leases/{lease}/renew", tag = "leases", operation_id = "renewLease",
     params(LeasePath),
     request_body(content = TokenBody, example = json!({"token": 1})),
-    responses((status = 200, description = "You still hold the lease", body = Lease), (status = 409, description = "You have lost the lease. `lease` says who holds it now, if somebody does")))]
+    responses(
+        (status = 200, description = "You still hold the lease", body = Lease),
+        (
+            status = 409,
+            description = "You have lost the lease. `lease` says who holds it now, if somebody does"
+        )
+    )
+)]
 pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
     let TokenBody { token } = request.json().await?;
     let renewed = request
@@ -81,10 +115,15 @@ pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest)
 /// Release a lease
 ///
 /// The answer is 204 even if you did not hold the lease any more.
-#[utoipa::path(post, path = "/v1/leases/{lease}/release", tag = "leases", operation_id = "releaseLease",
+#[utoipa::path(
+    post, path = "/v1/leases/{lease}/release", tag = "leases", operation_id = "releaseLease",
     params(LeasePath),
     request_body(content = TokenBody, example = json!({"token": 7})),
-    responses((status = 204, description = "You do not hold the lease"), (status = 409, description = "Nobody has named voters yet")))]
+    responses(
+        (status = 204, description = "You do not hold the lease"),
+        (status = 409, description = "Nobody has named voters yet")
+    )
+)]
 pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
     let TokenBody { token } = request.json().await?;
     let released = request
@@ -97,9 +136,15 @@ pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiReques
 /// Stream the holders of a lease
 ///
 /// Sends the present holder at once, and each change from then on. If the stream ends, ask again, through any node.
-#[utoipa::path(get, path = "/v1/leases/{lease}/stream", tag = "leases", operation_id = "streamLease",
+#[utoipa::path(
+    get, path = "/v1/leases/{lease}/stream", tag = "leases", operation_id = "streamLease",
     params(LeasePath),
-    responses((status = 200, description = "Server-sent events: `lease`, with the name and the new state of the lease", body = String, content_type = "text/event-stream")))]
+    responses((
+        status = 200,
+        description = "Server-sent events: `lease`, with the name and the new state of the lease",
+        body = String, content_type = "text/event-stream"
+    ))
+)]
 pub(super) async fn stream(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
     let service = request.state.service.clone();
     let listener = service.watch_lease(request.caller, name)?;
@@ -125,8 +170,12 @@ fn encode(state: &LeaseState) -> String {
 /// Show the voters
 ///
 /// A few members keep the leases. They are the only ones whose majority matters, and only for leases.
-#[utoipa::path(get, path = "/v1/cluster/voters", tag = "leases", operation_id = "getVoters",
-    responses((status = 200, description = "The voters. Empty until somebody names them", body = Voters)))]
+#[utoipa::path(
+    get, path = "/v1/cluster/voters", tag = "leases", operation_id = "getVoters",
+    responses((
+        status = 200, description = "The voters. Empty until somebody names them", body = Voters
+    ))
+)]
 pub(super) async fn voters(request: ApiRequest) -> Answer {
     json(
         StatusCode::OK,
@@ -138,9 +187,14 @@ pub(super) async fn voters(request: ApiRequest) -> Answer {
 ///
 /// Name one, three or five members. Later, replace one at a time. `anew` is only for a cluster that has lost most of its
 /// voters for good: it ends all leases.
-#[utoipa::path(put, path = "/v1/cluster/voters", tag = "leases", operation_id = "putVoters",
+#[utoipa::path(
+    put, path = "/v1/cluster/voters", tag = "leases", operation_id = "putVoters",
     request_body(content = VotersBody, example = json!({"voters": ["here"]})),
-    responses((status = 200, description = "The new voters", body = Voters), (status = 409, description = "`detail` says what is missing")))]
+    responses(
+        (status = 200, description = "The new voters", body = Voters),
+        (status = 409, description = "`detail` says what is missing")
+    )
+)]
 pub(super) async fn set_voters(mut request: ApiRequest) -> Answer {
     let asked: VotersBody = request.json().await?;
     let voters = request.state.set_voters(&request.caller, &asked).await?;

@@ -24,9 +24,13 @@ use crate::{
 };
 
 /// List the maps
-#[utoipa::path(get, path = "/v1/maps", tag = "maps", operation_id = "listMaps",
+#[utoipa::path(
+    get, path = "/v1/maps", tag = "maps", operation_id = "listMaps",
     params(PrefixQuery, Seen),
-    responses((status = 200, description = "A page, in the order of the keys", body = Page<MapEntry>)))]
+    responses((
+        status = 200, description = "A page, in the order of the keys", body = Page<MapEntry>
+    ))
+)]
 pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Maps);
     let asked = request.query.page(kind)?;
@@ -35,9 +39,20 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
 }
 
 /// Get a map
-#[utoipa::path(get, path = "/v1/maps/{map}", tag = "maps", operation_id = "getMap",
+#[utoipa::path(
+    get, path = "/v1/maps/{map}", tag = "maps", operation_id = "getMap",
     params(MapPath, Conditional, Seen),
-    responses((status = 200, description = "The fields", body = Object, headers(("Grapevine-Expires" = String, description = "When the map expires, if it does (RFC 3339)"))), (status = 404, description = "")))]
+    responses(
+        (
+            status = 200, description = "The fields", body = Object,
+            headers((
+                "Grapevine-Expires" = String,
+                description = "When the map expires, if it does (RFC 3339)"
+            ))
+        ),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
@@ -51,10 +66,21 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Ans
 /// Store a map
 ///
 /// Replaces all fields. If other clients change other fields at the same time, those changes stay.
-#[utoipa::path(put, path = "/v1/maps/{map}", tag = "maps", operation_id = "putMap",
+#[utoipa::path(
+    put, path = "/v1/maps/{map}", tag = "maps", operation_id = "putMap",
     params(MapPath, TtlQuery, Conditional, Fenced, Seen),
     request_body(content = Object, example = json!({"theme": "dark", "visits": 7})),
-    responses((status = 200, description = "The fields", body = Object, headers(("Grapevine-Expires" = String, description = "When the map expires, if it does (RFC 3339)"))), (status = 201, description = "The fields of the new map", body = Object)))]
+    responses(
+        (
+            status = 200, description = "The fields", body = Object,
+            headers((
+                "Grapevine-Expires" = String,
+                description = "When the map expires, if it does (RFC 3339)"
+            ))
+        ),
+        (status = 201, description = "The fields of the new map", body = Object)
+    )
+)]
 pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<TtlQuery>) -> Answer {
     let id = map_id(key)?;
     let ttl_s = request.query.seconds()?;
@@ -68,10 +94,21 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<Ttl
 /// Change fields of a map
 ///
 /// The body is a merge patch (RFC 7396). If two nodes change different fields, both changes stay.
-#[utoipa::path(patch, path = "/v1/maps/{map}", tag = "maps", operation_id = "patchMap",
+#[utoipa::path(
+    patch, path = "/v1/maps/{map}", tag = "maps", operation_id = "patchMap",
     params(MapPath, Conditional, Fenced, Seen),
     request_body(content = Object, example = json!({"theme": "light", "draft": null})),
-    responses((status = 200, description = "The fields", body = Object, headers(("Grapevine-Expires" = String, description = "When the map expires, if it does (RFC 3339)"))), (status = 201, description = "The fields of the new map", body = Object)))]
+    responses(
+        (
+            status = 200, description = "The fields", body = Object,
+            headers((
+                "Grapevine-Expires" = String,
+                description = "When the map expires, if it does (RFC 3339)"
+            ))
+        ),
+        (status = 201, description = "The fields of the new map", body = Object)
+    )
+)]
 pub(super) async fn patch(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
@@ -82,9 +119,11 @@ pub(super) async fn patch(PathOf(key): PathOf<String>, mut request: ApiRequest) 
 }
 
 /// Remove a map
-#[utoipa::path(delete, path = "/v1/maps/{map}", tag = "maps", operation_id = "deleteMap",
+#[utoipa::path(
+    delete, path = "/v1/maps/{map}", tag = "maps", operation_id = "deleteMap",
     params(MapPath, Conditional, Fenced, Seen),
-    responses((status = 204, description = "The map is removed"), (status = 404, description = "")))]
+    responses((status = 204, description = "The map is removed"), (status = 404, description = ""))
+)]
 pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
@@ -95,9 +134,14 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 ///
 /// A conflict is a value that lost a merge and that the writer of the winning value had not seen. To settle it, set the
 /// field again.
-#[utoipa::path(get, path = "/v1/maps/{map}/conflicts", tag = "maps", operation_id = "listMapConflicts",
+#[utoipa::path(
+    get, path = "/v1/maps/{map}/conflicts", tag = "maps", operation_id = "listMapConflicts",
     params(MapPath, Seen),
-    responses((status = 200, description = "All conflicts, in one page", body = Page<LostField>), (status = 404, description = "")))]
+    responses(
+        (status = 200, description = "All conflicts, in one page", body = Page<LostField>),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let id = map_id(key)?;
     let reader = request.read().await?;
@@ -106,9 +150,14 @@ pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) 
 }
 
 /// Get a field of a map
-#[utoipa::path(get, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "getField",
+#[utoipa::path(
+    get, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "getField",
     params(FieldPath, Conditional, Seen),
-    responses((status = 200, description = "The value", body = Value), (status = 404, description = "")))]
+    responses(
+        (status = 200, description = "The value", body = Value),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn get_field(
     PathOf((key, field)): PathOf<(String, String)>,
     request: ApiRequest,
@@ -121,10 +170,15 @@ pub(super) async fn get_field(
 }
 
 /// Set a field of a map
-#[utoipa::path(put, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "putField",
+#[utoipa::path(
+    put, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "putField",
     params(FieldPath, Conditional, Fenced, Seen),
     request_body(content = Value, example = json!("dark")),
-    responses((status = 200, description = "The value", body = Value), (status = 201, description = "The value of the new field", body = Value)))]
+    responses(
+        (status = 200, description = "The value", body = Value),
+        (status = 201, description = "The value of the new field", body = Value)
+    )
+)]
 pub(super) async fn put_field(
     PathOf((key, field)): PathOf<(String, String)>,
     mut request: ApiRequest,
@@ -138,9 +192,14 @@ pub(super) async fn put_field(
 }
 
 /// Remove a field of a map
-#[utoipa::path(delete, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "deleteField",
+#[utoipa::path(
+    delete, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "deleteField",
     params(FieldPath, Conditional, Fenced, Seen),
-    responses((status = 204, description = "The field is removed"), (status = 404, description = "")))]
+    responses(
+        (status = 204, description = "The field is removed"),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn delete_field(
     PathOf((key, field)): PathOf<(String, String)>,
     request: ApiRequest,
@@ -155,10 +214,16 @@ pub(super) async fn delete_field(
 /// Add to the number in a field
 ///
 /// By 1 if the request has no body. A missing field stands at 0. If two nodes add at the same time, both count.
-#[utoipa::path(post, path = "/v1/maps/{map}/fields/{field}/increment", tag = "maps", operation_id = "addToField",
+#[utoipa::path(
+    post, path = "/v1/maps/{map}/fields/{field}/increment", tag = "maps",
+    operation_id = "addToField",
     params(NumberFieldPath, Conditional, Fenced, Seen),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
-    responses((status = 200, description = "The number after the change", body = FieldNumber), (status = 409, description = "The value is not a whole number, or would not fit 64 bits")))]
+    responses(
+        (status = 200, description = "The number after the change", body = FieldNumber),
+        (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
+    )
+)]
 pub(super) async fn add(
     PathOf((key, field)): PathOf<(String, String)>,
     mut request: ApiRequest,

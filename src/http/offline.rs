@@ -22,13 +22,31 @@ pub const MAX_EDITS_PER_MERGE: usize = 1_000;
 ///
 /// Each edit carries the time at which it was made and the version that the client had read. Repeating a
 /// request is safe, through any node.
-#[utoipa::path(post, path = "/v1/merge", tag = "offline", operation_id = "merge",
+#[utoipa::path(
+    post, path = "/v1/merge", tag = "offline", operation_id = "merge",
     params(Seen),
-    request_body(content = MergeBody, example = json!({"now": "2025-06-01T12:00:00Z", "edits": [
-        {"id": "6f0c1a52-9b1e-4c7a-8f5d-0d2b7a3c4e10", "at": "2025-06-01T09:00:00Z", "collection": "contacts", "op": "create", "contact": {"name": "Grace"}},
-        {"id": "a03c7e44-1f2d-4b8e-9c6a-5e4d3c2b1a00", "at": "2025-06-01T09:05:00Z", "collection": "kv", "key": "old", "op": "delete"}
-    ]})),
-    responses((status = 200, description = "The result of each edit, in the order of the request", body = MergeResults)))]
+    request_body(
+        content = MergeBody,
+        example = json!({
+            "now": "2025-06-01T12:00:00Z",
+            "edits": [
+                {
+                    "id": "6f0c1a52-9b1e-4c7a-8f5d-0d2b7a3c4e10", "at": "2025-06-01T09:00:00Z",
+                    "collection": "contacts", "op": "create",
+                    "contact": {"name": "Grace"}
+                },
+                {
+                    "id": "a03c7e44-1f2d-4b8e-9c6a-5e4d3c2b1a00", "at": "2025-06-01T09:05:00Z",
+                    "collection": "kv", "key": "old", "op": "delete"
+                }
+            ]
+        })
+    ),
+    responses((
+        status = 200, description = "The result of each edit, in the order of the request",
+        body = MergeResults
+    ))
+)]
 pub(super) async fn post(mut request: ApiRequest) -> Answer {
     let MergeBody { now, edits } = request.json().await?;
     let now = read_instant(&now).ok_or_else(|| {

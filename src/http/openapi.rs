@@ -27,15 +27,18 @@ const PROBLEM: &str = "#/components/schemas/Problem";
 #[openapi(
     info(
         title = "Grapevine",
-        description = "A gossip-based, eventually consistent store that stays writable when the network does not. Every \
-                       node answers every request. A write is answered once it is durable on the node that took it.",
+        description = "A gossip-based, eventually consistent store that stays writable when the \
+            network does not. Every node answers every request. A write is answered once it is durable on the node that took it.",
         license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0"),
         contact()
     ),
     servers((url = "/", description = "This node; every other node takes the same requests")),
     tags(
         (name = "contacts", description = "The address book"),
-        (name = "conflicts", description = "Conflicting values of contacts, and how to resolve them"),
+        (
+            name = "conflicts",
+            description = "Conflicting values of contacts, and how to resolve them"
+        ),
         (name = "counters", description = "Counters that every node can change at any time"),
         (name = "key-values", description = "Values of any content type under keys"),
         (name = "maps", description = "JSON objects whose fields merge one by one"),
@@ -43,13 +46,25 @@ const PROBLEM: &str = "#/components/schemas/Problem";
         (name = "topics", description = "Messages, in the same order on every node"),
         (name = "live", description = "Live streams of messages and changes"),
         (name = "many", description = "Batches: many writes in one request"),
-        (name = "offline", description = "Changes since the last read, and merging of offline edits"),
-        (name = "bundles", description = "Files that carry data between nodes without a network, and backups"),
-        (name = "leases", description = "Leases: one holder at a time in the whole cluster, with fencing tokens"),
-        (name = "cluster", description = "Members of the cluster, and whether they hold the same data"),
+        (
+            name = "offline",
+            description = "Changes since the last read, and merging of offline edits"
+        ),
+        (
+            name = "bundles",
+            description = "Files that carry data between nodes without a network, and backups"
+        ),
+        (
+            name = "leases",
+            description = "Leases: one holder at a time in the whole cluster, with fencing tokens"
+        ),
+        (
+            name = "cluster",
+            description = "Members of the cluster, and whether they hold the same data"
+        ),
         (name = "access", description = "Access tokens"),
         (name = "health", description = "Health checks and metrics"),
-        (name = "description", description = "The description of this API"),
+        (name = "description", description = "The description of this API")
     )
 )]
 pub(super) struct Description;
@@ -60,8 +75,10 @@ static ANSWER: LazyLock<Bytes> = LazyLock::new(|| Bytes::from(description().to_s
 /// Get this API description
 ///
 /// In `OpenAPI` 3.1.
-#[utoipa::path(get, path = "/openapi.json", tag = "description", operation_id = "getDescription",
-    responses((status = 200, description = "The API description", body = Object)))]
+#[utoipa::path(
+    get, path = "/openapi.json", tag = "description", operation_id = "getDescription",
+    responses((status = 200, description = "The API description", body = Object))
+)]
 #[allow(clippy::unused_async, reason = "handlers are async")]
 pub(super) async fn get() -> Response {
     let mut response = Response::new(Body::from(ANSWER.clone()));

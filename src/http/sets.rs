@@ -24,9 +24,13 @@ use crate::{
 };
 
 /// List the sets
-#[utoipa::path(get, path = "/v1/sets", tag = "sets", operation_id = "listSets",
+#[utoipa::path(
+    get, path = "/v1/sets", tag = "sets", operation_id = "listSets",
     params(PrefixQuery, Seen),
-    responses((status = 200, description = "A page, in the order of the keys", body = Page<SetEntry>)))]
+    responses((
+        status = 200, description = "A page, in the order of the keys", body = Page<SetEntry>
+    ))
+)]
 pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
     let kind = ListKind::Sets;
     let asked = request.query.page(kind)?;
@@ -37,9 +41,11 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
 /// Get the size of a set
 ///
 /// A set that was never changed has no members.
-#[utoipa::path(get, path = "/v1/sets/{set}", tag = "sets", operation_id = "getSet",
+#[utoipa::path(
+    get, path = "/v1/sets/{set}", tag = "sets", operation_id = "getSet",
     params(SetPath, Conditional, Seen),
-    responses((status = 200, description = "The set, without its members", body = SetEntry)))]
+    responses((status = 200, description = "The set, without its members", body = SetEntry))
+)]
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
@@ -50,9 +56,11 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Ans
 /// Remove a set
 ///
 /// Removes all members that this node has. An addition at the same time stays.
-#[utoipa::path(delete, path = "/v1/sets/{set}", tag = "sets", operation_id = "deleteSet",
+#[utoipa::path(
+    delete, path = "/v1/sets/{set}", tag = "sets", operation_id = "deleteSet",
     params(SetPath, Seen),
-    responses((status = 204, description = "The members are removed")))]
+    responses((status = 204, description = "The members are removed"))
+)]
 pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let deleted = request
@@ -62,9 +70,16 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 }
 
 /// List the members of a set
-#[utoipa::path(get, path = "/v1/sets/{set}/members", tag = "sets", operation_id = "listMembers",
+#[utoipa::path(
+    get, path = "/v1/sets/{set}/members", tag = "sets", operation_id = "listMembers",
     params(SetPath, PageQuery, Seen),
-    responses((status = 200, description = "A page. A member that is not text is an object such as `{\"$base64\": \"AP8=\"}`", body = Page<Value>)))]
+    responses((
+        status = 200,
+        description = "A page. A member that is not text is an object such as `{\"$base64\": \
+            \"AP8=\"}`",
+        body = Page<Value>
+    ))
+)]
 pub(super) async fn members(PathOf(key): PathOf<String>, request: ApiRequest<PageQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Sets);
     let key = SetKey::new(key).map_err(ServiceError::from)?;
@@ -75,9 +90,17 @@ pub(super) async fn members(PathOf(key): PathOf<String>, request: ApiRequest<Pag
 }
 
 /// Check whether a text is in a set
-#[utoipa::path(get, path = "/v1/sets/{set}/members/{member}", tag = "sets", operation_id = "getMember",
+#[utoipa::path(
+    get, path = "/v1/sets/{set}/members/{member}", tag = "sets", operation_id = "getMember",
     params(MemberPath, Conditional, Seen),
-    responses((status = 200, description = "The member", body = String, content_type = "application/json"), (status = 404, description = "It is not in the set")))]
+    responses(
+        (
+            status = 200, description = "The member", body = String,
+            content_type = "application/json"
+        ),
+        (status = 404, description = "It is not in the set")
+    )
+)]
 pub(super) async fn member(
     PathOf((key, member)): PathOf<(String, String)>,
     request: ApiRequest,
@@ -92,10 +115,15 @@ pub(super) async fn member(
 }
 
 /// Add members to a set
-#[utoipa::path(post, path = "/v1/sets/{set}/add", tag = "sets", operation_id = "addMembers",
+#[utoipa::path(
+    post, path = "/v1/sets/{set}/add", tag = "sets", operation_id = "addMembers",
     params(SetPath, Seen),
     request_body(content = MembersBody, example = json!({"members": ["ada", "grace"]})),
-    responses((status = 200, description = "The number of new members", body = SetChange, example = json!({"key": "online", "changed": 1}))))]
+    responses((
+        status = 200, description = "The number of new members", body = SetChange,
+        example = json!({"key": "online", "changed": 1})
+    ))
+)]
 pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;
@@ -106,10 +134,15 @@ pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) ->
 /// Remove members of a set
 ///
 /// An addition that this node has not received yet stays.
-#[utoipa::path(post, path = "/v1/sets/{set}/remove", tag = "sets", operation_id = "removeMembers",
+#[utoipa::path(
+    post, path = "/v1/sets/{set}/remove", tag = "sets", operation_id = "removeMembers",
     params(SetPath, Seen),
     request_body(content = MembersBody, example = json!({"members": ["ada"]})),
-    responses((status = 200, description = "The number of removed members", body = SetChange, example = json!({"key": "online", "changed": 1}))))]
+    responses((
+        status = 200, description = "The number of removed members", body = SetChange,
+        example = json!({"key": "online", "changed": 1})
+    ))
+)]
 pub(super) async fn remove(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;

@@ -24,9 +24,14 @@ use crate::{
 };
 
 /// List the external counts of a counter
-#[utoipa::path(get, path = "/v1/counters/{name}/tallies", tag = "counters", operation_id = "listTallies",
+#[utoipa::path(
+    get, path = "/v1/counters/{name}/tallies", tag = "counters", operation_id = "listTallies",
     params(CounterPath, PageQuery, Seen),
-    responses((status = 200, description = "A page of external counts, sorted by writer", body = Page<Tally>)))]
+    responses((
+        status = 200, description = "A page of external counts, sorted by writer",
+        body = Page<Tally>
+    ))
+)]
 pub(super) async fn list(PathOf(name): PathOf<String>, request: ApiRequest<PageQuery>) -> Answer {
     let id = counter_id(name)?;
     let asked = request.query.page(ListKind::Tallies)?;
@@ -43,9 +48,17 @@ pub(super) async fn list(PathOf(name): PathOf<String>, request: ApiRequest<PageQ
 }
 
 /// Get the external count of a writer
-#[utoipa::path(get, path = "/v1/counters/{name}/tallies/{writer}", tag = "counters", operation_id = "getTally",
+#[utoipa::path(
+    get, path = "/v1/counters/{name}/tallies/{writer}", tag = "counters", operation_id = "getTally",
     params(CounterPath, WriterPath, Conditional, Seen),
-    responses((status = 200, description = "The external count", body = Tally, example = json!({"writer": "kiosk-7", "value": 12, "counted": 12})), (status = 404, description = "The writer has sent no count")))]
+    responses(
+        (
+            status = 200, description = "The external count", body = Tally,
+            example = json!({"writer": "kiosk-7", "value": 12, "counted": 12})
+        ),
+        (status = 404, description = "The writer has sent no count")
+    )
+)]
 pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
@@ -58,10 +71,20 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
 /// Set the external count of a writer
 ///
 /// Send the writer's own absolute count. It only rises, so repeating a request changes nothing.
-#[utoipa::path(put, path = "/v1/counters/{name}/tallies/{writer}", tag = "counters", operation_id = "putTally",
+#[utoipa::path(
+    put, path = "/v1/counters/{name}/tallies/{writer}", tag = "counters", operation_id = "putTally",
     params(CounterPath, WriterPath, Conditional, Seen),
     request_body(content = TallyBody, example = json!({"value": 12})),
-    responses((status = 200, description = "The external count: the greatest count that the writer has sent", body = Tally, example = json!({"writer": "kiosk-7", "value": 12, "counted": 12})), (status = 409, description = "The counter has too many external counts, or would overflow")))]
+    responses(
+        (
+            status = 200,
+            description = "The external count: the greatest count that the writer has sent",
+            body = Tally,
+            example = json!({"writer": "kiosk-7", "value": 12, "counted": 12})
+        ),
+        (status = 409, description = "The counter has too many external counts, or would overflow")
+    )
+)]
 pub(super) async fn put(PathOf(path): PathOf<(String, String)>, mut request: ApiRequest) -> Answer {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;

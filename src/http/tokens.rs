@@ -19,9 +19,24 @@ use crate::{
 };
 
 /// Create an access token
-#[utoipa::path(post, path = "/v1/tokens", tag = "access", operation_id = "createToken",
-    request_body(content = TokenDraft, example = json!({"name": "kiosk", "role": "write", "collection": "counters", "prefix": "visits/", "expires_in": 86_400})),
-    responses((status = 201, description = "The new token. `token` is shown only in this response", body = NewToken, headers(("Location" = String, description = "The path of the token"))), (status = 409, description = "There are too many tokens")))]
+#[utoipa::path(
+    post, path = "/v1/tokens", tag = "access", operation_id = "createToken",
+    request_body(
+        content = TokenDraft,
+        example = json!({
+            "name": "kiosk", "role": "write", "collection": "counters", "prefix": "visits/",
+            "expires_in": 86_400
+        })
+    ),
+    responses(
+        (
+            status = 201, description = "The new token. `token` is shown only in this response",
+            body = NewToken,
+            headers(("Location" = String, description = "The path of the token"))
+        ),
+        (status = 409, description = "There are too many tokens")
+    )
+)]
 pub(super) async fn create(mut request: ApiRequest) -> Answer {
     check(&request)?;
     let draft: TokenDraft = request.json().await?;
@@ -31,9 +46,23 @@ pub(super) async fn create(mut request: ApiRequest) -> Answer {
 /// Create the first access token
 ///
 /// It has the role `admin`. From then on, every request needs a token.
-#[utoipa::path(post, path = "/v1/tokens/first", tag = "access", operation_id = "createFirstToken",
+#[utoipa::path(
+    post, path = "/v1/tokens/first", tag = "access", operation_id = "createFirstToken",
     request_body(content = Option<Nothing>),
-    responses((status = 201, description = "The new admin token. `token` is shown only in this response", body = NewToken, headers(("Location" = String, description = "The path of the token"))), (status = 409, description = "The cluster already has tokens, or it has no cluster secret. Without one, any node could join and read everything")))]
+    responses(
+        (
+            status = 201,
+            description = "The new admin token. `token` is shown only in this response",
+            body = NewToken,
+            headers(("Location" = String, description = "The path of the token"))
+        ),
+        (
+            status = 409,
+            description = "The cluster already has tokens, or it has no cluster secret. Without \
+                one, any node could join and read everything"
+        )
+    )
+)]
 pub(super) async fn create_first(mut request: ApiRequest) -> Answer {
     check(&request)?;
     let Nothing {} = request.json_or_default().await?;
@@ -41,9 +70,14 @@ pub(super) async fn create_first(mut request: ApiRequest) -> Answer {
 }
 
 /// List the access tokens
-#[utoipa::path(get, path = "/v1/tokens", tag = "access", operation_id = "listTokens",
+#[utoipa::path(
+    get, path = "/v1/tokens", tag = "access", operation_id = "listTokens",
     params(PageQuery),
-    responses((status = 200, description = "A page of tokens, without their secrets", body = Page<TokenInfo>)))]
+    responses((
+        status = 200, description = "A page of tokens, without their secrets",
+        body = Page<TokenInfo>
+    ))
+)]
 pub(super) async fn list(request: ApiRequest<PageQuery>) -> Answer {
     let kind = ListKind::Entities(Collection::Tokens);
     let asked = request.query.page(kind)?;
@@ -52,9 +86,21 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> Answer {
 }
 
 /// Get an access token
-#[utoipa::path(get, path = "/v1/tokens/{id}", tag = "access", operation_id = "getToken",
+#[utoipa::path(
+    get, path = "/v1/tokens/{id}", tag = "access", operation_id = "getToken",
     params(TokenPath),
-    responses((status = 200, description = "The token, without its secret", body = TokenInfo, example = json!({"id": "0123456789abcdef", "name": "kiosk", "role": "write", "collection": "counters", "prefix": "visits/", "key": null, "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null})), (status = 404, description = "")))]
+    responses(
+        (
+            status = 200, description = "The token, without its secret", body = TokenInfo,
+            example = json!({
+                "id": "0123456789abcdef", "name": "kiosk", "role": "write",
+                "collection": "counters", "prefix": "visits/", "key": null,
+                "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null
+            })
+        ),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let token = request.state.token(&request.caller, token_id(&id)?)?;
     json(StatusCode::OK, &token)
@@ -63,8 +109,20 @@ pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answ
 /// Get the access token of this request
 ///
 /// It says what the client may do.
-#[utoipa::path(get, path = "/v1/tokens/self", tag = "access", operation_id = "getOwnToken",
-    responses((status = 200, description = "The token, without its secret", body = TokenInfo, example = json!({"id": "0123456789abcdef", "name": "kiosk", "role": "read", "collection": "counters", "prefix": null, "key": null, "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null})), (status = 404, description = "The request has no token, and needs none")))]
+#[utoipa::path(
+    get, path = "/v1/tokens/self", tag = "access", operation_id = "getOwnToken",
+    responses(
+        (
+            status = 200, description = "The token, without its secret", body = TokenInfo,
+            example = json!({
+                "id": "0123456789abcdef", "name": "kiosk", "role": "read", "collection": "counters",
+                "prefix": null, "key": null, "created_at": "2025-06-01T12:00:00.000Z",
+                "expires_at": null
+            })
+        ),
+        (status = 404, description = "The request has no token, and needs none")
+    )
+)]
 pub(super) async fn get_own(request: ApiRequest) -> Answer {
     json(StatusCode::OK, &request.caller.token()?)
 }
@@ -73,17 +131,24 @@ pub(super) async fn get_own(request: ApiRequest) -> Answer {
 ///
 /// `EventSource` and `WebSocket` of browsers cannot send an access token. They send the ticket in the URL instead. Every
 /// node accepts it.
-#[utoipa::path(post, path = "/v1/tickets", tag = "access", operation_id = "createTicket",
-    responses((status = 200, description = "The ticket: use it within a minute", body = Ticket)))]
+#[utoipa::path(
+    post, path = "/v1/tickets", tag = "access", operation_id = "createTicket",
+    responses((status = 200, description = "The ticket: use it within a minute", body = Ticket))
+)]
 pub(super) async fn create_ticket(request: ApiRequest) -> Answer {
     let ticket = request.state.create_ticket(&request.caller)?;
     json(StatusCode::OK, &ticket)
 }
 
 /// Revoke an access token
-#[utoipa::path(delete, path = "/v1/tokens/{id}", tag = "access", operation_id = "revokeToken",
+#[utoipa::path(
+    delete, path = "/v1/tokens/{id}", tag = "access", operation_id = "revokeToken",
     params(TokenPath),
-    responses((status = 204, description = "The token is no longer valid"), (status = 404, description = "")))]
+    responses(
+        (status = 204, description = "The token is no longer valid"),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn revoke(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = token_id(&id)?;
     request.state.revoke_token(&request.caller, id).await?;

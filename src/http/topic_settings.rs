@@ -17,9 +17,13 @@ use crate::{
 };
 
 /// List the topics
-#[utoipa::path(get, path = "/v1/topics", tag = "topics", operation_id = "listTopics",
+#[utoipa::path(
+    get, path = "/v1/topics", tag = "topics", operation_id = "listTopics",
     params(PageQuery, Seen),
-    responses((status = 200, description = "A page of topics, sorted by name", body = Page<TopicSettings>)))]
+    responses((
+        status = 200, description = "A page of topics, sorted by name", body = Page<TopicSettings>
+    ))
+)]
 pub(super) async fn list(request: ApiRequest<PageQuery>) -> Answer {
     let kind = ListKind::Topics;
     let asked = request.query.page(kind)?;
@@ -28,9 +32,14 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> Answer {
 }
 
 /// Get the retention of a topic
-#[utoipa::path(get, path = "/v1/topics/{topic}", tag = "topics", operation_id = "getTopic",
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}", tag = "topics", operation_id = "getTopic",
     params(TopicPath, Conditional, Seen),
-    responses((status = 200, description = "How many messages the topic keeps, and for how long", body = TopicSettings)))]
+    responses((
+        status = 200, description = "How many messages the topic keeps, and for how long",
+        body = TopicSettings
+    ))
+)]
 pub(super) async fn get(PathOf(topic): PathOf<String>, request: ApiRequest) -> Answer {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
@@ -39,10 +48,15 @@ pub(super) async fn get(PathOf(topic): PathOf<String>, request: ApiRequest) -> A
 }
 
 /// Set the retention of a topic
-#[utoipa::path(put, path = "/v1/topics/{topic}", tag = "topics", operation_id = "putTopic",
+#[utoipa::path(
+    put, path = "/v1/topics/{topic}", tag = "topics", operation_id = "putTopic",
     params(TopicPath, Conditional, Seen),
-    request_body(content = RetentionBody, example = json!({"retain_count": 1000, "retain_seconds": 604_800})),
-    responses((status = 200, description = "The new retention", body = TopicSettings)))]
+    request_body(
+        content = RetentionBody,
+        example = json!({"retain_count": 1000, "retain_seconds": 604_800})
+    ),
+    responses((status = 200, description = "The new retention", body = TopicSettings))
+)]
 pub(super) async fn put(PathOf(topic): PathOf<String>, mut request: ApiRequest) -> Answer {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;

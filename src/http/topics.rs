@@ -36,13 +36,29 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 /// Post a message
 ///
 /// All nodes list messages in the same order, and stream them live.
-#[utoipa::path(post, path = "/v1/topics/{topic}/messages", tag = "topics", operation_id = "postMessage",
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}/messages", tag = "topics", operation_id = "postMessage",
     params(TopicPath, Once, Seen),
     request_body(content = MessageBody, example = json!({"author": "ada", "body": "hello"})),
     responses(
-        (status = 201, description = "The new message", body = Message, headers(("Location" = String, description = "The path of the message"), ("ETag" = String, description = "Its strong entity tag")), example = json!({"id": "01974c2e-8a00-7000-8000-000000000000", "topic": "news", "author": "ada", "body": "hello", "at": "2025-06-01T12:00:00.000Z"})),
-        (status = 409, description = "The idempotency key was used for another message, or its message was deleted")
-    ))]
+        (
+            status = 201, description = "The new message", body = Message,
+            headers(
+                ("Location" = String, description = "The path of the message"),
+                ("ETag" = String, description = "Its strong entity tag")
+            ),
+            example = json!({
+                "id": "01974c2e-8a00-7000-8000-000000000000", "topic": "news", "author": "ada",
+                "body": "hello", "at": "2025-06-01T12:00:00.000Z"
+            })
+        ),
+        (
+            status = 409,
+            description = "The idempotency key was used for another message, or its message was \
+                deleted"
+        )
+    )
+)]
 pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest) -> Answer {
     let topic = Topic::new(topic)?;
     let key = request.idempotency_key()?;
@@ -86,9 +102,13 @@ pub(super) struct MessagesQuery {
 /// List the messages of a topic
 ///
 /// The order is the same on every node.
-#[utoipa::path(get, path = "/v1/topics/{topic}/messages", tag = "topics", operation_id = "listMessages",
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/messages", tag = "topics", operation_id = "listMessages",
     params(TopicPath, MessagesQuery, Seen),
-    responses((status = 200, description = "A page of messages, in the given order", body = Page<Message>)))]
+    responses((
+        status = 200, description = "A page of messages, in the given order", body = Page<Message>
+    ))
+)]
 pub(super) async fn list(
     PathOf(topic): PathOf<String>,
     request: ApiRequest<MessagesQuery>,
@@ -123,9 +143,20 @@ pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
 }
 
 /// Get a message
-#[utoipa::path(get, path = "/v1/topics/{topic}/messages/{id}", tag = "topics", operation_id = "getMessage",
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/messages/{id}", tag = "topics", operation_id = "getMessage",
     params(TopicPath, MessagePath, Conditional, Seen),
-    responses((status = 200, description = "The message", body = Message, example = json!({"id": "01974c2e-8a00-7000-8000-000000000000", "topic": "news", "author": "ada", "body": "hello", "at": "2025-06-01T12:00:00.000Z"})), (status = 404, description = "")))]
+    responses(
+        (
+            status = 200, description = "The message", body = Message,
+            example = json!({
+                "id": "01974c2e-8a00-7000-8000-000000000000", "topic": "news", "author": "ada",
+                "body": "hello", "at": "2025-06-01T12:00:00.000Z"
+            })
+        ),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
@@ -138,9 +169,15 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
 }
 
 /// Delete a message
-#[utoipa::path(delete, path = "/v1/topics/{topic}/messages/{id}", tag = "topics", operation_id = "deleteMessage",
+#[utoipa::path(
+    delete, path = "/v1/topics/{topic}/messages/{id}", tag = "topics",
+    operation_id = "deleteMessage",
     params(TopicPath, MessagePath, Conditional, Seen),
-    responses((status = 204, description = "The message is deleted"), (status = 404, description = "")))]
+    responses(
+        (status = 204, description = "The message is deleted"),
+        (status = 404, description = "")
+    )
+)]
 pub(super) async fn delete(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;

@@ -17,8 +17,13 @@ use crate::http::{
 use crate::service::HealthCheck;
 
 /// Check whether the process answers
-#[utoipa::path(get, path = "/ping", tag = "health", operation_id = "ping",
-    responses((status = 200, description = "`pong`", body = String, content_type = "text/plain; charset=utf-8")))]
+#[utoipa::path(
+    get, path = "/ping", tag = "health", operation_id = "ping",
+    responses((
+        status = 200, description = "`pong`", body = String,
+        content_type = "text/plain; charset=utf-8"
+    ))
+)]
 #[allow(clippy::unused_async, reason = "handlers are async")]
 pub(in crate::http) async fn ping() -> &'static str {
     "pong"
@@ -27,8 +32,13 @@ pub(in crate::http) async fn ping() -> &'static str {
 /// Check whether the process is live
 ///
 /// The process answers, and its store has not stopped.
-#[utoipa::path(get, path = "/healthz", tag = "health", operation_id = "getHealth",
-    responses((status = 200, description = "The process is live", body = Health, example = json!({"status": "ok", "checks": {"store": {"ok": true, "reason": null}}}))))]
+#[utoipa::path(
+    get, path = "/healthz", tag = "health", operation_id = "getHealth",
+    responses((
+        status = 200, description = "The process is live", body = Health,
+        example = json!({"status": "ok", "checks": {"store": {"ok": true, "reason": null}}})
+    ))
+)]
 #[allow(clippy::unused_async, reason = "handlers are async")]
 pub(in crate::http) async fn live(
     State(state): State<Arc<HttpState>>,
@@ -40,8 +50,13 @@ pub(in crate::http) async fn live(
 ///
 /// A node is ready if its store reads and writes, it has caught up since its start, its clock is right, and
 /// it is neither stopping nor leaving the cluster.
-#[utoipa::path(get, path = "/readyz", tag = "health", operation_id = "getReadiness",
-    responses((status = 200, description = "The node is ready", body = Health, example = json!({"status": "ready", "checks": {"clock": {"ok": true, "reason": null}}}))))]
+#[utoipa::path(
+    get, path = "/readyz", tag = "health", operation_id = "getReadiness",
+    responses((
+        status = 200, description = "The node is ready", body = Health,
+        example = json!({"status": "ready", "checks": {"clock": {"ok": true, "reason": null}}})
+    ))
+)]
 #[allow(clippy::unused_async, reason = "handlers are async")]
 pub(in crate::http) async fn ready(
     State(state): State<Arc<HttpState>>,

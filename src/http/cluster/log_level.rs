@@ -9,8 +9,13 @@ use crate::http::request::{
 };
 
 /// Get the log level
-#[utoipa::path(get, path = "/v1/admin/log-level", tag = "cluster", operation_id = "getLogLevel",
-    responses((status = 200, description = "The log level, or levels by module", body = LogLevel), (status = 409, description = "The log of this process is not managed by Grapevine")))]
+#[utoipa::path(
+    get, path = "/v1/admin/log-level", tag = "cluster", operation_id = "getLogLevel",
+    responses(
+        (status = 200, description = "The log level, or levels by module", body = LogLevel),
+        (status = 409, description = "The log of this process is not managed by Grapevine")
+    )
+)]
 pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
     json(StatusCode::OK, &request.state.log_level(&request.caller)?)
 }
@@ -18,9 +23,14 @@ pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
 /// Set the log level
 ///
 /// The level is valid until the next restart. `null` restores the level with which the node started.
-#[utoipa::path(put, path = "/v1/admin/log-level", tag = "cluster", operation_id = "setLogLevel",
+#[utoipa::path(
+    put, path = "/v1/admin/log-level", tag = "cluster", operation_id = "setLogLevel",
     request_body(content = LogLevel, example = json!({"level": null})),
-    responses((status = 200, description = "The log level, or levels by module", body = LogLevel), (status = 409, description = "The log of this process is not managed by Grapevine")))]
+    responses(
+        (status = 200, description = "The log level, or levels by module", body = LogLevel),
+        (status = 409, description = "The log of this process is not managed by Grapevine")
+    )
+)]
 pub(in crate::http) async fn put(mut request: ApiRequest) -> Answer {
     let level: LogLevel = request.json().await?;
     let level = request.state.set_log_level(&request.caller, &level)?;

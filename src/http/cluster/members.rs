@@ -30,8 +30,12 @@ const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
 /// Show the state of the cluster
 ///
 /// The answer has this node, the other members with their lag, and all known problems.
-#[utoipa::path(get, path = "/v1/cluster", tag = "cluster", operation_id = "getCluster",
-    responses((status = 200, description = "The cluster as this node sees it", body = ClusterStatus)))]
+#[utoipa::path(
+    get, path = "/v1/cluster", tag = "cluster", operation_id = "getCluster",
+    responses((
+        status = 200, description = "The cluster as this node sees it", body = ClusterStatus
+    ))
+)]
 pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
     json(
         StatusCode::OK,
@@ -50,9 +54,17 @@ pub(in crate::http) struct ConvergenceQuery {
 }
 
 /// Check whether all live members agree
-#[utoipa::path(get, path = "/v1/cluster/convergence", tag = "cluster", operation_id = "getConvergence",
+#[utoipa::path(
+    get, path = "/v1/cluster/convergence", tag = "cluster", operation_id = "getConvergence",
     params(ConvergenceQuery),
-    responses((status = 200, description = "All live members agree", body = Converged, example = json!({"converged": true})), (status = 504, description = "`disagreeing` lists the members that do not agree")))]
+    responses(
+        (
+            status = 200, description = "All live members agree", body = Converged,
+            example = json!({"converged": true})
+        ),
+        (status = 504, description = "`disagreeing` lists the members that do not agree")
+    )
+)]
 pub(in crate::http) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> Answer {
     let wait = request.query.wait.at_most(MAX_CONVERGENCE_WAIT)?;
     let disagreeing = request
@@ -73,9 +85,19 @@ pub(in crate::http) async fn convergence(request: ApiRequest<ConvergenceQuery>) 
 /// Remove a lost member
 ///
 /// Use this for a member that will not come back.
-#[utoipa::path(delete, path = "/v1/cluster/members/{id}", tag = "cluster", operation_id = "forgetMember",
-    params(("id" = String, Path, description = "The replica id of the member", example = "01974c2e-8a00-7000-8000-00000000000a", pattern = "^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$")),
-    responses((status = 204, description = "The member is removed"), (status = 404, description = "There is no such member"), (status = 409, description = "The member is alive")))]
+#[utoipa::path(
+    delete, path = "/v1/cluster/members/{id}", tag = "cluster", operation_id = "forgetMember",
+    params((
+        "id" = String, Path, description = "The replica id of the member",
+        example = "01974c2e-8a00-7000-8000-00000000000a",
+        pattern = "^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$"
+    )),
+    responses(
+        (status = 204, description = "The member is removed"),
+        (status = 404, description = "There is no such member"),
+        (status = 409, description = "The member is alive")
+    )
+)]
 pub(in crate::http) async fn forget(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
@@ -104,10 +126,22 @@ pub(in crate::http) struct LeaveQuery {
 ///
 /// The node stops taking writes, waits until the live members hold all its data, and removes itself from the
 /// member list. It still answers reads until it is stopped. After a restart it joins again.
-#[utoipa::path(post, path = "/v1/cluster/leave", tag = "cluster", operation_id = "leaveCluster",
+#[utoipa::path(
+    post, path = "/v1/cluster/leave", tag = "cluster", operation_id = "leaveCluster",
     params(LeaveQuery),
     request_body(content = Option<Nothing>),
-    responses((status = 200, description = "The node has left", body = Left, example = json!({"left": true})), (status = 409, description = "No other member is alive, or the node is already leaving"), (status = 504, description = "Some live members still lack data; the node stays in the cluster")))]
+    responses(
+        (
+            status = 200, description = "The node has left", body = Left,
+            example = json!({"left": true})
+        ),
+        (status = 409, description = "No other member is alive, or the node is already leaving"),
+        (
+            status = 504,
+            description = "Some live members still lack data; the node stays in the cluster"
+        )
+    )
+)]
 pub(in crate::http) async fn leave(mut request: ApiRequest<LeaveQuery>) -> Answer {
     let wait = request.query.wait.at_most(MAX_LEAVE_WAIT)?;
     let Nothing {} = request.json_or_default().await?;

@@ -13,8 +13,13 @@ use crate::http::{
 use crate::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_process, real};
 
 /// Get the metrics of this node
-#[utoipa::path(get, path = "/metrics", tag = "health", operation_id = "getMetrics",
-    responses((status = 200, description = "The metrics, in the Prometheus text format", body = String, content_type = "text/plain; version=0.0.4; charset=utf-8")))]
+#[utoipa::path(
+    get, path = "/metrics", tag = "health", operation_id = "getMetrics",
+    responses((
+        status = 200, description = "The metrics, in the Prometheus text format", body = String,
+        content_type = "text/plain; version=0.0.4; charset=utf-8"
+    ))
+)]
 pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
     let mut out = Exposition::default();
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];

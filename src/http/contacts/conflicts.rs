@@ -24,8 +24,11 @@ use crate::{
 /// List the conflicts of all contacts
 ///
 /// The order is that of the contact ids.
-#[utoipa::path(get, path = "/v1/conflicts", tag = "conflicts", operation_id = "listAllConflicts", params(PageQuery, Seen),
-    responses((status = 200, description = "A page", body = Page<Conflict>)))]
+#[utoipa::path(
+    get, path = "/v1/conflicts", tag = "conflicts", operation_id = "listAllConflicts",
+    params(PageQuery, Seen),
+    responses((status = 200, description = "A page", body = Page<Conflict>))
+)]
 pub(in crate::http) async fn list_all(request: ApiRequest<PageQuery>) -> Answer {
     answer(request, ListKind::Conflicts, None).await
 }
@@ -33,9 +36,14 @@ pub(in crate::http) async fn list_all(request: ApiRequest<PageQuery>) -> Answer 
 /// List the conflicts of a contact
 ///
 /// A conflict is a value that lost a merge and that the writer of the winning value had not seen.
-#[utoipa::path(get, path = "/v1/contacts/{id}/conflicts", tag = "conflicts", operation_id = "listConflicts",
+#[utoipa::path(
+    get, path = "/v1/contacts/{id}/conflicts", tag = "conflicts", operation_id = "listConflicts",
     params(ContactPath, PageQuery, Seen),
-    responses((status = 200, description = "A page", body = Page<Conflict>), (status = 404, description = "")))]
+    responses(
+        (status = 200, description = "A page", body = Page<Conflict>),
+        (status = 404, description = "")
+    )
+)]
 pub(in crate::http) async fn list(
     PathOf(id): PathOf<String>,
     request: ApiRequest<PageQuery>,
@@ -58,10 +66,19 @@ async fn answer(
 }
 
 /// Show the conflicting value in place of the current one
-#[utoipa::path(post, path = "/v1/contacts/{id}/conflicts/{conflict}/choose", tag = "conflicts", operation_id = "chooseConflict",
+#[utoipa::path(
+    post, path = "/v1/contacts/{id}/conflicts/{conflict}/choose", tag = "conflicts",
+    operation_id = "chooseConflict",
     params(ContactPath, ConflictPathParameter, Conditional, Seen),
     request_body(content = Option<Nothing>),
-    responses((status = 200, description = "The changed contact", body = Contact), (status = 404, description = "The contact has no such conflict, or the conflict is already settled")))]
+    responses(
+        (status = 200, description = "The changed contact", body = Contact),
+        (
+            status = 404,
+            description = "The contact has no such conflict, or the conflict is already settled"
+        )
+    )
+)]
 pub(in crate::http) async fn choose(
     PathOf((id, conflict)): PathOf<(String, String)>,
     request: ApiRequest,
@@ -73,10 +90,19 @@ pub(in crate::http) async fn choose(
 /// Dismiss a conflict
 ///
 /// The current value stays.
-#[utoipa::path(post, path = "/v1/contacts/{id}/conflicts/{conflict}/dismiss", tag = "conflicts", operation_id = "dismissConflict",
+#[utoipa::path(
+    post, path = "/v1/contacts/{id}/conflicts/{conflict}/dismiss", tag = "conflicts",
+    operation_id = "dismissConflict",
     params(ContactPath, ConflictPathParameter, Conditional, Seen),
     request_body(content = Option<Nothing>),
-    responses((status = 200, description = "The changed contact", body = Contact), (status = 404, description = "The contact has no such conflict, or the conflict is already settled")))]
+    responses(
+        (status = 200, description = "The changed contact", body = Contact),
+        (
+            status = 404,
+            description = "The contact has no such conflict, or the conflict is already settled"
+        )
+    )
+)]
 pub(in crate::http) async fn dismiss(
     PathOf((id, conflict)): PathOf<(String, String)>,
     request: ApiRequest,

@@ -1,5 +1,6 @@
 //! `/v1/contacts`: creates, reads, changes and removes contacts.
 
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::{
@@ -21,22 +22,26 @@ use crate::{
 /// Create a contact
 ///
 /// The server chooses the id.
-#[utoipa::path(post, path = "/v1/contacts", tag = "contacts", operation_id = "createContact",
+#[utoipa::path(
+    post, path = "/v1/contacts", tag = "contacts", operation_id = "createContact",
     params(Once, Seen),
-    request_body(content = ContactBody, example = json!({"name": "Ada Lovelace", "name_parts": {"family": "Lovelace", "given": "Ada"}, "phones": [{"label": "mobile", "number": "+44 20 7946 0000"}],
-            "emails": [{"label": "work", "address": "ada@example.org"}], "urls": [{"label": "blog", "url": "ada.example.org/notes"}],
-            "addresses": [{"label": "home", "street": "12 St James's Square", "locality": "London", "country": "United Kingdom"}], "organization": "Analytical Engines",
-            "birthday": "1815-12-10", "groups": ["friends"]})),
+    request_body(content = ContactBody, example = json!(example_body())),
     responses(
-        (status = 201, description = "The contact is created", body = Contact, headers(("Location" = String, description = "The path of the contact"), ("ETag" = String, description = "The strong entity tag of the contact")), example = json!({"id": "ada", "name": "Ada Lovelace", "name_parts": {"family": "Lovelace", "given": "Ada", "additional": null, "prefix": null, "suffix": null}, "phones": [{"id": "a1", "label": "mobile", "number": "+44 20 7946 0000"}],
-            "emails": [{"id": "e1", "label": "work", "address": "ada@example.org"}], "urls": [{"id": "u1", "label": "blog", "url": "ada.example.org/notes"}],
-            "addresses": [{"id": "h1", "label": "home", "street": "12 St James's Square", "locality": "London", "region": null, "postal_code": null,
-            "country": "United Kingdom", "po_box": null, "extended": null}], "organization": "Analytical Engines",
-            "title": "Countess", "birthday": "1815-12-10", "address": null, "note": null, "groups": ["friends"], "photo": null,
-            "created_at": "2025-06-01T12:00:00.000Z", "updated_at": "2025-06-01T12:00:00.000Z", "version": "BAENcpebezQB", "revived": false,
-            "conflicts": 0, "vcard": []})),
-        (status = 409, description = "The idempotency key was used for another request, or the contact that it created was deleted")
-    ))]
+        (
+            status = 201, description = "The contact is created", body = Contact,
+            headers(
+                ("Location" = String, description = "The path of the contact"),
+                ("ETag" = String, description = "The strong entity tag of the contact")
+            ),
+            example = json!(example_contact())
+        ),
+        (
+            status = 409,
+            description = "The idempotency key was used for another request, or the contact that \
+                it created was deleted"
+        )
+    )
+)]
 pub(in crate::http) async fn create(mut request: ApiRequest) -> Answer {
     let made = request.idempotency_key()?;
     let made = made.map(|key| idempotency::derived_id(Collection::Contacts, key));
@@ -53,15 +58,17 @@ pub(in crate::http) async fn create(mut request: ApiRequest) -> Answer {
 }
 
 /// Get a contact
-#[utoipa::path(get, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "getContact",
+#[utoipa::path(
+    get, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "getContact",
     params(ContactPath, Conditional, Seen),
-    responses((status = 200, description = "The contact", body = Contact, example = json!({"id": "ada", "name": "Ada Lovelace", "name_parts": {"family": "Lovelace", "given": "Ada", "additional": null, "prefix": null, "suffix": null}, "phones": [{"id": "a1", "label": "mobile", "number": "+44 20 7946 0000"}],
-            "emails": [{"id": "e1", "label": "work", "address": "ada@example.org"}], "urls": [{"id": "u1", "label": "blog", "url": "ada.example.org/notes"}],
-            "addresses": [{"id": "h1", "label": "home", "street": "12 St James's Square", "locality": "London", "region": null, "postal_code": null,
-            "country": "United Kingdom", "po_box": null, "extended": null}], "organization": "Analytical Engines",
-            "title": "Countess", "birthday": "1815-12-10", "address": null, "note": null, "groups": ["friends"], "photo": null,
-            "created_at": "2025-06-01T12:00:00.000Z", "updated_at": "2025-06-01T12:00:00.000Z", "version": "BAENcpebezQB", "revived": false,
-            "conflicts": 0, "vcard": []})), (status = 404, description = "")))]
+    responses(
+        (
+            status = 200, description = "The contact", body = Contact,
+            example = json!(example_contact())
+        ),
+        (status = 404, description = "")
+    )
+)]
 pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
@@ -72,13 +79,15 @@ pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest
 /// Replace or create a contact
 ///
 /// Phone numbers and other entries keep their ids. The photo, and the data kept from an imported vCard, stay.
-#[utoipa::path(put, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "putContact",
+#[utoipa::path(
+    put, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "putContact",
     params(ContactPath, Conditional, Seen),
-    request_body(content = ContactBody, example = json!({"name": "Ada Lovelace", "name_parts": {"family": "Lovelace", "given": "Ada"}, "phones": [{"label": "mobile", "number": "+44 20 7946 0000"}],
-            "emails": [{"label": "work", "address": "ada@example.org"}], "urls": [{"label": "blog", "url": "ada.example.org/notes"}],
-            "addresses": [{"label": "home", "street": "12 St James's Square", "locality": "London", "country": "United Kingdom"}], "organization": "Analytical Engines",
-            "birthday": "1815-12-10", "groups": ["friends"]})),
-    responses((status = 200, description = "The contact is updated", body = Contact), (status = 201, description = "The contact is created", body = Contact)))]
+    request_body(content = ContactBody, example = json!(example_body())),
+    responses(
+        (status = 200, description = "The contact is updated", body = Contact),
+        (status = 201, description = "The contact is created", body = Contact)
+    )
+)]
 pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
@@ -92,10 +101,32 @@ pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiReq
 /// The body is a merge patch (RFC 7396). If two nodes change different fields, both changes stay.
 /// Send `"photo": null` to remove the photo. An array replaces a whole list, such as `phones`.
 /// An object adds, changes or removes single entries by their ids.
-#[utoipa::path(patch, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "patchContact",
+#[utoipa::path(
+    patch, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "patchContact",
     params(ContactPath, Conditional, Seen),
-    request_body(content((ContactBody = "application/json", example = json!({"note": "met in London", "title": null, "phones": {"boat": {"number": "+44 20 7946 0002"}}})), (ContactBody = "application/merge-patch+json", example = json!({"note": "met in London", "title": null, "phones": {"boat": {"number": "+44 20 7946 0002"}}})))),
-    responses((status = 200, description = "The contact is updated", body = Contact), (status = 404, description = "")))]
+    request_body(
+        content(
+            (
+                ContactBody = "application/json",
+                example = json!({
+                    "note": "met in London", "title": null,
+                    "phones": {"boat": {"number": "+44 20 7946 0002"}}
+                })
+            ),
+            (
+                ContactBody = "application/merge-patch+json",
+                example = json!({
+                    "note": "met in London", "title": null,
+                    "phones": {"boat": {"number": "+44 20 7946 0002"}}
+                })
+            )
+        )
+    ),
+    responses(
+        (status = 200, description = "The contact is updated", body = Contact),
+        (status = 404, description = "")
+    )
+)]
 pub(in crate::http) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
@@ -109,9 +140,14 @@ pub(in crate::http) async fn patch(PathOf(id): PathOf<String>, mut request: ApiR
 ///
 /// An edit on another node that this node has not seen brings the contact back; its field `revived` is then
 /// true.
-#[utoipa::path(delete, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "deleteContact",
+#[utoipa::path(
+    delete, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "deleteContact",
     params(ContactPath, Conditional, Seen),
-    responses((status = 204, description = "The contact is removed"), (status = 404, description = "")))]
+    responses(
+        (status = 204, description = "The contact is removed"),
+        (status = 404, description = "")
+    )
+)]
 pub(in crate::http) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
@@ -142,4 +178,44 @@ pub(in crate::http) fn contact_id(text: &str) -> Result<EntityId, ServiceError> 
     let key = contact_key(text);
     let key = key.map_err(|error| ServiceError::malformed("id", error.to_string()))?;
     entity_id(key)
+}
+
+fn example_body() -> Value {
+    json!({
+        "name": "Ada Lovelace",
+        "name_parts": {"family": "Lovelace", "given": "Ada"},
+        "phones": [{"label": "mobile", "number": "+44 20 7946 0000"}],
+        "emails": [{"label": "work", "address": "ada@example.org"}],
+        "urls": [{"label": "blog", "url": "ada.example.org/notes"}],
+        "addresses": [{
+            "label": "home", "street": "12 St James's Square", "locality": "London",
+            "country": "United Kingdom"
+        }],
+        "organization": "Analytical Engines", "birthday": "1815-12-10",
+        "groups": ["friends"]
+    })
+}
+
+fn example_contact() -> Value {
+    json!({
+        "id": "ada", "name": "Ada Lovelace",
+        "name_parts": {
+            "family": "Lovelace", "given": "Ada", "additional": null, "prefix": null, "suffix": null
+        },
+        "phones": [{"id": "a1", "label": "mobile", "number": "+44 20 7946 0000"}],
+        "emails": [{"id": "e1", "label": "work", "address": "ada@example.org"}],
+        "urls": [{"id": "u1", "label": "blog", "url": "ada.example.org/notes"}],
+        "addresses": [{
+            "id": "h1", "label": "home", "street": "12 St James's Square", "locality": "London",
+            "region": null, "postal_code": null, "country": "United Kingdom", "po_box": null,
+            "extended": null
+        }],
+        "organization": "Analytical Engines", "title": "Countess", "birthday": "1815-12-10",
+        "address": null, "note": null,
+        "groups": ["friends"],
+        "photo": null, "created_at": "2025-06-01T12:00:00.000Z",
+        "updated_at": "2025-06-01T12:00:00.000Z", "version": "BAENcpebezQB", "revived": false,
+        "conflicts": 0,
+        "vcard": []
+    })
 }

@@ -16,9 +16,11 @@ use crate::{
 /// List possible duplicate contacts
 ///
 /// Contacts of a group share a phone number, an address or a name.
-#[utoipa::path(get, path = "/v1/contacts/duplicates", tag = "contacts", operation_id = "listDuplicates",
+#[utoipa::path(
+    get, path = "/v1/contacts/duplicates", tag = "contacts", operation_id = "listDuplicates",
     params(PageQuery, Seen),
-    responses((status = 200, description = "A page of groups", body = Page<Duplicates>)))]
+    responses((status = 200, description = "A page of groups", body = Page<Duplicates>))
+)]
 pub(in crate::http) async fn list(request: ApiRequest<PageQuery>) -> Answer {
     let query = &request.query;
     let after = query.cursor.decode(ListKind::Duplicates)?;

@@ -91,14 +91,18 @@ pub(in crate::http) struct ExportQuery {
 /// Export contacts to a file
 ///
 /// The file has vCards or CSV, in the order of the contact ids. Imported data is exported completely.
-#[utoipa::path(get, path = "/v1/contacts/export", tag = "contacts", operation_id = "exportContacts",
-    params(
-        ExportQuery,
-        Seen
-    ),
-    responses((status = 200, description = "The file, as a stream", content(
-        (String = "text/vcard; version=3.0; charset=utf-8"), (String = "text/vcard; version=4.0; charset=utf-8"),
-        (String = "text/csv; charset=utf-8; header=present")))))]
+#[utoipa::path(
+    get, path = "/v1/contacts/export", tag = "contacts", operation_id = "exportContacts",
+    params(ExportQuery, Seen),
+    responses((
+        status = 200, description = "The file, as a stream",
+        content(
+            (String = "text/vcard; version=3.0; charset=utf-8"),
+            (String = "text/vcard; version=4.0; charset=utf-8"),
+            (String = "text/csv; charset=utf-8; header=present")
+        )
+    ))
+)]
 pub(in crate::http) async fn get(request: ApiRequest<ExportQuery>) -> Answer {
     let query = &request.query;
     let format = format_of(query, request.headers())?;

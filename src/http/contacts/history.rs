@@ -37,9 +37,17 @@ pub(in crate::http) struct HistoryQuery {
 /// The list has the changes that this node received, the newest first, each with the old and new values of
 /// the fields. The settings `contact_history_versions` and `contact_history_age_s` limit it. The creation of
 /// the contact is not listed.
-#[utoipa::path(get, path = "/v1/contacts/{id}/history", tag = "contacts", operation_id = "getContactHistory",
+#[utoipa::path(
+    get, path = "/v1/contacts/{id}/history", tag = "contacts", operation_id = "getContactHistory",
     params(ContactPath, HistoryQuery, Seen),
-    responses((status = 200, description = "The changes; a page ends at 8 MiB", body = Page<ContactChange>), (status = 404, description = "There is no such contact, and this node has no history of it")))]
+    responses(
+        (
+            status = 200, description = "The changes; a page ends at 8 MiB",
+            body = Page<ContactChange>
+        ),
+        (status = 404, description = "There is no such contact, and this node has no history of it")
+    )
+)]
 pub(in crate::http) async fn history(
     PathOf(id): PathOf<String>,
     request: ApiRequest<HistoryQuery>,
@@ -57,10 +65,16 @@ pub(in crate::http) async fn history(
 ///
 /// This undoes the last change that this node received. The undo is an edit: it merges with changes of other
 /// nodes that this node has not seen. A second undo restores the change.
-#[utoipa::path(post, path = "/v1/contacts/{id}/undo", tag = "contacts", operation_id = "undoContact",
+#[utoipa::path(
+    post, path = "/v1/contacts/{id}/undo", tag = "contacts", operation_id = "undoContact",
     params(ContactPath, Conditional, Seen),
     request_body(content = Option<Nothing>),
-    responses((status = 200, description = "The contact after the undo", body = Contact), (status = 204, description = "The contact is removed again"), (status = 404, description = "This node has no change to undo")))]
+    responses(
+        (status = 200, description = "The contact after the undo", body = Contact),
+        (status = 204, description = "The contact is removed again"),
+        (status = 404, description = "This node has no change to undo")
+    )
+)]
 pub(in crate::http) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     change_without_body(request, &id, ContactCommand::Undo).await
 }
@@ -69,10 +83,18 @@ pub(in crate::http) async fn undo(PathOf(id): PathOf<String>, request: ApiReques
 ///
 /// The contact comes back as it was when it was removed. This works on any node that still holds it or has
 /// its history.
-#[utoipa::path(post, path = "/v1/contacts/{id}/restore", tag = "contacts", operation_id = "restoreContact",
+#[utoipa::path(
+    post, path = "/v1/contacts/{id}/restore", tag = "contacts", operation_id = "restoreContact",
     params(ContactPath, Conditional, Seen),
     request_body(content = Option<Nothing>),
-    responses((status = 200, description = "The contact; one that was not removed stays unchanged", body = Contact), (status = 404, description = "This node neither holds the contact nor has a history of it")))]
+    responses(
+        (
+            status = 200, description = "The contact; one that was not removed stays unchanged",
+            body = Contact
+        ),
+        (status = 404, description = "This node neither holds the contact nor has a history of it")
+    )
+)]
 pub(in crate::http) async fn restore(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     change_without_body(request, &id, ContactCommand::Restore).await
 }

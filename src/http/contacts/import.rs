@@ -56,13 +56,33 @@ pub(in crate::http) struct ImportQuery {
 ///
 /// A second import of the same file changes nothing, on any node. With `Accept: application/x-ndjson`, the
 /// answer has one line for each card as soon as it is imported.
-#[utoipa::path(post, path = "/v1/contacts/import", tag = "contacts", operation_id = "importContacts",
+#[utoipa::path(
+    post, path = "/v1/contacts/import", tag = "contacts", operation_id = "importContacts",
     params(ImportQuery, Seen),
-    request_body(content(
-        (String = "text/vcard", example = json!("BEGIN:VCARD\r\nVERSION:4.0\r\nUID:urn:uuid:2f6e0a3c-5f6b-4f0e-9d52-2a8f0c1b7e11\r\nFN:Grace Hopper\r\nTEL:+1 202 555 0100\r\nEND:VCARD\r\n")),
-        (String = "text/csv", example = json!("Name,E-mail,Phone\r\nGrace Hopper,grace@example.org,+1 202 555 0100\r\n")),
-    ), description = "vCards (2.1, 3.0 or 4.0), one after another, or CSV rows under a header"),
-    responses((status = 200, description = "The result of each card", body = ImportReport), (status = 415, description = ""), (status = 422, description = "")))]
+    request_body(
+        content(
+            (
+                String = "text/vcard",
+                example = json!(
+                    "BEGIN:VCARD\r\nVERSION:4.0\r\n\
+                        UID:urn:uuid:2f6e0a3c-5f6b-4f0e-9d52-2a8f0c1b7e11\r\nFN:Grace Hopper\r\nTEL:+1 202 555 0100\r\nEND:VCARD\r\n"
+                )
+            ),
+            (
+                String = "text/csv",
+                example = json!(
+                    "Name,E-mail,Phone\r\nGrace Hopper,grace@example.org,+1 202 555 0100\r\n"
+                )
+            )
+        ),
+        description = "vCards (2.1, 3.0 or 4.0), one after another, or CSV rows under a header"
+    ),
+    responses(
+        (status = 200, description = "The result of each card", body = ImportReport),
+        (status = 415, description = ""),
+        (status = 422, description = "")
+    )
+)]
 pub(in crate::http) async fn import(mut request: ApiRequest<ImportQuery>) -> Answer {
     let query = &request.query;
     let format = format_of(request.headers(), query.map.as_deref())?;

@@ -83,11 +83,14 @@ pub(in crate::http) struct ContactsQuery {
 ///
 /// Without a search, the list is sorted by name, in the order of the reader's language. A search finds the
 /// beginnings of words and numbers, and ignores case and accents.
-#[utoipa::path(get, path = "/v1/contacts", tag = "contacts", operation_id = "listContacts",
-    params(
-        ContactsQuery, Seen
-    ),
-    responses((status = 200, description = "A page of contacts, with the requested fields", body = Page<Value>)))]
+#[utoipa::path(
+    get, path = "/v1/contacts", tag = "contacts", operation_id = "listContacts",
+    params(ContactsQuery, Seen),
+    responses((
+        status = 200, description = "A page of contacts, with the requested fields",
+        body = Page<Value>
+    ))
+)]
 pub(in crate::http) async fn list(request: ApiRequest<ContactsQuery>) -> Answer {
     let query = &request.query;
     let fields = query.fields.as_deref().map(read_fields).transpose()?;

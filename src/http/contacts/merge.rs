@@ -15,10 +15,23 @@ use crate::{
 /// Merge another contact into this one
 ///
 /// The other contact is removed, on all nodes.
-#[utoipa::path(post, path = "/v1/contacts/{id}/merge/{other}", tag = "contacts", operation_id = "mergeContact",
-    params(ContactPath, ("other" = String, Path, description = "The contact to merge into this one; it is removed", example = "ada-2", min_length = 1, max_length = 128, pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@-]*$"), Conditional, Seen),
+#[utoipa::path(
+    post, path = "/v1/contacts/{id}/merge/{other}", tag = "contacts", operation_id = "mergeContact",
+    params(
+        ContactPath,
+        (
+            "other" = String, Path,
+            description = "The contact to merge into this one; it is removed", example = "ada-2",
+            min_length = 1, max_length = 128, pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@-]*$"
+        ),
+        Conditional, Seen
+    ),
     request_body(content = Option<Nothing>),
-    responses((status = 200, description = "The merged contact", body = Contact), (status = 404, description = "")))]
+    responses(
+        (status = 200, description = "The merged contact", body = Contact),
+        (status = 404, description = "")
+    )
+)]
 pub(in crate::http) async fn post(
     PathOf((id, other)): PathOf<(String, String)>,
     mut request: ApiRequest,

@@ -30,10 +30,23 @@ use crate::{
 ///
 /// An imported vCard may name a photo at another address. Then the answer is a problem with its `uri`; the
 /// node does not fetch it.
-#[utoipa::path(get, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "getPhoto",
+#[utoipa::path(
+    get, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "getPhoto",
     params(ContactPath, Conditional, Seen),
-    responses((status = 200, description = "The photo, with its media type, or `application/octet-stream` if the type is unknown", content(("*/*"))),
-        (status = 404, description = "The contact has no photo, or the photo is at another address (`uri`) or cannot be read")))]
+    responses(
+        (
+            status = 200,
+            description = "The photo, with its media type, or `application/octet-stream` if the \
+                type is unknown",
+            content(("*/*"))
+        ),
+        (
+            status = 404,
+            description = "The contact has no photo, or the photo is at another address (`uri`) or \
+                cannot be read"
+        )
+    )
+)]
 pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
@@ -67,16 +80,32 @@ pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest
 /// The body is the image, at most 393,024 bytes. The node does not check that it is an image, and drops the
 /// parameters of the media type. If two clients set a photo at the same time on different nodes, one photo is
 /// shown and the other is a conflict.
-#[utoipa::path(put, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "putPhoto",
+#[utoipa::path(
+    put, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "putPhoto",
     params(ContactPath, Conditional, Seen),
-    request_body(content(("image/*"), (String = "image/x-portable-bitmap", example = json!("P1\n2 2\n1 0\n0 1\n")))),
+    request_body(
+        content(
+            ("image/*"),
+            (String = "image/x-portable-bitmap", example = json!("P1\n2 2\n1 0\n0 1\n"))
+        )
+    ),
     responses(
-        (status = 200, description = "The photo is replaced", body = Photo, example = json!({"media_type": "image/png", "bytes": 31415, "href": "/v1/contacts/ada/photo"})),
+        (
+            status = 200, description = "The photo is replaced", body = Photo,
+            example = json!({
+                "media_type": "image/png", "bytes": 31415, "href": "/v1/contacts/ada/photo"
+            })
+        ),
         (status = 201, description = "The photo is added", body = Photo),
         (status = 404, description = ""),
         (status = 415, description = "The content type is not an image type"),
-        (status = 422, description = "The contact would be too large, together with the data kept from an imported vCard")
-    ))]
+        (
+            status = 422,
+            description = "The contact would be too large, together with the data kept from an \
+                imported vCard"
+        )
+    )
+)]
 pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
@@ -91,9 +120,14 @@ pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiReq
 /// Remove the photo of a contact
 ///
 /// If an imported vCard had several photos, all are removed.
-#[utoipa::path(delete, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "deletePhoto",
+#[utoipa::path(
+    delete, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "deletePhoto",
     params(ContactPath, Conditional, Seen),
-    responses((status = 204, description = "The photo is removed"), (status = 404, description = "")))]
+    responses(
+        (status = 204, description = "The photo is removed"),
+        (status = 404, description = "")
+    )
+)]
 pub(in crate::http) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;

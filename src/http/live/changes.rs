@@ -41,9 +41,18 @@ pub(in crate::http) struct ChangesQuery {
 ///
 /// The list has contacts, counters, key-values, maps and members of sets, and also deletions. A token is valid for
 /// seven days, on every node, for the same `collection` and `prefix`.
-#[utoipa::path(get, path = "/v1/changes", tag = "offline", operation_id = "getChanges",
+#[utoipa::path(
+    get, path = "/v1/changes", tag = "offline", operation_id = "getChanges",
     params(ChangesQuery, Seen),
-    responses((status = 200, description = "A page; if `next` is not null, request the next page with it as `since`", body = ChangesPage), (status = 410, description = "The token is too old: start again without it")))]
+    responses(
+        (
+            status = 200,
+            description = "A page; if `next` is not null, request the next page with it as `since`",
+            body = ChangesPage
+        ),
+        (status = 410, description = "The token is too old: start again without it")
+    )
+)]
 pub(in crate::http) async fn get(request: ApiRequest<ChangesQuery>) -> Answer {
     let query = &request.query;
     let since = read_position("since", query.since.as_deref())?;

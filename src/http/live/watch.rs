@@ -54,9 +54,16 @@ pub(in crate::http) struct StreamQuery {
 /// Stream the messages of a topic
 ///
 /// Sends each message that this node receives, from clients and from other nodes.
-#[utoipa::path(get, path = "/v1/topics/{topic}/stream", tag = "live", operation_id = "streamTopic",
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/stream", tag = "live", operation_id = "streamTopic",
     params(TopicPath, StreamQuery, LastEvent),
-    responses((status = 200, description = "Server-sent events: `message` for each message, and `overflow` before the node disconnects a client that reads too slowly", body = String, content_type = "text/event-stream")))]
+    responses((
+        status = 200,
+        description = "Server-sent events: `message` for each message, and `overflow` before the \
+            node disconnects a client that reads too slowly",
+        body = String, content_type = "text/event-stream"
+    ))
+)]
 pub(in crate::http) async fn stream(
     PathOf(topic): PathOf<String>,
     request: ApiRequest<StreamQuery>,
@@ -97,9 +104,20 @@ pub(in crate::http) struct WatchQuery {
 /// Stream all changes
 ///
 /// As server-sent events, or as a WebSocket if the client asks for one.
-#[utoipa::path(get, path = "/v1/watch", tag = "live", operation_id = "watch",
+#[utoipa::path(
+    get, path = "/v1/watch", tag = "live", operation_id = "watch",
     params(WatchQuery, LastEvent),
-    responses((status = 101, description = "A WebSocket. Each change is a text message"), (status = 200, description = "Server-sent events: `change` with `collection`, `key`, `deleted` and `value`, and `overflow` before the node disconnects a client that reads too slowly", body = String, content_type = "text/event-stream"), (status = 410, description = "")))]
+    responses(
+        (status = 101, description = "A WebSocket. Each change is a text message"),
+        (
+            status = 200,
+            description = "Server-sent events: `change` with `collection`, `key`, `deleted` and \
+                `value`, and `overflow` before the node disconnects a client that reads too slowly",
+            body = String, content_type = "text/event-stream"
+        ),
+        (status = 410, description = "")
+    )
+)]
 pub(in crate::http) async fn watch(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
     request: ApiRequest<WatchQuery>,

@@ -21,8 +21,10 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
 /// Read this API description as a web page
 ///
 /// The page can send requests to this node, and works without a network.
-#[utoipa::path(get, path = "/docs", tag = "description", operation_id = "getDocs",
-    responses((status = 200, description = "The page", body = String, content_type = "text/html")))]
+#[utoipa::path(
+    get, path = "/docs", tag = "description", operation_id = "getDocs",
+    responses((status = 200, description = "The page", body = String, content_type = "text/html"))
+)]
 #[allow(clippy::unused_async, reason = "handlers are async")]
 pub(in crate::http) async fn get() -> Answer {
     file(INDEX)
