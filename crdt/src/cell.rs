@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CausalContext, Dot, KeyedCount, Timestamp, raw_bytes};
+use crate::{CausalContext, Dot, KeyedCount, Part, Timestamp, raw_bytes};
 
 /// The rank of a cell in its field. The field decides what it measures: a hybrid logical time (registers and
 /// attributes), a count (slots, baselines and requests of counters) or a `seq` (removals and clearings).
@@ -58,6 +58,20 @@ pub enum Value {
     Counted,
     /// What a request counted. The rank is the sum of the replica's slot afterwards.
     Request(KeyedCount),
+    /// A value, a slot or other state of an [`OrMap`](crate::OrMap).
+    Part(Part),
+}
+
+impl Value {
+    /// Returns the approximate size of the data in it, in bytes. It is 0 for all kinds of deletions.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) => bytes.len(),
+            Self::Part(part) => part.size(),
+            Self::Tombstone | Self::Dots(_) | Self::Counted | Self::Request(_) => 0,
+        }
+    }
 }
 
 /// One write to one field. It merges as a whole or not at all.
@@ -83,7 +97,8 @@ pub struct Cell {
     /// The write that the cell belongs to.
     pub dot: Dot,
     /// The writes to this field that the writer had seen, everything that those had seen, and the removals of
-    /// the entity that the writer knew. Only attributes have it.
+    /// the entity that the writer knew. Only attributes have it, and a tombstone that cancels
+    /// one value of a register.
     pub seen: CausalContext,
     /// The written value.
     pub value: Value,
@@ -97,8 +112,20 @@ impl Cell {
         (self.rank, self.dot) > (other.rank, other.dot)
     }
 
+    /// Returns the position of the cell in the order of a register. A tombstone that cancels one
+    /// value comes right after that value, so it wins and loses against the same other cells.
+    pub(crate) fn register_order(&self) -> (Rank, Dot, bool, Dot) {
+        let cancelled = self.seen.iter().next();
+        (
+            self.rank,
+            cancelled.unwrap_or(self.dot),
+            cancelled.is_some(),
+            self.dot,
+        )
+    }
+
     /// Returns true for a marker: a tombstone of rank 0, below every edit, that only remembers which
-    /// conflicts of an attribute were trimmed. Code that writes cells again under other dots must leave
+    /// cells of an attribute were removed. Code that writes cells again under other dots must leave
     /// markers out or keep them at rank 0. With a real time, a marker would delete the visible value.
     #[must_use]
     pub fn is_marker(&self) -> bool {
@@ -110,6 +137,7 @@ impl Cell {
     pub fn bytes(&self) -> Option<&[u8]> {
         match &self.value {
             Value::Bytes(bytes) => Some(bytes),
+            Value::Part(part) => part.bytes(),
             Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) => None,
         }
     }

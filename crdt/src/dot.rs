@@ -57,6 +57,24 @@ impl fmt::Debug for ReplicaId {
     }
 }
 
+/// The last 48 bits of a replica id. They are random, so the incarnations of a cluster have
+/// different ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Origin([u8; 6]);
+
+impl From<ReplicaId> for Origin {
+    fn from(replica: ReplicaId) -> Self {
+        Self(*replica.0.last_chunk().expect("a replica id has 16 bytes"))
+    }
+}
+
+impl fmt::Display for Origin {
+    /// Writes 12 hexadecimal digits.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
 /// The sequence number of a write: its number among the writes of one replica to one partition. The first is
 /// 1.
 ///

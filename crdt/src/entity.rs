@@ -51,7 +51,11 @@ impl FieldCell {
         if field.writer_bytes() > MAX_WRITER_BYTES {
             return Err(Malformed::LongWriter);
         }
-        if !matches!(field, FieldKey::Attribute(_)) && !cell.seen.is_empty() {
+        let cancels_one_value = matches!(
+            (field, &cell.value),
+            (FieldKey::Register(_), Value::Tombstone)
+        ) && cell.seen.len() == 1;
+        if !matches!(field, FieldKey::Attribute(_)) && !cell.seen.is_empty() && !cancels_one_value {
             return Err(Malformed::UnwantedMemory);
         }
         if cell.seen.covers(cell.dot) {
@@ -70,7 +74,7 @@ impl FieldCell {
             }
             (
                 FieldKey::Register(_) | FieldKey::Attribute(_),
-                Value::Bytes(_) | Value::Tombstone,
+                Value::Bytes(_) | Value::Part(_) | Value::Tombstone,
             )
             | (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(_))
             | (
@@ -90,7 +94,8 @@ impl FieldCell {
                 | Value::Tombstone
                 | Value::Dots(_)
                 | Value::Counted
-                | Value::Request(_),
+                | Value::Request(_)
+                | Value::Part(_),
             ) => Err(Malformed::ForeignValue),
         }
     }
@@ -312,9 +317,8 @@ impl Entity {
 
     /// Returns the removals, each with the dots that it covers.
     fn removals(&self) -> impl Iterator<Item = (&Cell, &CausalContext)> {
-        self.fields
-            .iter()
-            .filter_map(|(key, field)| match (key, &field.shown().value) {
+        self.fields_from(FieldKey::Removal(ReplicaId::from_bytes([0; 16])))
+            .map_while(|(key, field)| match (key, &field.shown().value) {
                 (FieldKey::Removal(_), Value::Dots(dots)) => Some((field.shown(), dots)),
                 _ => None,
             })
@@ -527,7 +531,11 @@ impl Entity {
 fn is_stable(cell: &Cell, stable: &VersionVector) -> bool {
     let named: Option<&CausalContext> = match &cell.value {
         Value::Dots(dots) => Some(dots),
-        Value::Bytes(_) | Value::Tombstone | Value::Counted | Value::Request(_) => None,
+        Value::Bytes(_)
+        | Value::Tombstone
+        | Value::Counted
+        | Value::Request(_)
+        | Value::Part(_) => None,
     };
     stable.covers(cell.dot)
         && cell

@@ -1,8 +1,10 @@
 //! A field: the cells of one key of an entity, and the four rules by which they merge.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::{CausalContext, Cell, Malformed, ReplicaId, RequestKey, Value};
+use crate::{CausalContext, Cell, Dot, Malformed, ReplicaId, RequestKey, Value};
 
 /// How the cells of a field merge. Each rule is commutative, associative and idempotent.
 ///
@@ -265,8 +267,25 @@ impl Field {
     /// [`Entity::seen`](crate::Entity::seen) instead, which also has the removals that the writer knew.
     #[must_use]
     pub fn seen(&self) -> CausalContext {
+        self.seen_except([])
+    }
+
+    /// Like [`Self::seen`], without the cells that must stay. A causal context cannot leave out an
+    /// earlier write of a replica, so the later cells of their replicas stay too.
+    #[must_use]
+    pub fn seen_except(&self, staying: impl IntoIterator<Item = Dot>) -> CausalContext {
+        let mut earliest = BTreeMap::new();
+        for dot in staying {
+            let seq = earliest.entry(dot.replica).or_insert(dot.seq);
+            *seq = dot.seq.min(*seq);
+        }
+        let stays = |dot: Dot| {
+            earliest
+                .get(&dot.replica)
+                .is_some_and(|seq| *seq <= dot.seq)
+        };
         let mut seen = CausalContext::default();
-        for cell in self.cells() {
+        for cell in self.cells().filter(|cell| !stays(cell.dot)) {
             seen.merge(&cell.seen);
             seen.insert(cell.dot);
         }
@@ -293,7 +312,7 @@ impl Field {
     pub fn merge(&mut self, rule: MergeRule, cell: Cell) -> bool {
         match rule {
             MergeRule::Latest | MergeRule::SingleWriterSlot | MergeRule::Maximum => {
-                let wins = cell.beats(&self.shown);
+                let wins = cell.register_order() > self.shown.register_order();
                 if wins {
                     self.shown = cell;
                 }

@@ -1,8 +1,8 @@
 //! The CRDTs of Grapevine: pure code without I/O, async, a clock or randomness.
 //!
 //! A [`Dot`] names a write. A write consists of [`Cell`]s, the smallest things that merge. Cells are in the
-//! [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules ([`MergeRule`]). Two
-//! typed views give an entity its meaning: [`LwwMap`] (contacts, key-values) and [`PnCounter`] (counters; a
+//! [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules ([`MergeRule`]). Three
+//! typed views give an entity its meaning: [`LwwMap`] (contacts), [`OrMap`] (key-values, maps) and [`PnCounter`] (counters; a
 //! G-counter is one that is never decremented). A [`VersionVector`] says which writes a replica has received.
 //! [`Entity::delta`] returns exactly the cells that another replica lacks. A [`Fence`] binds an entity to a lease.
 //!
@@ -26,6 +26,8 @@ mod field;
 mod hlc;
 mod lww_map;
 mod malformed;
+mod observation;
+mod or_map;
 mod outside;
 mod pn_counter;
 mod raw_bytes;
@@ -34,13 +36,15 @@ mod version_vector;
 
 pub use cell::{Cell, Rank, Value};
 pub use context::CausalContext;
-pub use dot::{Dot, ReplicaId, Seq};
+pub use dot::{Dot, Origin, ReplicaId, Seq};
 pub use entity::{Entity, FieldCell};
 pub use fence::{Fence, MAX_LEASE_BYTES};
 pub use field::{Field, FieldKey, MergeRule};
 pub use hlc::{ClockError, HybridClock, Timestamp};
 pub use lww_map::LwwMap;
 pub use malformed::Malformed;
+pub use observation::Observation;
+pub use or_map::{Deadline, Entry, LiveField, OrMap, OrMapWrite, Part};
 pub use outside::{OutsideEdit, Verdict};
 pub use pn_counter::{
     CounterError, MAX_COUNT, MAX_REQUESTS, MAX_TALLIES, MAX_WRITER_BYTES, PnCounter, TallyCount,

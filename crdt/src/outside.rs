@@ -107,13 +107,14 @@ impl<'a> OutsideEdit<'a> {
     #[must_use]
     pub fn decide(&self, field: FieldKey, value: Value, dot: Dot) -> Verdict<'a> {
         let rank = self.rank(&field);
+        // In a register, a delete also counts against an earlier value that has not arrived yet.
+        let is_idempotent = value == Value::Tombstone && field.rule() != MergeRule::Latest;
         let held = self.entity.field(&field);
         let Some(held) = held else {
-            return match value {
-                Value::Tombstone => Verdict::Held,
-                Value::Bytes(_) | Value::Dots(_) | Value::Counted | Value::Request(_) => {
-                    Verdict::Written(self.cell(field, rank, value, dot))
-                }
+            return if is_idempotent {
+                Verdict::Held
+            } else {
+                Verdict::Written(self.cell(field, rank, value, dot))
             };
         };
         if held.cells().any(|cell| self.is_this(cell, &value)) {
@@ -121,8 +122,7 @@ impl<'a> OutsideEdit<'a> {
         }
         let shown = held.shown();
         let removed = self.entity.removed().covers(shown.dot);
-        let deleted = value == Value::Tombstone;
-        if shown.value == value && (deleted || (shown.rank >= rank && !removed)) {
+        if shown.value == value && (is_idempotent || (shown.rank >= rank && !removed)) {
             return Verdict::Held;
         }
         let written = self.cell(field, rank, value, dot);

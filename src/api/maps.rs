@@ -15,8 +15,6 @@ pub struct MapEntry {
     pub fields: Map<String, Value>,
     /// The number of conflicts.
     pub conflicts: u64,
-    /// True if the map was deleted, and an edit at the same time brought it back.
-    pub revived: bool,
     /// The time of the newest value (RFC 3339).
     pub updated_at: String,
     /// When the map expires, if it does (RFC 3339).

@@ -20,7 +20,7 @@ use crate::{
 const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
 /// The version of the format. Files of other versions are refused.
-pub const BUNDLE_VERSION: u8 = 5;
+pub const BUNDLE_VERSION: u8 = 6;
 
 /// The most bytes of a section without its length: 112 MiB, as for a frame between peers. One entity must
 /// fit, because it is never split.

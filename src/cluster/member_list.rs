@@ -341,7 +341,9 @@ fn field() -> FieldKey {
 fn bytes_of(entity: &Entity) -> Option<&Vec<u8>> {
     match &entity.field(&field())?.shown().value {
         Value::Bytes(bytes) => Some(bytes),
-        Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) => None,
+        Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) | Value::Part(_) => {
+            None
+        }
     }
 }
 

@@ -150,6 +150,10 @@ pub struct NodeConfig {
     #[arg(long, help_heading = "Storage", value_name = "MIB")]
     #[arg(value_parser = number::<u64>(1..=1_048_576, "MiB"), default_value_t = 1_024)]
     pub remember_deletions_mib: u64,
+    /// Space for expired values that an absent member may have renewed; above this limit, the oldest are removed
+    #[arg(long, help_heading = "Storage", value_name = "MIB")]
+    #[arg(value_parser = number::<u64>(0..=1_048_576, "MiB"), default_value_t = 256)]
+    pub retain_expired_mib: u64,
     /// Maximum number of clients that are subscribed at the same time, to topics or to all changes
     #[arg(long, help_heading = "Clients", value_name = "COUNT")]
     #[arg(value_parser = number::<usize>(0..=15_000, "clients"), default_value_t = 10_000)]

@@ -219,7 +219,10 @@ fn map(
             fields: read(wanted("fields", body.fields.take())?)?,
             expires_ms: state.expires_ms(body.ttl.take())?,
         },
-        "patch" => MapCommand::Patch(read(wanted("patch", body.patch.take())?)?),
+        "patch" => MapCommand::Patch {
+            patch: read(wanted("patch", body.patch.take())?)?,
+            expires_ms: state.expires_ms(body.ttl.take())?,
+        },
         "increment" | "decrement" => {
             let field = wanted("field", body.field.take())?;
             MapCommand::Add(field, added(op, body)?)

@@ -96,7 +96,7 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<Ttl
 /// The body is a merge patch (RFC 7396). If two nodes change different fields, both changes stay.
 #[utoipa::path(
     patch, path = "/v1/maps/{map}", tag = "maps", operation_id = "patchMap",
-    params(MapPath, Conditional, Fenced, Seen),
+    params(MapPath, TtlQuery, Conditional, Fenced, Seen),
     request_body(content = Object, example = json!({"theme": "light", "draft": null})),
     responses(
         (
@@ -109,12 +109,17 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<Ttl
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn patch(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn patch(
+    PathOf(key): PathOf<String>,
+    mut request: ApiRequest<TtlQuery>,
+) -> Answer {
     let id = map_id(key)?;
+    let ttl_s = request.query.seconds()?;
+    let expires_ms = request.state.expires_ms(ttl_s)?;
     let preconditions = request.preconditions()?;
     let patch = object(request.any_json().await?)?;
     request
-        .write(id, MapCommand::Patch(patch), preconditions)
+        .write(id, MapCommand::Patch { patch, expires_ms }, preconditions)
         .await
 }
 

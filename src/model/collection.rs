@@ -242,8 +242,8 @@ impl Deletions {
 
 /// The rules for the index rows of a collection.
 ///
-/// A row has a key and no value. Its first byte belongs to one collection: 7 to key-values, 1 to 6, 8, 9 and 12 to
-/// contacts, 10 to maps.
+/// A row has a key and no value. Its first byte names the index: 7 for key-values and maps, and 1 to 6, 8, 9
+/// and 12 for contacts.
 #[derive(Debug)]
 pub struct IndexRules {
     /// Returns the version of these rules. After a change, the index is built again.

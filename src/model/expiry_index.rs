@@ -1,99 +1,121 @@
-//! The index rows of key-values and maps that expire. They are sorted by time, so that removing expired ones reads no
-//! other rows. Each collection has a tag, the first byte of its rows.
+//! The index of the key-values and maps that need a clean-up. Its rows are sorted by time, so the
+//! clean-up reads no others.
 
 use bytes::Bytes;
+use grapevine_crdt::OrMap;
 
-/// The time at which an entity expires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExpiryRow<'a> {
-    /// Milliseconds since 1970-01-01T00:00:00Z.
-    pub expires_ms: u64,
-    /// The key.
-    pub key: &'a str,
+use super::{Collection, EntityId, IndexRules};
+
+/// The first byte of the rows.
+const TAG: u8 = 7;
+
+/// Returns the rules of the index for the collection with this number.
+pub(super) const fn rules<const COLLECTION: u8>() -> IndexRules {
+    IndexRules {
+        version: || vec![3],
+        rows: |key, entity| {
+            let times = OrMap::new(entity).clean_up_times().into_iter();
+            times
+                .map(|(due_ms, bytes)| encode(due_ms, bytes, COLLECTION, key))
+                .collect()
+        },
+        key: |row| {
+            decode(row)
+                .and_then(|(_, _, collection, key)| (collection == COLLECTION).then_some(key))
+        },
+    }
 }
 
-impl<'a> ExpiryRow<'a> {
-    /// Writes the row: the tag, the time (8 bytes, big-endian) and the key.
-    #[must_use]
-    pub fn encode(self, tag: u8) -> Bytes {
-        let mut row = Vec::with_capacity(9 + self.key.len());
-        row.push(tag);
-        row.extend(self.expires_ms.to_be_bytes());
-        row.extend_from_slice(self.key.as_bytes());
-        row.into()
-    }
+/// A time from which an entity has something to clean up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpiryRow {
+    /// Milliseconds since 1970-01-01T00:00:00Z.
+    pub due_ms: u64,
+    /// The size of the values that expire then.
+    pub bytes: u64,
+    /// A key-value or a map.
+    pub id: EntityId,
+}
 
-    /// Reads a row. Returns `None` if it is not a row of the collection with this tag.
+impl ExpiryRow {
+    /// Reads a row. Returns `None` if it is not a row of this index.
     #[must_use]
-    pub fn read(tag: u8, row: &'a [u8]) -> Option<Self> {
-        let (&first, rest) = row.split_first()?;
-        let (expires, key) = rest.split_first_chunk()?;
-        (first == tag).then_some(Self {
-            expires_ms: u64::from_be_bytes(*expires),
-            key: core::str::from_utf8(key).ok()?,
+    pub fn read(row: &[u8]) -> Option<Self> {
+        let (due_ms, bytes, collection, key) = decode(row)?;
+        let id = EntityId::new(Collection::try_from(collection).ok()?, key).ok()?;
+        Some(Self {
+            due_ms,
+            bytes: bytes.into(),
+            id,
         })
     }
 
-    /// Returns the first possible row.
+    /// Returns a key between the rows that are due before `due_ms` and the others.
     #[must_use]
-    pub fn start(tag: u8) -> Vec<u8> {
-        vec![tag]
+    pub fn bound(due_ms: u64) -> Vec<u8> {
+        [&[TAG], due_ms.to_be_bytes().as_slice()].concat()
     }
+}
 
-    /// Returns the end of the rows that have expired by `before_ms`. The end is not included.
-    #[must_use]
-    pub fn end(tag: u8, before_ms: u64) -> Vec<u8> {
-        match before_ms.checked_add(1) {
-            Some(after) => [&[tag], after.to_be_bytes().as_slice()].concat(),
-            None => vec![tag + 1],
-        }
-    }
+fn encode(due_ms: u64, bytes: usize, collection: u8, key: &str) -> Bytes {
+    let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).to_be_bytes();
+    [
+        &[TAG],
+        &due_ms.to_be_bytes()[..],
+        &bytes,
+        &[collection],
+        key.as_bytes(),
+    ]
+    .concat()
+    .into()
+}
+
+fn decode(row: &[u8]) -> Option<(u64, u32, u8, &str)> {
+    let (due_ms, rest) = row.strip_prefix(&[TAG])?.split_first_chunk()?;
+    let (bytes, rest) = rest.split_first_chunk()?;
+    let (collection, key) = rest.split_first()?;
+    Some((
+        u64::from_be_bytes(*due_ms),
+        u32::from_be_bytes(*bytes),
+        *collection,
+        str::from_utf8(key).ok()?,
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const TAG: u8 = 7;
-
-    fn row(expires_ms: u64, key: &str) -> ExpiryRow<'_> {
-        ExpiryRow { expires_ms, key }
-    }
-
     #[test]
     fn rows_are_sorted_by_time() {
-        let sorted = [row(0, "z"), row(1, "y"), row(256, "b"), row(256, "c")];
-        let encoded = sorted.map(|row| row.encode(TAG));
-        assert!(encoded.is_sorted());
-        for (row, bytes) in sorted.into_iter().zip(&encoded) {
-            assert_eq!(ExpiryRow::read(TAG, bytes), Some(row));
-            assert!(bytes.as_ref() >= ExpiryRow::start(TAG).as_slice());
-            assert_eq!(
-                bytes.as_ref() < ExpiryRow::end(TAG, 255).as_slice(),
-                row.expires_ms < 256
-            );
-            assert!(bytes.as_ref() < ExpiryRow::end(TAG, u64::MAX).as_slice());
+        let sorted = [(0, "z"), (1, "y"), (256, "b"), (256, "c")];
+        let rows = sorted.map(|(due_ms, key)| encode(due_ms, 5, 3, key));
+        assert!(rows.is_sorted());
+        for ((due_ms, key), row) in sorted.into_iter().zip(rows) {
+            assert_eq!(decode(&row), Some((due_ms, 5, 3, key)));
+            assert!(row > ExpiryRow::bound(0));
+            assert_eq!(row < ExpiryRow::bound(256), due_ms < 256);
         }
     }
 
     #[test]
     fn damaged_rows_are_refused() {
-        for bytes in [
-            &b""[..],
-            b"\x07",
-            b"\x07\0\0\0\0\0\0\0",
-            b"\x06\0\0\0\0\0\0\0\0a",
-            b"\x07\0\0\0\0\0\0\0\0\xff",
-        ] {
-            assert_eq!(ExpiryRow::read(TAG, bytes), None, "{bytes:?}");
+        let row = encode(1, 1, 3, "k");
+        for length in 0..row.len() {
+            assert_eq!(ExpiryRow::read(&row[..length]), None);
+        }
+        for index in [0, 13, 14] {
+            let mut row = row.to_vec();
+            row[index] = 0xff;
+            assert_eq!(ExpiryRow::read(&row), None);
         }
     }
 
     #[test]
     fn the_encoding_of_a_row_does_not_change() {
         assert_eq!(
-            row(258, "a/b").encode(TAG).as_ref(),
-            b"\x07\0\0\0\0\0\0\x01\x02a/b"
+            encode(258, 9, 3, "a/b").as_ref(),
+            b"\x07\0\0\0\0\0\0\x01\x02\0\0\0\x09\x03a/b"
         );
     }
 }

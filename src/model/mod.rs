@@ -8,7 +8,6 @@ mod attributes;
 mod bearer;
 mod collection;
 mod counter;
-mod counts;
 mod expiry_index;
 mod grant;
 mod grant_id;
@@ -18,6 +17,7 @@ pub mod kv;
 pub mod map;
 mod message;
 mod message_id;
+mod number;
 pub(crate) mod offline_edit;
 mod partition;
 mod positions;
@@ -42,6 +42,7 @@ pub use grant::{
     is_closed,
 };
 pub use grant_id::GrantId;
+pub use grapevine_crdt::Origin;
 pub use index::{index_rows, index_version, indexed_entity, is_indexed};
 pub use instant::{read_instant, rfc3339};
 pub use kv::kv_json;
@@ -57,7 +58,7 @@ pub use positions::checkpoint::{
 };
 pub use positions::cut::{Cut, MAX_CUT_BYTES};
 pub use positions::entity_version::EntityVersion;
-pub use positions::position::{LogPlace, Moment, Origin, Position, Reading, Since};
+pub use positions::position::{LogPlace, Moment, Position, Reading, Since};
 pub use positions::session_token::{MAX_SESSION_TOKEN_BYTES, SessionToken};
 pub use positions::token_text::InvalidToken;
 pub use region::Region;

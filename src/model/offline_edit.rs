@@ -15,8 +15,8 @@ use core::fmt;
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, OutsideEdit, Rank, Timestamp,
-    Value as CellValue,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OrMap, OrMapWrite,
+    OutsideEdit, Rank, Timestamp, Value as CellValue, VersionVector,
 };
 use serde_json::{Map, Value};
 use uuid::Uuid;
@@ -87,7 +87,7 @@ pub enum Fate {
     Applied(Vec<Later>),
     /// Nothing is written: the edit was applied before, or the entity already has these values.
     AlreadyThere,
-    /// Nothing is written: a register, which keeps no conflicts, has a later value.
+    /// The value is not written: a register, which keeps no conflicts, has a later one.
     Lost(Later),
     /// Nothing is written: the entity no longer exists.
     Gone,
@@ -116,6 +116,8 @@ pub struct Meeting<'a> {
     pub entity: &'a Entity,
     /// The GC frontier of the partition.
     pub frontier: &'a Frontier,
+    /// The version vector of the partition.
+    pub vector: &'a VersionVector,
     /// The write that applies the edit.
     pub dot: Dot,
     /// The time of that write.
@@ -154,8 +156,8 @@ impl OfflineEdit {
     /// Applies the edit. Returns the cells of the write, and the result.
     #[must_use]
     pub fn bring(&self, meeting: Meeting<'_>) -> (Vec<FieldCell>, Fate) {
-        if !self.version.is_of(meeting.entity) {
-            // The entity that the client had read was removed and forgotten. Another one now has its key.
+        if self.target.collection() == Collection::Contacts && !self.version.is_of(meeting.entity) {
+            // The contact that the client had read was removed and forgotten. Another one now has its key.
             return (Vec::new(), Fate::Gone);
         }
         let seen = self.seen(meeting.entity, meeting.own);
@@ -191,14 +193,54 @@ impl OfflineEdit {
     /// Returns the version that the client has read once it knows the result. `own` is as in [`Meeting`],
     /// with the write that applied this edit.
     #[must_use]
-    pub fn version_after(&self, after: &Entity, own: &BTreeSet<Dot>) -> EntityVersion {
-        let seen = self.seen(after, own);
-        let is_register = !self.target.collection().rules().keeps_conflicts;
-        if is_register || after.cells().all(|(_, cell)| seen.covers(cell.dot)) {
-            EntityVersion::of(after)
-        } else {
-            self.version.clone()
+    pub fn version_after(
+        &self,
+        after: &Entity,
+        own: &BTreeSet<Dot>,
+        vector: &VersionVector,
+    ) -> EntityVersion {
+        if self.target.collection() == Collection::Contacts {
+            let seen = self.seen(after, own);
+            let has_seen_all = after.cells().all(|(_, cell)| seen.covers(cell.dot));
+            return if has_seen_all {
+                EntityVersion::of(after)
+            } else {
+                self.version.clone()
+            };
         }
+        let mut observation = self.observation(own);
+        // The result tells the client which value a register has.
+        let registers = after
+            .digested()
+            .filter(|(key, _)| key.attribute().is_none());
+        observation.extend(registers.map(|(_, cell)| cell.dot));
+        if self.version.lacking(vector) == 0 && observation.covers_all(after) {
+            return EntityVersion::of(after);
+        }
+        observation.truncate();
+        EntityVersion(observation)
+    }
+
+    /// Returns what the client had read, and the writes of its `own` earlier edits.
+    pub(super) fn observation(&self, own: &BTreeSet<Dot>) -> Observation {
+        let mut observation = self.version.0.clone();
+        observation.extend(own.iter().copied());
+        observation
+    }
+
+    /// Lets `change` make this edit of a key-value or a map. Returns the cells, and its result.
+    pub(super) fn write<T>(
+        &self,
+        outside: &OutsideEdit<'_>,
+        meeting: Meeting<'_>,
+        change: impl FnOnce(&mut OrMapWrite<'_>) -> T,
+    ) -> (Vec<FieldCell>, T) {
+        let (map, observation) = (OrMap::new(meeting.entity), self.observation(meeting.own));
+        let is_behind = self.version.lacking(meeting.vector) > 0;
+        let write = map.write(meeting.dot, meeting.time, meeting.time.unix_ms());
+        let mut write = write.offline(&observation, *outside, is_behind);
+        let result = change(&mut write);
+        (write.finish(), result)
     }
 
     /// Reads an edit from JSON. The error says what is wrong with it.
@@ -262,7 +304,7 @@ pub(crate) fn traced(
         return (Vec::new(), fate);
     }
     let (mut cells, fate) = decide();
-    if !cells.is_empty() {
+    if !cells.is_empty() && !matches!(fate, Fate::Lost(_)) {
         cells.push(FieldCell {
             field: trace,
             cell: Cell {

@@ -191,11 +191,12 @@ fn stored(set: &SetKey, member: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Returns the cells of the write `dot` at `time` that removes the member of `entity`, or none if it is not in the set.
+/// Returns the cells of the write `dot` that removes the member of `entity`, or none if it is not in the set.
+/// The tombstone has no time, so it never hides a concurrent addition.
 #[must_use]
-pub fn remove(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
+pub fn remove(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
     if entity.is_visible() {
-        LwwMap::new(entity).unset(MEMBER, dot, time)
+        LwwMap::new(entity).unset(MEMBER, dot, Timestamp::ZERO)
     } else {
         Vec::new()
     }
@@ -240,7 +241,7 @@ mod tests {
                     1 => {
                         let seen = known[at].0.clone();
                         known[at].1.extend(seen);
-                        remove(&replicas[at], dot, time)
+                        remove(&replicas[at], dot)
                     }
                     _ => {
                         let other = replicas[1 - at].clone();

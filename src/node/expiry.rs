@@ -1,35 +1,71 @@
-//! Deletes expired key-values and maps, so that they can be garbage-collected. Clients do not notice, because an
-//! expired value is hidden already.
+//! Cleans up expired key-values and maps, so that they can be garbage-collected.
 //!
-//! A value is deleted only after it has been expired for as long as the clocks of two nodes may differ, so no
-//! node still shows it. One live member is chosen for each key. If two members delete the same key, the
-//! deletions merge to the same result. A deletion covers only what this node holds: a renewal that it has not
-//! seen stays.
+//! A renewal does not carry the value. So expired data stays until no renewal can arrive any more.
+//! To learn that, the node writes a *barrier* into the partition, once the deadline has passed on
+//! every clock. When the barrier is causally stable, this node has all that was renewed in time.
+//!
+//! An absent member blocks the barriers. If the expired values then take more space than the limit,
+//! the oldest are removed early. One live member is chosen for each key.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
-use super::rounds::{Rounds, alive, blocking, is_chosen, write};
+use grapevine_crdt::{Dot, FieldCell, OrMap, VersionVector};
+use tokio::sync::{Mutex, watch};
+
+use super::rounds::{Rounds, alive, blocking, is_chosen};
 use crate::{
     clock::WallClock,
     cluster::ClusterView,
-    model::{EntityId, ExpiryRow, kv, map},
-    store::{Store, StoreError, found_between},
+    config::NodeConfig,
+    metrics::{Exposition, real},
+    model::{ExpiryRow, PartitionId},
+    store::{Edit, Rows as _, Store, StoreError, Table, WriteError},
 };
 
-/// The pause between two searches for expired key-values.
-const EXPIRY_PERIOD: Duration = Duration::from_secs(60);
-/// How many key-values are deleted in one step, from one snapshot.
-const KEYS_PER_STEP: usize = 1_000;
+/// The pause between two rounds. Data needs two of them: for its barrier, and for its removal.
+const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
+/// Maximum number of index rows in one step.
+const ROWS_PER_STEP: usize = 500;
+/// A commit ends after it has read values of this size, because other writes wait meanwhile.
+const BYTES_PER_COMMIT: usize = 4 * 1_024 * 1_024;
 /// The pause between two steps.
-const STEP_PERIOD: Duration = Duration::from_millis(50);
+const STEP_PERIOD: Duration = Duration::from_millis(10);
 
-/// The loop that deletes expired key-values.
+/// The loop that cleans up expired data.
 pub(super) struct Expiry {
-    pub(super) store: Store,
-    pub(super) cluster: Arc<dyn ClusterView>,
-    pub(super) clock: Arc<dyn WallClock>,
-    /// How far the clocks of two nodes may differ.
-    pub(super) max_clock_skew_ms: u64,
+    store: Store,
+    cluster: Arc<dyn ClusterView>,
+    clock: Arc<dyn WallClock>,
+    stable: watch::Receiver<BTreeMap<PartitionId, VersionVector>>,
+    max_clock_skew_ms: u64,
+    max_retained_bytes: u64,
+    metrics: Arc<ExpiryMetrics>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ExpiryMetrics {
+    retained_bytes: AtomicU64,
+    early_removals: AtomicU64,
+}
+
+#[derive(Default)]
+struct State {
+    /// For each partition, its barrier and a time that all clocks had passed when it was written.
+    barriers: BTreeMap<PartitionId, (Dot, u64)>,
+    /// The names of the members that were absent in the last round.
+    absent: BTreeSet<String>,
+    /// The last time at which an absent member was found to be evicted.
+    evicted_ms: u64,
 }
 
 impl Rounds for Expiry {
@@ -38,119 +74,258 @@ impl Rounds for Expiry {
     }
 
     fn failure(&self) -> &'static str {
-        "cannot delete expired key-values"
+        "cannot clean up expired data"
     }
 
-    /// Deletes the expired key-values for which this node is chosen.
     async fn round(&self) -> Result<(), StoreError> {
         let Some(ours) = self.store.replica() else {
             return Ok(());
         };
         let alive = alive(&*self.cluster).await;
+        let is_ours = |row: &ExpiryRow| is_chosen(ours, &alive, row.id.key());
         let before_ms = self.clock.unix_ms().saturating_sub(self.max_clock_skew_ms);
-        for tag in [kv::EXPIRY_TAG, map::EXPIRY_TAG] {
-            let mut after = None;
-            loop {
-                let (expired, next) = self.step(tag, after, before_ms).await?;
-                for id in expired {
-                    if is_chosen(ours, &alive, id.key()) {
-                        let removed = write(&self.store, id, move |edit| match tag {
-                            map::EXPIRY_TAG => {
-                                map::remove_expired(edit.entity, before_ms, edit.dot)
-                            }
-                            _ => kv::remove_expired(edit.entity, before_ms, edit.dot, edit.time),
-                        });
-                        removed.await?;
-                    }
-                }
-                after = next;
-                if after.is_none() {
-                    break;
-                }
-                tokio::time::sleep(STEP_PERIOD).await;
-            }
-        }
-        Ok(())
+        let mut state = self.state.lock().await;
+        self.find_evictions(&mut state).await;
+        self.clean_up(&mut state, &is_ours).await?;
+        let retained = self.write_barriers(&mut state, before_ms, &is_ours).await?;
+        self.metrics
+            .retained_bytes
+            .store(retained, Ordering::Relaxed);
+        let excess = retained.saturating_sub(self.max_retained_bytes);
+        self.remove_early(excess, before_ms, &is_ours).await
     }
 }
 
+/// Says whether this node is chosen for a key.
+type IsOurs<'a> = &'a (dyn Fn(&ExpiryRow) -> bool + Sync);
+
 impl Expiry {
-    /// Returns the next key-values that had expired by `before_ms`, and the row after which to continue.
-    async fn step(
+    pub(super) fn new(
+        config: &NodeConfig,
+        clock: &Arc<dyn WallClock>,
+        store: &Store,
+        cluster: &Arc<dyn ClusterView>,
+        stable: watch::Receiver<BTreeMap<PartitionId, VersionVector>>,
+        metrics: Arc<ExpiryMetrics>,
+    ) -> Self {
+        Self {
+            store: store.clone(),
+            cluster: cluster.clone(),
+            clock: clock.clone(),
+            stable,
+            max_clock_skew_ms: config.max_clock_skew_ms,
+            max_retained_bytes: config.retain_expired_mib.saturating_mul(1_024 * 1_024),
+            metrics,
+            state: Mutex::default(),
+        }
+    }
+
+    async fn find_evictions(&self, state: &mut State) {
+        let members = self.cluster.members().await;
+        if state
+            .absent
+            .iter()
+            .any(|name| members.iter().all(|member| member.name != *name))
+        {
+            state.evicted_ms = self.clock.unix_ms();
+        }
+        state.absent = members
+            .into_iter()
+            .filter(|it| !it.alive)
+            .map(|it| it.name)
+            .collect();
+    }
+
+    /// Cleans up the partitions whose barriers are stable, and forgets these barriers.
+    async fn clean_up(&self, state: &mut State, is_ours: IsOurs<'_>) -> Result<(), StoreError> {
+        let (stable, mut passed) = (self.stable.borrow().clone(), BTreeMap::new());
+        state.barriers.retain(|partition, (dot, before_ms)| {
+            let stable = stable.get(partition).filter(|stable| stable.covers(*dot));
+            passed.extend(stable.map(|stable| (*partition, (stable.clone(), *before_ms))));
+            stable.is_none()
+        });
+        let Some(latest_ms) = passed.values().map(|(_, before_ms)| *before_ms).max() else {
+            return Ok(());
+        };
+        let (passed, mut scan) = (Arc::new(passed), Scan::new(latest_ms));
+        while let Some(mut rows) = scan.next(&self.store).await? {
+            rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
+            let passed = Arc::clone(&passed);
+            let removed = self.write(rows, move |row, edit| {
+                let (stable, before_ms) = &passed[&row.id.partition()];
+                OrMap::new(edit.entity).clean_up(stable, *before_ms, edit.dot, edit.time)
+            });
+            let removed = removed.await?;
+            self.count_early(
+                removed
+                    .iter()
+                    .filter(|(row, _)| row.due_ms < state.evicted_ms)
+                    .count(),
+            );
+        }
+        Ok(())
+    }
+
+    /// Writes a barrier into each partition that needs one. Returns the size of the expired values.
+    async fn write_barriers(
         &self,
-        tag: u8,
-        after: Option<Vec<u8>>,
+        state: &mut State,
         before_ms: u64,
-    ) -> Result<(Vec<EntityId>, Option<Vec<u8>>), StoreError> {
-        let snapshot = self.store.snapshot();
-        let after = after.unwrap_or_else(|| ExpiryRow::start(tag));
-        let end = ExpiryRow::end(tag, before_ms);
-        blocking(move || found_between(&*snapshot, &after, &end, KEYS_PER_STEP)).await
+        is_ours: IsOurs<'_>,
+    ) -> Result<u64, StoreError> {
+        let (mut retained, mut scan) = (0, Scan::new(before_ms));
+        while let Some(mut rows) = scan.next(&self.store).await? {
+            retained += rows.iter().map(|row| row.bytes).sum::<u64>();
+            rows.retain(|row| !state.barriers.contains_key(&row.id.partition()) && is_ours(row));
+            let mut done = BTreeSet::new();
+            let written = self.write(rows, move |row, edit| {
+                let map = OrMap::new(edit.entity);
+                let is_useless = || {
+                    map.clean_up(edit.vector, before_ms, edit.dot, edit.time)
+                        .is_empty()
+                };
+                if done.contains(&row.id.partition()) || is_useless() {
+                    return Vec::new();
+                }
+                done.insert(row.id.partition());
+                map.write(edit.dot, edit.time, before_ms).touch().finish()
+            });
+            for (row, dot) in written.await? {
+                state.barriers.insert(row.id.partition(), (dot, before_ms));
+            }
+        }
+        Ok(retained)
+    }
+
+    /// Removes this node's share of the oldest expired values that have `excess` bytes together.
+    async fn remove_early(
+        &self,
+        mut excess: u64,
+        before_ms: u64,
+        is_ours: IsOurs<'_>,
+    ) -> Result<(), StoreError> {
+        let (mut keys, mut scan) = (0, Scan::new(before_ms));
+        while excess > 0
+            && let Some(mut rows) = scan.next(&self.store).await?
+        {
+            rows.retain(|row| {
+                let is_excess = excess > 0 && row.bytes > 0;
+                excess = excess.saturating_sub(row.bytes);
+                is_excess && is_ours(row)
+            });
+            let removed = self.write(rows, |row, edit| {
+                OrMap::new(edit.entity).remove_expired(row.due_ms, edit.dot, edit.time)
+            });
+            let removed = removed.await?.len();
+            self.count_early(removed);
+            keys += removed;
+        }
+        if keys > 0 {
+            tracing::warn!(
+                keys,
+                "expired values exceed retain_expired_mib; removed the oldest, whose late renewals are lost"
+            );
+        }
+        Ok(())
+    }
+
+    fn count_early(&self, keys: usize) {
+        self.metrics
+            .early_removals
+            .fetch_add(keys as u64, Ordering::Relaxed);
+    }
+
+    /// Writes the cells that `decide` returns for each row. Returns the writes that were made.
+    async fn write(
+        &self,
+        mut rows: Vec<ExpiryRow>,
+        mut decide: impl FnMut(&ExpiryRow, &Edit<'_>) -> Vec<FieldCell> + Send + 'static,
+    ) -> Result<Vec<(ExpiryRow, Dot)>, StoreError> {
+        let mut written = Vec::new();
+        while !rows.is_empty() {
+            let commit = self.store.write_batch(move |batch| {
+                let mut bytes = 0;
+                while bytes < BYTES_PER_COMMIT
+                    && let Some(row) = rows.pop()
+                {
+                    let dot = batch.write(&row.id, |edit| {
+                        bytes += edit
+                            .entity
+                            .cells()
+                            .map(|(_, it)| it.value.size())
+                            .sum::<usize>();
+                        let cells = decide(&row, &edit);
+                        let dot = (!cells.is_empty()).then_some(edit.dot);
+                        Ok::<_, Infallible>((cells, dot))
+                    });
+                    match dot {
+                        Ok(dot) => written.extend(dot.map(|dot| (row, dot))),
+                        // A damaged row must not block the clean-up of the others.
+                        Err(WriteError::Store(StoreError::Row { .. })) => {}
+                        Err(WriteError::Store(error)) => return Err(error),
+                        Err(WriteError::Rejected(never)) => match never {},
+                    }
+                }
+                Ok((rows, decide, written))
+            });
+            (rows, decide, written) = commit.await??;
+        }
+        Ok(written)
+    }
+}
+
+/// Reads the index rows that are due, the oldest first.
+struct Scan {
+    cursor: Option<Vec<u8>>,
+    before_ms: u64,
+}
+
+impl Scan {
+    fn new(before_ms: u64) -> Self {
+        Self {
+            cursor: Some(ExpiryRow::bound(0)),
+            before_ms,
+        }
+    }
+
+    async fn next(&mut self, store: &Store) -> Result<Option<Vec<ExpiryRow>>, StoreError> {
+        let Some(after) = self.cursor.take() else {
+            return Ok(None);
+        };
+        tokio::time::sleep(STEP_PERIOD).await;
+        let (snapshot, end) = (store.snapshot(), ExpiryRow::bound(self.before_ms));
+        let page = blocking(move || {
+            let (mut rows, mut cursor) = (Vec::new(), None);
+            snapshot.scan(Table::Search, &after, true, &end, &mut |row, _| {
+                rows.extend(ExpiryRow::read(row));
+                if rows.len() < ROWS_PER_STEP {
+                    return ControlFlow::Continue(());
+                }
+                cursor = Some(row.to_vec());
+                ControlFlow::Break(())
+            })?;
+            Ok((rows, cursor))
+        });
+        let (rows, cursor) = page.await?;
+        self.cursor = cursor;
+        Ok(Some(rows))
+    }
+}
+
+impl ExpiryMetrics {
+    pub(super) fn export(&self, out: &mut Exposition) {
+        out.gauge(
+            "grapevine_expired_retained_bytes",
+            "Expired values that stay until no member can have renewed them",
+            real(self.retained_bytes.load(Ordering::Relaxed)),
+        );
+        out.count(
+            "grapevine_expired_early_removals",
+            "Expired keys that were removed without waiting for a member: above retain_expired_mib, or after an eviction",
+            self.early_removals.load(Ordering::Relaxed),
+        );
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::convert::Infallible;
-
-    use super::*;
-    use crate::{
-        clock::SystemClock,
-        model::{Collection, kv::KeyValue},
-        node::rounds::tests::Alive,
-        store::StoreOptions,
-    };
-
-    #[tokio::test]
-    async fn key_values_are_deleted_once_they_have_expired_on_every_node() {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path());
-        let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
-        let now = SystemClock.unix_ms();
-        for (key, expires) in [
-            ("long ago", Some(now - 60_001)),
-            ("just now", Some(now - 1)),
-            ("later", Some(now + 600_000)),
-            ("never", None),
-        ] {
-            let id = EntityId::new(Collection::Kv, key).expect("a valid key");
-            let encoded = kv::encode("a/b", b"hi", expires).expect("a valid value");
-            let put = store.write(id, move |edit| {
-                let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
-                Ok::<_, Infallible>((cells, ()))
-            });
-            put.await.expect("the value is written");
-        }
-        let held = |key: &str| {
-            let id = EntityId::new(Collection::Kv, key).expect("a valid key");
-            let entity = store.snapshot().entity(&id).expect("the store can be read");
-            let entity = entity.expect("the entity exists");
-            (entity.is_visible(), KeyValue::read(&entity, now).is_some())
-        };
-        let cluster = Arc::new(Alive::default());
-        cluster.set(vec![store.replica().expect("the store has written")]);
-        let expiry = Expiry {
-            store: store.clone(),
-            cluster,
-            clock: Arc::new(SystemClock),
-            max_clock_skew_ms: 60_000,
-        };
-        expiry.round().await.expect("the round succeeds");
-        assert_eq!(held("long ago"), (false, false));
-        assert_eq!(
-            held("just now"),
-            (true, false),
-            "the clock of another node may be behind"
-        );
-        assert_eq!(held("later"), (true, true));
-        assert_eq!(held("never"), (true, true));
-        let root = store.snapshot().state().root();
-        expiry.round().await.expect("the round succeeds");
-        assert_eq!(
-            store.snapshot().state().root(),
-            root,
-            "a second round writes nothing"
-        );
-        store.close().await;
-    }
-}
+mod tests;

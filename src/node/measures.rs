@@ -21,6 +21,7 @@ const OTHERS: &str = "others";
 pub(super) async fn measure(view: &View, out: &mut Exposition) {
     of_store(&view.store, out);
     of_count(&view.count, out);
+    view.expiry.export(out);
     of_sync(&view.driver.totals(), out);
     of_members(view, out).await;
     of_gossip(view.gossip.totals(), out);

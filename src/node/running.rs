@@ -259,11 +259,12 @@ impl Node {
             redis_meter,
             (departure, membership_stopping.clone()),
         );
-        let count = Arc::clone(&view.count);
+        let (count, metrics) = (Arc::clone(&view.count), Arc::clone(&view.expiry));
         let cluster: Arc<dyn ClusterView> = Arc::new(view);
         let keeping = CheckpointLoop::new(&config, &clock, &store, &cluster, &driver);
         let checkpoints = Arc::clone(&keeping.checkpoints);
-        let loops = start_loops(&config, &store, &cluster, &clock, count, keeping);
+        let expiry = Expiry::new(&config, &clock, &store, &cluster, driver.stable(), metrics);
+        let loops = start_loops(&config, &store, &cluster, &clock, count, keeping, expiry);
         let name = config.name.clone();
         let service = servers::service(
             &config,
@@ -333,6 +334,7 @@ fn view(
         gossip,
         leaving,
         count: LastCount::default(),
+        expiry: Arc::default(),
         redis,
         catching_up: catch_up.start(stopping),
     }
@@ -346,6 +348,7 @@ fn start_loops(
     clock: &Arc<dyn WallClock>,
     count: LastCount,
     checkpoints: CheckpointLoop,
+    expiry: Expiry,
 ) -> [BackgroundLoop; 5] {
     let trimming = Trimming {
         store: store.clone(),
@@ -358,12 +361,6 @@ fn start_loops(
         clock: clock.clone(),
         most: config.topic_retention(),
         counted: Mutex::default(),
-    };
-    let expiry = Expiry {
-        store: store.clone(),
-        cluster: cluster.clone(),
-        clock: clock.clone(),
-        max_clock_skew_ms: config.max_clock_skew_ms,
     };
     let census = Census {
         store: store.clone(),

@@ -7,13 +7,13 @@
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
-use grapevine_crdt::{Dot, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, ReplicaId, Seq, Timestamp};
 
 use super::rounds::{Rounds, alive, blocking, is_chosen, write};
 use crate::{
     clock::WallClock,
     cluster::ClusterView,
-    contacts::trim,
+    contacts,
     model::{Collection, EntityId},
     store::{Store, StoreError},
 };
@@ -62,8 +62,8 @@ impl Rounds for Trimming {
                 let found = self.step(collection, after, ours, alive.clone()).await?;
                 for id in found.to_trim {
                     tracing::debug!(%id, "trimming conflicts");
-                    let trimmed = write(&self.store, id, |edit| {
-                        trim(edit.entity, edit.dot, edit.time)
+                    let trimmed = write(&self.store, id, move |edit| {
+                        trim(collection, edit.entity, edit.dot, edit.time)
                     });
                     trimmed.await?;
                 }
@@ -76,6 +76,17 @@ impl Rounds for Trimming {
         }
         Ok(())
     }
+}
+
+/// Returns the cells of the write `dot` that trims conflicts. Concurrent counts and deadlines of a
+/// map are not conflicts, so they stay.
+fn trim(collection: Collection, entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
+    let mut markers = contacts::trim(entity, dot, now);
+    if collection == Collection::Maps {
+        let map = OrMap::new(entity);
+        markers.retain(|marker| map.can_trim(&marker.field));
+    }
+    markers
 }
 
 impl Trimming {
@@ -94,7 +105,9 @@ impl Trimming {
             snapshot.list_conflicting(collection, after.as_deref(), &mut |id, entity| {
                 let key = id.key().to_owned();
                 let any_dot = Dot::new(ours, Seq::new(u64::MAX));
-                if !trim(&entity, any_dot, now).is_empty() && is_chosen(ours, &alive, &key) {
+                if !trim(collection, &entity, any_dot, now).is_empty()
+                    && is_chosen(ours, &alive, &key)
+                {
                     found.to_trim.push(id);
                 }
                 left -= 1;

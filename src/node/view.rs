@@ -15,6 +15,7 @@ use tokio::{
 use super::{
     catching_up::CatchingUp,
     census::LastCount,
+    expiry::ExpiryMetrics,
     leaving::{Departure, Leaving},
     measures,
     membership::{Known, read_member_list},
@@ -49,6 +50,7 @@ pub(super) struct View {
     pub(super) gossip: Arc<Gossip>,
     pub(super) leaving: Leaving,
     pub(super) count: LastCount,
+    pub(super) expiry: Arc<ExpiryMetrics>,
     /// The metrics of the server for Redis clients, if there is one.
     pub(super) redis: Option<Arc<Meter>>,
     pub(super) catching_up: CatchingUp,

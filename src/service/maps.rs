@@ -53,7 +53,6 @@ pub(super) fn map_entry(key: &str, entity: &Entity, now_ms: u64) -> Option<MapEn
         key: key.to_owned(),
         fields: map.to_json(),
         conflicts: map.conflicts().len() as u64,
-        revived: map.is_revived(),
         updated_at: rfc3339(map.updated()),
         expires_at: map
             .expires_ms

@@ -43,7 +43,7 @@ pub use reading::groups::{
     HeldRow, Range, group_size, list_groups, list_within, list_within_back, size_of_group,
 };
 pub use reading::history::read_history;
-pub use reading::index::{found_between, indexed};
+pub use reading::index::indexed;
 pub use reading::listing::{Listing, list_conflicting, list_entities};
 pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
 pub use rows::{MemoryRows, RowChange, Rows, Table, Visit};

@@ -15,7 +15,7 @@ use crate::model::{
 };
 
 /// The version of this protocol. Peers with another version are refused.
-pub const PROTOCOL_VERSION: u16 = 5;
+pub const PROTOCOL_VERSION: u16 = 6;
 
 /// The most bytes of a frame after its length: 112 MiB. Every entity must fit into one frame, because an
 /// entity is never split. Its size is limited by [`MAX_MERGED_BYTES`](crate::store::MAX_MERGED_BYTES).

@@ -257,7 +257,7 @@ async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing(
     let before = server.store.snapshot().state().root();
     let mut behind = SessionToken::default();
     behind.insert_moment(Moment {
-        origin: Origin::of(ReplicaId::from_bytes([1; 16])),
+        origin: Origin::from(ReplicaId::from_bytes([1; 16])),
         group: 1,
     });
     let behind = behind.to_text();

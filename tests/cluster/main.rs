@@ -16,6 +16,7 @@ mod leave;
 mod lies;
 mod links;
 mod merge;
+mod merging;
 mod mirror;
 mod names;
 mod offline_client;

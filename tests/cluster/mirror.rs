@@ -7,7 +7,7 @@ use std::{convert::Infallible, time::Duration};
 
 use grapevine::{
     clock::WallClock,
-    model::{Claim, Collection, EntityId, Op, PartitionId, kv},
+    model::{Claim, Collection, EntityId, Op, PartitionId},
     store::DeltaBudget,
 };
 use grapevine_crdt::VersionVector;
@@ -44,7 +44,8 @@ async fn expire(cluster: &ManualCluster, key: &str) {
     let removal = cluster.nodes[0]
         .store
         .write(id(Collection::Kv, key), move |edit| {
-            let cells = kv::remove_expired(edit.entity, now_ms, edit.dot, edit.time);
+            let cells =
+                grapevine_crdt::OrMap::new(edit.entity).remove_expired(now_ms, edit.dot, edit.time);
             Ok::<_, Infallible>((cells, ()))
         });
     removal.await.expect("the store writes");

@@ -126,6 +126,7 @@ impl IncomingEdit {
             writer: [0; 2],
             entity: edit.entity,
             frontier: edit.frontier,
+            vector: edit.vector,
             dot: edit.dot,
             time: edit.time,
             own: &BTreeSet::new(),
@@ -324,7 +325,7 @@ impl World {
 
     /// Returns true if `node` lacks data for `since` that another node can still send.
     fn must_wait(&self, node: &Node, since: &Since) -> bool {
-        let origin = |node: &Node| Some(Origin::of(node.incarnation));
+        let origin = |node: &Node| Some(Origin::from(node.incarnation));
         let knows = |node: &Node, ours| {
             Positions::knows(since, &node.rows, &node.state, ours).expect("rows can be read")
         };

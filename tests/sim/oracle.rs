@@ -53,7 +53,11 @@ fn was_removed(written: &BTreeMap<Dot, Vec<FieldCell>>, dot: Dot) -> bool {
         .flatten()
         .any(|cell| match &cell.cell.value {
             Value::Dots(dots) => dots.covers(dot),
-            Value::Bytes(_) | Value::Tombstone | Value::Counted | Value::Request(_) => false,
+            Value::Bytes(_)
+            | Value::Tombstone
+            | Value::Counted
+            | Value::Request(_)
+            | Value::Part(_) => false,
         })
 }
 

@@ -77,12 +77,12 @@ impl World {
         let members: BTreeSet<Origin> = self
             .members(number)
             .into_iter()
-            .map(|(incarnation, _)| Origin::of(incarnation))
+            .map(|(incarnation, _)| Origin::from(incarnation))
             .collect();
         let now_ms = self.true_ms();
         let due = Tidying::due(&node.rows, &node.state, KEEPING, &members, now_ms);
         let due = due.expect("rows in memory can be read");
-        let ours = Horizon::id(Origin::of(node.incarnation));
+        let ours = Horizon::id(Origin::from(node.incarnation));
         for id in due.needless {
             self.write(number, id, Change::Forget);
         }
@@ -121,7 +121,7 @@ impl World {
             group: node.disk.number(),
             unix_ms: now_ms,
         };
-        let id = Checkpoint::id(Origin::of(node.incarnation), kept);
+        let id = Checkpoint::id(Origin::from(node.incarnation), kept);
         let checkpointed = &mut node.checkpointed;
         if !is_ours || is_held == Some(false) || checkpointed.awaited.is_some() {
             checkpointed.awaited = Some(id.clone());
@@ -142,7 +142,7 @@ impl World {
     pub(crate) fn position(&self, number: usize) -> Option<Position> {
         let node = &self.nodes[number];
         let moment = Moment {
-            origin: Origin::of(node.incarnation),
+            origin: Origin::from(node.incarnation),
             group: node.disk.number(),
         };
         let is_ours = node.checkpointed.incarnation == Some(node.incarnation);

@@ -3,12 +3,12 @@
 use grapevine::{
     model::{
         Collection, EntityId, kv,
-        map::{self, FieldValue, MapEdit},
+        map::{FieldValue, MapEdit},
         set::{self, SetKey},
     },
     store::Edit,
 };
-use grapevine_crdt::{Fence, FieldCell};
+use grapevine_crdt::{Fence, FieldCell, OrMap};
 use rand::{Rng, RngExt};
 
 const KEYS: u32 = 4;
@@ -125,8 +125,13 @@ impl ValueChange {
             return Vec::new();
         }
         let cells = self.decide(edit);
-        if fence.as_ref() > held && !matches!(self, Self::Set(_) | Self::Delete | Self::Expire(_)) {
-            return map_edit(edit).whole(cells);
+        if fence.as_ref() > held
+            && !matches!(
+                self,
+                Self::Set(_) | Self::Delete | Self::Expire(_) | Self::Sweep
+            )
+        {
+            return map_edit(edit).whole(&cells);
         }
         cells
     }
@@ -142,15 +147,21 @@ impl ValueChange {
                 kv::put(entity, encoded.expect("a small value"), dot, time)
             }
             Self::Add(by) => {
-                let added = kv::add(entity, by.into(), now_ms, edit.frontier, (dot, time));
+                let added = kv::add(entity, by.into(), now_ms, dot, time);
                 added.map_or_else(|_out_of_range| Vec::new(), |(cells, _)| cells)
             }
-            Self::Delete => kv::delete(entity, false, dot, time),
+            Self::Delete => kv::delete(entity, dot, time),
             Self::Expire(after_ms) => {
                 let expires_ms = Some(now_ms + after_ms);
-                kv::expire(entity, expires_ms, now_ms, (dot, time)).unwrap_or_default()
+                OrMap::new(entity)
+                    .write(dot, time, now_ms)
+                    .expire(expires_ms.into())
+                    .finish()
             }
-            Self::Sweep => kv::remove_expired(entity, now_ms, dot, time),
+            // The nodes must converge even if a clean-up does not wait for the other members.
+            Self::Sweep | Self::SweepMap => {
+                OrMap::new(entity).clean_up(edit.vector, now_ms, dot, time)
+            }
             Self::SetField(field, value) => {
                 let value = Some(FieldValue::Json(value.into()));
                 write.change(&[(format!("field {field}"), value)].into())
@@ -160,21 +171,14 @@ impl ValueChange {
                 let added = write.add(&format!("field {field}"), by.into());
                 added.map_or_else(|_out_of_range| Vec::new(), |(cells, _)| cells)
             }
-            Self::ExpireMap(after_ms) => write.expire(Some(now_ms + after_ms)).unwrap_or_default(),
-            Self::DeleteMap => map::delete(entity, dot),
-            Self::SweepMap => map::remove_expired(entity, now_ms, dot),
+            Self::ExpireMap(after_ms) => write.expire(Some(now_ms + after_ms)),
+            Self::DeleteMap => write.delete(),
             Self::AddMember => set::add(&set_key(), MEMBER.as_bytes(), entity, dot, time),
-            Self::RemoveMember => set::remove(entity, dot, time),
+            Self::RemoveMember => set::remove(entity, dot),
         }
     }
 }
 
 fn map_edit<'a>(edit: &Edit<'a>) -> MapEdit<'a> {
-    MapEdit {
-        entity: edit.entity,
-        frontier: edit.frontier,
-        dot: edit.dot,
-        time: edit.time,
-        now_ms: edit.time.unix_ms(),
-    }
+    MapEdit::new(edit.entity, edit.dot, edit.time, edit.time.unix_ms())
 }

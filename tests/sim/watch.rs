@@ -171,6 +171,7 @@ fn cell(cell: &Cell) -> String {
         Value::Dots(dots) => format!("of [{}]", context(dots)),
         Value::Tombstone => "gone".to_owned(),
         Value::Bytes(bytes) => format!("{bytes:?}"),
+        Value::Part(part) => format!("{part:?}"),
         Value::Counted => format!("{}", cell.rank.get()),
         Value::Request(count) => format!("{count:?}"),
     };

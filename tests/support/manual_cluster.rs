@@ -5,6 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use grapevine::{
     cluster::{Member, MemberList, MemberStatus},
+    codec,
     http::{HttpLimits, HttpState},
     model::{Claim, Op, PartitionId},
     service::{Checkpoints, Remembering, Service, ServiceOptions},
@@ -44,39 +45,11 @@ impl ManualNode {
     }
 
     pub(crate) async fn pull_partitions(&self, other: &Self, takes: impl Fn(PartitionId) -> bool) {
-        let (ours, theirs) = (self.store.snapshot(), other.store.snapshot());
-        let budget = DeltaBudget {
-            entities: usize::MAX,
-            bytes: usize::MAX,
-        };
-        for (partition, state) in ours.state().partitions().filter(|(id, _)| takes(*id)) {
-            if state
-                .vector
-                .includes(&theirs.state().partition(partition).vector)
-            {
-                continue;
-            }
-            let page = theirs.delta(partition, &state.vector, None, budget);
-            let page = page.expect("the store reads");
-            let claim = Claim::Absorb {
-                vector: page.vector,
-                frontier: page.frontier.unwrap_or_default(),
-            };
-            let op = Op {
-                partition,
-                entities: page.entities,
-                claim,
-            };
-            self.apply(op, theirs.state().clock()).await;
-        }
+        pull(&self.store, &other.store, takes).await;
     }
 
     pub(crate) async fn apply(&self, op: Op, announced: Timestamp) {
-        let queued = self.store.enqueue(op, announced).await;
-        let outcome = queued.expect("the store is open").await;
-        outcome
-            .expect("the writer runs")
-            .expect("the operation is valid");
+        apply(&self.store, op, announced).await;
     }
 
     /// All nodes must have the writes of this node.
@@ -225,4 +198,48 @@ fn open_store(directory: &Path, is_ahead: bool) -> Store {
     }
     std::fs::create_dir_all(directory).expect("the directory can be made");
     Store::open(StoreOptions::new(directory), Arc::new(clock)).expect("the store opens")
+}
+
+/// Copies what `store` lacks of some partitions. Returns the size of the deltas in bytes.
+pub(crate) async fn pull(
+    store: &Store,
+    peer: &Store,
+    takes: impl Fn(PartitionId) -> bool,
+) -> usize {
+    let mut bytes = Vec::new();
+    let (ours, theirs) = (store.snapshot(), peer.snapshot());
+    let budget = DeltaBudget {
+        entities: usize::MAX,
+        bytes: usize::MAX,
+    };
+    for (partition, state) in ours.state().partitions().filter(|(id, _)| takes(*id)) {
+        if state
+            .vector
+            .includes(&theirs.state().partition(partition).vector)
+        {
+            continue;
+        }
+        let page = theirs.delta(partition, &state.vector, None, budget);
+        let page = page.expect("the store reads");
+        let claim = Claim::Absorb {
+            vector: page.vector,
+            frontier: page.frontier.unwrap_or_default(),
+        };
+        let op = Op {
+            partition,
+            entities: page.entities,
+            claim,
+        };
+        codec::encode_into(&op, &mut bytes).expect("the delta fits");
+        apply(store, op, theirs.state().clock()).await;
+    }
+    bytes.len()
+}
+
+async fn apply(store: &Store, op: Op, announced: Timestamp) {
+    let queued = store.enqueue(op, announced).await;
+    let outcome = queued.expect("the store is open").await;
+    outcome
+        .expect("the writer runs")
+        .expect("the operation is valid");
 }

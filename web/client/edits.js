@@ -55,7 +55,7 @@ export function applyEdit(value, edit) {
       const isGone = Object.keys(fields).length === 0;
       return isGone
         ? undefined
-        : { key, conflicts: 0, revived: false, ...value, fields, updated_at: at };
+        : { key, conflicts: 0, ...value, fields, updated_at: at };
     }
     case "sets add":
       return { member: edit.member };

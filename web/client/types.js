@@ -111,7 +111,7 @@
  */
 /** @typedef {Record<string, any>} Fields A JSON object. */
 /**
- * @typedef {{ key: string, fields: Fields, conflicts: number, revived: boolean, updated_at: string,
+ * @typedef {{ key: string, fields: Fields, conflicts: number, updated_at: string,
  *   expires_at?: string, version: string }} MapEntry
  */
 /**

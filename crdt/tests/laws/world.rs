@@ -262,9 +262,11 @@ impl World {
         for cell in &gone {
             let named = match &cell.cell.value {
                 Value::Dots(dots) => dots.clone(),
-                Value::Bytes(_) | Value::Tombstone | Value::Counted | Value::Request(_) => {
-                    CausalContext::default()
-                }
+                Value::Bytes(_)
+                | Value::Tombstone
+                | Value::Counted
+                | Value::Request(_)
+                | Value::Part(_) => CausalContext::default(),
             };
             let dots = cell.cell.seen.iter().chain(named.iter());
             for dot in dots.chain([cell.cell.dot]) {

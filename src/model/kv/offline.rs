@@ -1,15 +1,13 @@
 //! Key-values for offline clients: the JSON that they get, and the edits that they send back.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::{
-    Dot, FieldCell, FieldKey, LwwMap, OutsideEdit, Timestamp, Value as CellValue, Verdict,
-};
+use grapevine_crdt::{Deadline, Entity, FieldCell, FieldKey, LwwMap, OutsideEdit, Timestamp};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::{DEFAULT_CONTENT_TYPE, KeyValue, encode, field, number, shown};
+use super::{DEFAULT_CONTENT_TYPE, KeyValue, encode};
 use crate::model::{
-    EntityVersion, Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
+    EntityVersion, Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation, merged,
     offline_edit::{text, traced},
     rfc3339,
 };
@@ -52,7 +50,7 @@ fn put(edit: &Map<String, Value>) -> Result<Operation, String> {
         Some(value) => value.as_str().ok_or("content_type must be a string")?,
     };
     let encoded = encode(content_type, &bytes, None).map_err(|error| error.to_string())?;
-    Ok(Operation::Put(encoded))
+    Ok(Operation::Put(encoded.bytes))
 }
 
 impl OfflineOperation for Operation {
@@ -63,24 +61,30 @@ impl OfflineOperation for Operation {
         meeting: Meeting<'_>,
     ) -> (Vec<FieldCell>, Fate) {
         let dot = meeting.dot;
-        let value = match self {
-            // The client saw a number, not who had counted what. So its value replaces everything that is counted here.
-            Self::Put(encoded) => {
-                let counted = number::counts(outside.entity).seen();
-                CellValue::Bytes(counted.with(encoded.clone()))
-            }
-            Self::Delete => CellValue::Tombstone,
+        let bytes = match self {
+            Self::Put(encoded) => Some(&encoded[..]),
+            Self::Delete => None,
         };
-        let trace = FieldKey::Register(edit.trace());
-        let (mut cells, fate) = traced(outside, trace, dot, || {
-            let (mut cells, mut fate) = register(outside, value, dot);
-            let begun = number::beginning(outside.entity);
-            let knew = begun.is_some_and(|begun| outside.seen.covers(begun.dot));
-            if knew && (!cells.is_empty() || matches!(self, Self::Delete)) {
-                let time = outside.rank(&number::beginning_field()).time();
-                cells.extend(number::end(outside.entity, dot, time));
-                fate = Fate::Applied(Vec::new());
-            }
+        let (mut cells, fate) = traced(outside, FieldKey::Register(edit.trace()), dot, || {
+            let (cells, winner) = edit.write(outside, meeting, |write| {
+                let winner = write.set_register(bytes.map(|it| (it.to_vec(), Deadline::Never)));
+                let winner = winner.filter(|cell| cell.bytes() != bytes);
+                winner.map(|cell| (cell.rank.time(), cell.dot.replica))
+            });
+            let fate = match winner {
+                None if cells.is_empty() => Fate::AlreadyThere,
+                None => Fate::Applied(Vec::new()),
+                Some((time, replica)) => {
+                    let after = merged(outside.entity, &cells);
+                    let value = kv_json(&after, meeting.time.unix_ms(), MAX_WINNER_BYTES);
+                    Fate::Lost(Later {
+                        field: "value".to_owned(),
+                        value: value.unwrap_or_default(),
+                        at: rfc3339(time),
+                        by: replica.to_string(),
+                    })
+                }
+            };
             (cells, fate)
         });
         let puts = matches!(self, Self::Put(_));
@@ -93,34 +97,16 @@ impl OfflineOperation for Operation {
     }
 }
 
-fn register(outside: &OutsideEdit<'_>, value: CellValue, dot: Dot) -> (Vec<FieldCell>, Fate) {
-    match outside.decide(field(), value, dot) {
-        Verdict::Written(cell) | Verdict::Beaten(cell, _) => {
-            (vec![cell], Fate::Applied(Vec::new()))
-        }
-        Verdict::Held => (Vec::new(), Fate::AlreadyThere),
-        Verdict::Lost(cell) => {
-            let value = shown(cell).map(|value| kv_json(&value, MAX_WINNER_BYTES));
-            let later = Later {
-                field: "value".to_owned(),
-                value: value.unwrap_or(Value::Null),
-                at: rfc3339(cell.rank.time()),
-                by: cell.dot.replica.to_string(),
-            };
-            (Vec::new(), Fate::Lost(later))
-        }
-    }
-}
-
 /// Returns a key-value as offline clients get it. Its bytes are in `text` if they are UTF-8, else in
 /// `base64`. Both are left out if there are more than `max_bytes`.
 #[must_use]
-pub fn kv_json(value: &KeyValue<'_>, max_bytes: usize) -> Value {
+pub fn kv_json(entity: &Entity, now_ms: u64, max_bytes: usize) -> Option<Value> {
+    let value = KeyValue::read(entity, now_ms)?;
     let mut json = json!({
         "content_type": value.content_type,
         "size": value.bytes.len(),
         "updated_at": rfc3339(value.updated),
-        "version": EntityVersion::of_register(value.dot).to_text(),
+        "version": EntityVersion::of(entity).to_text(),
     });
     if let Some(expires) = value.expires_ms {
         json["expires_at"] = rfc3339(Timestamp::from_unix_ms(expires)).into();
@@ -131,5 +117,5 @@ pub fn kv_json(value: &KeyValue<'_>, max_bytes: usize) -> Value {
             Err(_) => json["base64"] = STANDARD.encode(&value.bytes).into(),
         }
     }
-    json
+    Some(json)
 }

@@ -1,16 +1,13 @@
 //! Edits of maps that clients made offline.
 
-use std::collections::BTreeMap;
-
-use grapevine_crdt::{Cell, Dot, FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict};
+use grapevine_crdt::{FieldCell, FieldKey, OutsideEdit};
 use serde_json::{Map as Object, Value};
 use uuid::Uuid;
 
-use super::{EXPIRES, FIELD, FieldValue, Map, MapEdit, attribute, check_field, patched, set_value};
+use super::{Map, MapEdit, apply, check_field};
 use crate::model::{
-    Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
-    counts::Counts,
-    offline_edit::{bring_back, remove, text, traced},
+    Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation, merged,
+    offline_edit::{text, traced},
     rfc3339,
 };
 
@@ -50,110 +47,63 @@ impl OfflineOperation for Operation {
         outside: &OutsideEdit<'_>,
         meeting: Meeting<'_>,
     ) -> (Vec<FieldCell>, Fate) {
-        let trace = FieldKey::Attribute(edit.trace());
-        match self {
-            Self::Remove if !outside.entity.is_visible() => (Vec::new(), Fate::AlreadyThere),
-            Self::Remove => traced(outside, trace, meeting.dot, || {
-                remove(outside, meeting.dot, &later)
-            }),
-            Self::Patch(changes) => traced(outside, trace, meeting.dot, || {
-                patch(changes, outside, meeting)
-            }),
+        let (entity, dot, now_ms) = (meeting.entity, meeting.dot, meeting.time.unix_ms());
+        if matches!(self, Self::Remove) && entity.field(&trace(edit)).is_some() {
+            return (Vec::new(), Fate::AlreadyThere);
         }
-    }
-}
-
-fn patch(
-    changes: &Object<String, Value>,
-    outside: &OutsideEdit<'_>,
-    meeting: Meeting<'_>,
-) -> (Vec<FieldCell>, Fate) {
-    let (entity, now_ms) = (outside.entity, meeting.time.unix_ms());
-    let map = Map::read(entity, now_ms);
-    let mut values = BTreeMap::new();
-    for (name, change) in changes {
-        let held = map.and_then(|map| map.get(name));
-        let change = match patched(held.map(|value| value.to_json()), change.clone()) {
-            Value::Null => None,
-            value => match FieldValue::of_json(value) {
-                Ok(value) => Some(value),
-                Err(error) => return (Vec::new(), Fate::Rejected(error.to_string())),
-            },
-        };
-        values.insert(name.clone(), change);
-    }
-    if map.is_none() {
-        // The client may not know that the map was deleted. Then its edit brings the map back.
-        if !outside.seen.is_empty() && (entity.is_visible() || outside.knew_of_removal()) {
-            return (Vec::new(), Fate::Gone);
-        }
-        if outside.seen.is_empty() {
-            let edit = MapEdit {
-                entity,
-                frontier: meeting.frontier,
-                dot: meeting.dot,
-                time: outside
-                    .rank(&FieldKey::Attribute(EXPIRES.to_owned()))
-                    .time(),
-                now_ms,
+        traced(outside, trace(edit), dot, || {
+            let current = MapEdit::new(entity, dot, meeting.time, now_ms);
+            let (cells, ()) = match self {
+                Self::Remove if current.exists() && edit.observation(meeting.own).is_empty() => {
+                    return (Vec::new(), Fate::without_version());
+                }
+                Self::Remove => edit.write(outside, meeting, |write| _ = write.clear()),
+                Self::Patch(patch) => match current.changes(patch.clone()) {
+                    Ok(changes) => edit.write(outside, meeting, |write| apply(&changes, write)),
+                    Err(error) => return (Vec::new(), Fate::Rejected(error.to_string())),
+                },
             };
-            return match edit.change(&values) {
-                cells if cells.is_empty() => (cells, Fate::AlreadyThere),
-                cells => (cells, Fate::Applied(Vec::new())),
+            let after = merged(entity, &cells);
+            let map = Map::read(&after, now_ms);
+            let later = map
+                .as_ref()
+                .map(|map| self.unobserved(map, meeting))
+                .unwrap_or_default();
+            let fate = if map.is_none() && cells.iter().any(|it| it.cell.bytes().is_some()) {
+                // The values have joined a generation that has expired. A renewal may still arrive.
+                Fate::Gone
+            } else if cells.is_empty() && later.is_empty() {
+                Fate::AlreadyThere
+            } else {
+                Fate::Applied(later)
             };
-        }
+            (cells, fate)
+        })
     }
-    let (mut cells, later) = set(&values, outside, meeting.dot);
-    if !cells.is_empty() && !entity.is_visible() {
-        bring_back(entity, &mut cells, meeting.dot);
-    }
-    let fate = if cells.is_empty() {
-        Fate::AlreadyThere
-    } else {
-        Fate::Applied(later)
-    };
-    (cells, fate)
 }
 
-/// Sets each field as of the time of the edit. Returns the cells, and the later values that stay.
-fn set(
-    values: &BTreeMap<String, Option<FieldValue>>,
-    outside: &OutsideEdit<'_>,
-    dot: Dot,
-) -> (Vec<FieldCell>, Vec<Later>) {
-    let (mut cells, mut stays) = (Vec::new(), Vec::new());
-    for (name, value) in values {
-        let value = match value {
-            Some(value) => {
-                let seen = Counts::new(outside.entity, name).seen();
-                CellValue::Bytes(seen.with(value.encode()))
-            }
-            None => CellValue::Tombstone,
+fn trace(edit: &OfflineEdit) -> FieldKey {
+    FieldKey::Attribute(edit.trace())
+}
+
+impl Operation {
+    /// Returns the values of others that stay visible in the fields that the edit has changed.
+    fn unobserved(&self, after: &Map<'_>, meeting: Meeting<'_>) -> Vec<Later> {
+        let names = match self {
+            Self::Patch(patch) => patch.keys().map(String::as_str).collect(),
+            Self::Remove => after.state.names(after.now_ms),
         };
-        let name = attribute(name);
-        match outside.decide(FieldKey::Attribute(name.clone()), value, dot) {
-            Verdict::Written(cell) => cells.push(cell),
-            Verdict::Beaten(cell, shown) => {
-                cells.push(cell);
-                stays.push(later(&name, shown));
-            }
-            Verdict::Held => {}
-            Verdict::Lost(shown) => stays.push(later(&name, shown)),
-        }
-    }
-    (cells, stays)
-}
-
-/// Describes the value that is shown instead of the one in the edit.
-fn later(attribute: &str, shown: &Cell) -> Later {
-    let value = set_value(shown).map(|value| value.to_json());
-    Later {
-        field: attribute
-            .strip_prefix(FIELD)
-            .unwrap_or(attribute)
-            .to_owned(),
-        value: value.unwrap_or_default(),
-        at: rfc3339(shown.rank.time()),
-        by: shown.dot.replica.to_string(),
+        let later = names.into_iter().filter_map(|name| {
+            let field = after.state.get(name, after.now_ms)?;
+            let is_own = field.cell.dot == meeting.dot && field.bytes.is_some();
+            let value = after.get(name).filter(|_| !is_own)?;
+            Some(Later {
+                field: name.to_owned(),
+                value: value.to_json(),
+                at: rfc3339(field.cell.rank.time()),
+                by: field.cell.dot.replica.to_string(),
+            })
+        });
+        later.collect()
     }
 }

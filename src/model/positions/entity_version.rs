@@ -4,18 +4,15 @@
 //! For each incarnation, the version names the last write to the entity whose effect the client could see. It
 //! depends only on what is visible, so nodes that show the same entity return the same version.
 
-use std::collections::BTreeMap;
-
-use grapevine_crdt::{CausalContext, Dot, Entity, Seq, VersionVector};
+use grapevine_crdt::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use super::token_text::{self, InvalidToken};
-use crate::model::Origin;
 
 const FORMAT: u8 = 4;
 /// The greatest length of a version, in bytes before base64: enough for a thousand incarnations that wrote to
-/// one entity.
-const MAX_VERSION_BYTES: usize = 16_384;
+/// one entity, and for the counts of its numbers.
+const MAX_VERSION_BYTES: usize = 32_768;
 
 /// What a client had read of one entity. The default means that it had read nothing.
 ///
@@ -33,26 +30,13 @@ const MAX_VERSION_BYTES: usize = 16_384;
 /// assert_eq!(EntityVersion::from_text(&version.to_text()), Ok(version));
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EntityVersion(BTreeMap<Origin, u64>);
+pub struct EntityVersion(pub(crate) Observation);
 
 impl EntityVersion {
     /// Returns the version of what `entity` shows.
     #[must_use]
     pub fn of(entity: &Entity) -> Self {
-        let mut version = Self::default();
-        for (_, cell) in entity.digested() {
-            for dot in cell.seen.iter().chain([cell.dot]) {
-                let seq = version.0.entry(Origin::of(dot.replica)).or_default();
-                *seq = dot.seq.get().max(*seq);
-            }
-        }
-        version
-    }
-
-    /// Returns the version of a register, which depends only on its last write.
-    #[must_use]
-    pub fn of_register(write: Dot) -> Self {
-        Self([(Origin::of(write.replica), write.seq.get())].into())
+        Self(Observation::new(entity))
     }
 
     /// Reads the text that [`Self::to_text`] writes.
@@ -69,49 +53,26 @@ impl EntityVersion {
     /// Returns true if the client could see the effect of this write.
     #[must_use]
     pub fn covers(&self, dot: Dot) -> bool {
-        let seq = self.0.get(&Origin::of(dot.replica));
-        seq.is_some_and(|seq| *seq >= dot.seq.get())
+        self.0.covers(dot)
     }
 
     /// Returns what the client had seen of `entity`: the last write of each incarnation that `entity` still
     /// names.
     #[must_use]
     pub fn seen(&self, entity: &Entity) -> CausalContext {
-        let dots = entity
-            .cells()
-            .flat_map(|(_, cell)| cell.seen.iter().chain([cell.dot]));
-        let seen = dots.filter_map(|dot| {
-            let seq = self.0.get(&Origin::of(dot.replica))?;
-            Some(Dot::new(dot.replica, Seq::new(*seq)))
-        });
-        seen.collect()
+        self.0.context(entity)
     }
 
     /// Returns true if this can be a version of `entity`: it is empty, or it names a write that the entity
     /// holds or replaced.
     #[must_use]
     pub fn is_of(&self, entity: &Entity) -> bool {
-        let mut cells = entity.cells();
-        self.0.is_empty()
-            || entity.is_empty()
-            || cells.any(|(_, cell)| {
-                let mut dots = cell.seen.iter().chain([cell.dot]);
-                dots.any(|dot| self.0.contains_key(&Origin::of(dot.replica)))
-            })
+        self.0.is_empty() || entity.is_empty() || !self.seen(entity).is_empty()
     }
 
     /// Counts the named writes that `held`, the vector of the entity's partition, does not cover.
     #[must_use]
     pub fn lacking(&self, held: &VersionVector) -> u64 {
-        if self.0.is_empty() {
-            return 0;
-        }
-        let known: BTreeMap<Origin, u64> = held
-            .iter()
-            .map(|(replica, seq)| (Origin::of(replica), seq.get()))
-            .collect();
-        let lacks =
-            |(origin, seq): &(&Origin, &u64)| known.get(origin).is_none_or(|held| held < *seq);
-        self.0.iter().filter(lacks).count() as u64
+        self.0.missing(held)
     }
 }

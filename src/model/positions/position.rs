@@ -7,7 +7,7 @@
 //!
 //! Invariant: a client with a position has received everything that the incarnation held at that moment.
 
-use grapevine_crdt::{Dot, ReplicaId, Seq};
+use grapevine_crdt::{Dot, Origin, ReplicaId, Seq};
 use serde::{Deserialize, Serialize};
 
 use super::token_text::{self, InvalidToken};
@@ -16,27 +16,6 @@ use crate::model::PartitionId;
 const FORMAT: u8 = 3;
 /// The greatest length of a position, in bytes before base64: 100 characters.
 const MAX_POSITION_BYTES: usize = 75;
-
-/// The last 48 bits of an incarnation's replica id. They are random, so the incarnations of a cluster have
-/// different ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Origin([u8; 6]);
-
-impl Origin {
-    /// Returns the origin of this incarnation.
-    #[must_use]
-    pub fn of(replica: ReplicaId) -> Self {
-        let bytes = replica.as_bytes().last_chunk();
-        Self(*bytes.expect("a replica id has 16 bytes"))
-    }
-}
-
-impl core::fmt::Display for Origin {
-    /// Writes 12 hexadecimal digits.
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
 
 /// One commit of an incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,7 +56,7 @@ impl LogPlace {
     #[must_use]
     pub fn behind(dot: Dot) -> Self {
         Self {
-            origin: Origin::of(dot.replica),
+            origin: Origin::from(dot.replica),
             seq: dot.seq.get(),
         }
     }
@@ -85,7 +64,7 @@ impl LogPlace {
     /// Returns the write, if one of `replicas` made it.
     pub fn dot(self, replicas: impl IntoIterator<Item = ReplicaId>) -> Option<Dot> {
         let mut replicas = replicas.into_iter();
-        let replica = replicas.find(|replica| Origin::of(*replica) == self.origin)?;
+        let replica = replicas.find(|replica| Origin::from(*replica) == self.origin)?;
         Some(Dot::new(replica, Seq::new(self.seq)))
     }
 }
@@ -116,7 +95,7 @@ pub struct Reading {
 /// use grapevine::model::{Moment, Origin, Position, Since};
 /// use grapevine_crdt::ReplicaId;
 ///
-/// let origin = Origin::of(ReplicaId::from_bytes([1; 16]));
+/// let origin = Origin::from(ReplicaId::from_bytes([1; 16]));
 /// let moment = Moment { origin, group: 70_000 };
 /// let since = Since::Position(Position { moment, own_writes: 3, own_checkpoints: 1 });
 /// assert!(since.to_text().len() <= 100);
@@ -211,7 +190,7 @@ mod tests {
 
     #[test]
     fn no_position_has_more_than_100_characters() {
-        let origin = Origin([0xFF; 6]);
+        let origin = Origin::from(ReplicaId::from_bytes([0xFF; 16]));
         let group = (1 << 48) - 1;
         let moment = Moment { origin, group };
         let since = Since::Page(Reading {
@@ -234,7 +213,7 @@ mod tests {
     fn the_text_format_of_a_position_does_not_change() {
         let since = Since::Position(Position {
             moment: Moment {
-                origin: Origin([1; 6]),
+                origin: Origin::from(ReplicaId::from_bytes([1; 16])),
                 group: 300,
             },
             own_writes: 2,

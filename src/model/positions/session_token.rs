@@ -152,7 +152,7 @@ mod tests {
         token.insert(PartitionId::new(7), dot(1, 3));
         token.insert(PartitionId::new(200), dot(2, 300));
         token.insert_moment(Moment {
-            origin: Origin::of(dot(3, 1).replica),
+            origin: Origin::from(dot(3, 1).replica),
             group: 9,
         });
         let text = token.to_text();
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_token_keeps_only_the_latest_moment_of_an_incarnation() {
-        let origin = Origin::of(dot(1, 1).replica);
+        let origin = Origin::from(dot(1, 1).replica);
         let mut token = SessionToken::default();
         for group in [3, 9, 4] {
             token.insert_moment(Moment { origin, group });

@@ -1,6 +1,6 @@
 //! Additions and removals that clients made offline.
 
-use grapevine_crdt::{FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict};
+use grapevine_crdt::{Cell, Field, FieldCell, FieldKey, OutsideEdit, Rank, Value as CellValue};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -45,25 +45,37 @@ impl OfflineOperation for Operation {
         outside: &OutsideEdit<'_>,
         meeting: Meeting<'_>,
     ) -> (Vec<FieldCell>, Fate) {
-        let value = match self {
-            Self::Add(bytes) => CellValue::Bytes(bytes.clone()),
-            Self::Remove => CellValue::Tombstone,
-        };
-        let trace = FieldKey::Attribute(edit.trace());
-        let member = FieldKey::Attribute(MEMBER.to_owned());
-        traced(outside, trace, meeting.dot, || {
-            match outside.decide(member, value, meeting.dot) {
-                // A removal without a version would remove nothing.
-                Verdict::Written(_) | Verdict::Beaten(..)
-                    if matches!(self, Self::Remove) && outside.seen.is_empty() =>
-                {
-                    (Vec::new(), Fate::without_version())
+        let (field, dot) = (FieldKey::Attribute(MEMBER.to_owned()), meeting.dot);
+        traced(outside, FieldKey::Attribute(edit.trace()), dot, || {
+            let (observation, stored) =
+                (edit.observation(meeting.own), meeting.entity.field(&field));
+            let additions = stored
+                .into_iter()
+                .flat_map(Field::cells)
+                .filter(|it| it.bytes().is_some());
+            let unobserved = additions
+                .map(|cell| cell.dot)
+                .filter(|dot| !observation.covers(*dot));
+            let seen = stored
+                .map(|it| it.seen_except(unobserved))
+                .unwrap_or_default();
+            let (rank, value) = match self {
+                Self::Add(bytes) => (outside.rank(&field), CellValue::Bytes(bytes.clone())),
+                Self::Remove if !meeting.entity.is_visible() => {
+                    return (Vec::new(), Fate::AlreadyThere);
                 }
-                Verdict::Written(cell) | Verdict::Beaten(cell, _) => {
-                    (vec![cell], Fate::Applied(Vec::new()))
+                Self::Remove if observation.is_empty() => {
+                    return (Vec::new(), Fate::without_version());
                 }
-                Verdict::Held | Verdict::Lost(_) => (Vec::new(), Fate::AlreadyThere),
-            }
+                Self::Remove => (Rank::default(), CellValue::Tombstone),
+            };
+            let cell = Cell {
+                rank,
+                dot,
+                seen,
+                value,
+            };
+            (vec![FieldCell { field, cell }], Fate::Applied(Vec::new()))
         })
     }
 }

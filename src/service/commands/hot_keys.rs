@@ -11,7 +11,7 @@ use super::{
     Command, KeyOperation, KeyReply, KeysCommand, Reply, Write, request::Outcome, writer::Context,
 };
 use crate::{
-    model::EntityId,
+    model::{EntityId, kv::EncodedValue},
     service::{Preconditions, ServiceError},
     store::BatchWriter,
 };
@@ -43,7 +43,7 @@ struct HotKey {
 
 enum Unwritten {
     /// The last encoded value.
-    Value(Vec<u8>),
+    Value(EncodedValue),
     /// The sum of the counts, and the number after them.
     Counts { sum: i64, number: i64 },
 }
@@ -76,7 +76,7 @@ impl HotKeys {
         let id = id.clone();
         let outcome = write.run(context, batch, read_bytes);
         let unwritten = match only_reply(&outcome) {
-            Some(KeyReply::Done) => Unwritten::Value(Vec::new()),
+            Some(KeyReply::Done) => Unwritten::Value(EncodedValue::default()),
             Some(&KeyReply::Number(number)) => Unwritten::Counts { sum: 0, number },
             Some(_) | None => return outcome,
         };
@@ -151,7 +151,7 @@ fn sets_or_counts(write: &mut Write) -> Option<(&EntityId, &mut KeyOperation)> {
         return None;
     };
     let is_plain = matches!(operation, KeyOperation::Add(_))
-        || matches!(operation, KeyOperation::Set { encoded, exists: None } if encoded.len() <= MAX_VALUE_BYTES);
+        || matches!(operation, KeyOperation::Set { encoded, exists: None } if encoded.size() <= MAX_VALUE_BYTES);
     (is_plain && write.preconditions.lease.is_none()).then_some((id, operation))
 }
 

@@ -21,7 +21,7 @@ use super::{Reply, Writer};
 use crate::{
     model::{
         Collection, EntityId, Role,
-        kv::AddError,
+        kv::{AddError, EncodedValue},
         map::{self, FieldValue},
         set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
     },
@@ -43,7 +43,7 @@ pub enum KeyOperation {
     /// Stores a value: see [`Self::set`].
     Set {
         /// The encoded value.
-        encoded: Vec<u8>,
+        encoded: EncodedValue,
         /// Whether the key must exist, or must not.
         exists: Option<bool>,
     },

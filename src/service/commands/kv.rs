@@ -8,7 +8,8 @@ use crate::{
     api::Number,
     model::{
         EntityId,
-        kv::{self, KeyValue},
+        kv::{self, EncodedValue, KeyValue},
+        merged,
     },
     service::{Preconditions, Service, ServiceError, Tag},
 };
@@ -20,12 +21,7 @@ pub const MAX_TTL_S: u64 = 3_153_600_000;
 #[derive(Debug)]
 pub enum KvCommand {
     /// Stores a value, and replaces the one that was there: see [`Service::put_value`].
-    Put {
-        /// The encoded value, with its media type.
-        encoded: Vec<u8>,
-        /// When it expires, if it does (milliseconds since 1970).
-        expires_ms: Option<u64>,
-    },
+    Put(EncodedValue),
     /// Deletes the value.
     Delete,
     /// Adds to the number, which may be negative. A key without a value stands at 0.
@@ -41,10 +37,7 @@ impl Service {
         ttl_s: Option<u64>,
     ) -> Result<KvCommand, ServiceError> {
         let expires_ms = self.expires_ms(ttl_s)?;
-        Ok(KvCommand::Put {
-            encoded: kv::encode(content_type, bytes, expires_ms)?,
-            expires_ms,
-        })
+        Ok(KvCommand::Put(kv::encode(content_type, bytes, expires_ms)?))
     }
 
     /// Returns the time at which something with a lifetime of `ttl_s` seconds expires (milliseconds since 1970).
@@ -61,7 +54,7 @@ impl Service {
 impl KvCommand {
     pub(super) const fn name(&self) -> &'static str {
         match self {
-            Self::Put { .. } => "kv put",
+            Self::Put(_) => "kv put",
             Self::Delete => "kv delete",
             Self::Add(_) => "kv increment",
         }
@@ -77,10 +70,8 @@ impl KvCommand {
         // An expired value counts as missing.
         let tag = |entity: &Entity| Ok(KeyValue::read(entity, now_ms).as_ref().map(value_tag));
         match self {
-            Self::Put {
-                encoded,
-                expires_ms,
-            } => {
+            Self::Put(encoded) => {
+                let expires_ms = encoded.expires_ms;
                 let dot = writer.write(id, |edit| {
                     preconditions.check_write(|| tag(edit.entity))?;
                     let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
@@ -90,30 +81,24 @@ impl KvCommand {
                 Ok(Reply::Stored { tag, expires_ms })
             }
             Self::Delete => {
-                // The value of an earlier holder of the lease may still arrive.
-                let is_unseen = preconditions.lease.is_some();
-                writer.write(id, |edit| {
-                    preconditions.check_write(|| tag(edit.entity))?;
-                    let cells = kv::delete(edit.entity, is_unseen, edit.dot, edit.time);
-                    Ok((cells, ()))
+                delete(id, writer, |entity| {
+                    preconditions.check_write(|| tag(entity))
                 })?;
                 Ok(Reply::Deleted)
             }
             Self::Add(by) => writer.write(id, |edit| {
                 preconditions.check_write(|| tag(edit.entity))?;
-                let stamp = (edit.dot, edit.time);
-                let (mut cells, mut value) =
-                    kv::add(edit.entity, by, now_ms, edit.frontier, stamp)?;
+                let (mut cells, number) = kv::add(edit.entity, by, now_ms, edit.dot, edit.time)?;
+                let after = merged(edit.entity, &cells);
+                let mut value = KeyValue::read(&after, now_ms).ok_or_else(|| {
+                    ServiceError::internal("a number is absent after an increment")
+                })?;
                 if preconditions.lease.is_some() {
                     // Only one client writes, so the number is set and not counted.
                     let encoded = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
                     cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
                     (value.dot, value.counted) = (edit.dot, 0);
                 }
-                let number = core::str::from_utf8(&value.bytes).map(str::parse);
-                let Ok(Ok(number)) = number else {
-                    return Err(ServiceError::internal("a number is not written as one"));
-                };
                 let reply = Reply::Number {
                     number: Number {
                         key: id.key().to_owned(),
@@ -126,6 +111,22 @@ impl KvCommand {
             }),
         }
     }
+}
+
+/// Deletes a key-value if it passes `check`. A full disk takes no tombstone for an unknown key.
+pub(super) fn delete(
+    id: &EntityId,
+    writer: &mut Writer<'_, '_, '_, '_>,
+    check: impl FnOnce(&Entity) -> Result<(), ServiceError>,
+) -> Result<(), ServiceError> {
+    let may_skip = !writer.batch.has_space() && writer.fence.is_none();
+    writer.write(id, |edit| {
+        check(edit.entity)?;
+        if may_skip && edit.entity.is_empty() {
+            return Ok((Vec::new(), ()));
+        }
+        Ok((kv::delete(edit.entity, edit.dot, edit.time), ()))
+    })
 }
 
 /// Returns the tag of a value. It is the same on every node.

@@ -1,8 +1,6 @@
 //! Changes of maps.
 
-use std::collections::BTreeMap;
-
-use grapevine_crdt::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::{Entity, FieldCell};
 use serde_json::{Map as Object, Value};
 
 use super::{Reply, Writer};
@@ -10,7 +8,7 @@ use crate::{
     api::FieldNumber,
     model::{
         EntityId,
-        map::{self, FieldValue, Map, MapEdit, patched},
+        map::{self, FieldChanges, FieldValue, Map, MapEdit},
         merged,
     },
     service::{Preconditions, ServiceError, Tag, maps::no_field, maps::no_map},
@@ -28,7 +26,12 @@ pub enum MapCommand {
         expires_ms: Option<u64>,
     },
     /// Changes some fields, as a JSON merge patch (RFC 7396) says. Creates the map if it is missing.
-    Patch(Object<String, Value>),
+    Patch {
+        /// The changes. A null deletes its field.
+        patch: Object<String, Value>,
+        /// The new deadline (milliseconds since 1970); `None` keeps the lifetime.
+        expires_ms: Option<u64>,
+    },
     /// Sets one field.
     PutField(String, Value),
     /// Deletes one field.
@@ -43,7 +46,7 @@ impl MapCommand {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Put { .. } => "maps put",
-            Self::Patch(_) => "maps patch",
+            Self::Patch { .. } => "maps patch",
             Self::PutField(..) => "maps put field",
             Self::DeleteField(_) => "maps delete field",
             Self::Add(..) => "maps increment",
@@ -58,15 +61,19 @@ impl MapCommand {
         writer: &mut Writer<'_, '_, '_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
-        writer.write(id, |edit| {
+        let mut not_found = None;
+        let reply = writer.write(id, |edit| {
             let write = write_of(edit, now_ms);
-            let held = write.map();
-            let of_map = || held.map(|map| Tag::of(&map.to_json())).transpose();
+            let of_map = || {
+                Map::read(edit.entity, now_ms)
+                    .map(|map| Tag::of(&map.to_json()))
+                    .transpose()
+            };
             let of_field = |name: &str| {
-                let value = held.and_then(|map| map.get(name));
+                let value = write.get(name);
                 value.map(|value| Tag::of(&value.to_json())).transpose()
             };
-            let is_new = held.is_none();
+            let is_new = !write.exists();
             let written = |cells| Ok(reply(edit.entity, cells, now_ms, is_new));
             match self {
                 Self::Put { fields, expires_ms } => {
@@ -78,24 +85,21 @@ impl MapCommand {
                     }
                     written(write.put(&fields, expires_ms))
                 }
-                Self::Patch(patch) => {
+                Self::Patch { patch, expires_ms } => {
                     preconditions.check_write(of_map)?;
-                    let mut changes = BTreeMap::new();
-                    for (name, change) in patch {
-                        map::check_field(&name)?;
-                        let before = held.and_then(|map| map.get(&name));
-                        let after = match patched(before.map(|value| value.to_json()), change) {
-                            Value::Null => None,
-                            value => Some(FieldValue::of_json(value)?),
-                        };
-                        changes.insert(name, after);
+                    let mut cells = write.change(&write.changes(patch)?);
+                    if expires_ms.is_some() {
+                        let after = merged(edit.entity, &cells);
+                        cells.extend(
+                            MapEdit::new(&after, edit.dot, edit.time, now_ms).expire(expires_ms),
+                        );
                     }
-                    written(write.change(&changes))
+                    written(cells)
                 }
                 Self::PutField(name, value) => {
                     preconditions.check_write(|| of_field(&name))?;
                     map::check_field(&name)?;
-                    let is_new = held.and_then(|map| map.get(&name)).is_none();
+                    let is_new = write.get(&name).is_none();
                     let value = FieldValue::of_json(value)?;
                     let json = value.to_json();
                     let cells = write.change(&[(name, Some(value))].into());
@@ -103,10 +107,12 @@ impl MapCommand {
                 }
                 Self::DeleteField(name) => {
                     preconditions.check_write(|| of_field(&name))?;
-                    if held.and_then(|map| map.get(&name)).is_none() {
+                    not_found = write.get(&name).is_none().then(no_field);
+                    let cells = write.change(&[(name, None)].into());
+                    if cells.is_empty() {
                         return Err(no_field());
                     }
-                    Ok((write.change(&[(name, None)].into()), Reply::Deleted))
+                    Ok((cells, Reply::Deleted))
                 }
                 Self::Add(name, by) => {
                     preconditions.check_write(|| of_field(&name))?;
@@ -121,37 +127,29 @@ impl MapCommand {
                 }
                 Self::Delete => {
                     preconditions.check_write(of_map)?;
-                    if is_new && preconditions.lease.as_ref() > edit.entity.fence() {
-                        // An earlier holder of the lease may have written a map that has not arrived here yet.
-                        return Ok((LwwMap::new(edit.entity).remove(edit.dot), Reply::Deleted));
-                    }
-                    if is_new {
-                        return Err(no_map());
-                    }
-                    Ok((map::delete(edit.entity, edit.dot), Reply::Deleted))
+                    // An earlier holder of the lease may have written a map that has not arrived here yet.
+                    let is_new_holder = preconditions.lease.as_ref() > edit.entity.fence();
+                    not_found = (is_new && !is_new_holder).then(no_map);
+                    Ok((write.delete(), Reply::Deleted))
                 }
             }
-        })
+        });
+        writer.not_found = not_found;
+        reply
     }
 }
 
 /// Converts `edit` into a write to a map.
 pub(super) fn write_of<'a>(edit: &Edit<'a>, now_ms: u64) -> MapEdit<'a> {
-    MapEdit {
-        entity: edit.entity,
-        frontier: edit.frontier,
-        dot: edit.dot,
-        time: edit.time,
-        now_ms,
-    }
+    MapEdit::new(edit.entity, edit.dot, edit.time, now_ms)
 }
 
-fn values(fields: Object<String, Value>) -> Result<BTreeMap<String, FieldValue>, ServiceError> {
+fn values(fields: Object<String, Value>) -> Result<FieldChanges, ServiceError> {
     let present = fields.into_iter().filter(|(_, value)| !value.is_null());
     present
         .map(|(name, value)| {
             map::check_field(&name)?;
-            Ok((name, FieldValue::of_json(value)?))
+            Ok((name, Some(FieldValue::of_json(value)?)))
         })
         .collect()
 }
@@ -166,7 +164,7 @@ fn reply(
     let after = merged(entity, &cells);
     let map = Map::read(&after, now_ms);
     let reply = Reply::Map {
-        fields: map.map(Map::to_json).unwrap_or_default(),
+        fields: map.as_ref().map(Map::to_json).unwrap_or_default(),
         expires_ms: map.and_then(|map| map.expires_ms),
         is_new,
     };

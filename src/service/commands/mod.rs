@@ -43,3 +43,6 @@ pub use self::{
 };
 pub use offline::OfflineCommand;
 pub(super) use shared_commits::SharedCommits;
+
+#[cfg(test)]
+mod tests;

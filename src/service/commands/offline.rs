@@ -39,6 +39,7 @@ impl OfflineCommand {
             let (cells, fate) = self.edit.bring(Meeting {
                 entity: edit.entity,
                 frontier: edit.frontier,
+                vector: edit.vector,
                 dot: edit.dot,
                 time: edit.time,
                 own: &own,
@@ -50,10 +51,9 @@ impl OfflineCommand {
             });
             let mut after = edit.entity.clone();
             after.merge_under(None, cells.iter().cloned());
-            let mut seen = own.clone();
-            seen.insert(edit.dot);
-            let version = self.edit.version_after(&after, &seen);
             let written = (!cells.is_empty()).then_some(edit.dot);
+            let seen = own.iter().copied().chain(written).collect();
+            let version = self.edit.version_after(&after, &seen, edit.vector);
             Ok((cells, (Reply::Merged { fate, version }, written)))
         })?;
         own.extend(written);

@@ -69,11 +69,12 @@ impl Write {
                 written: Vec::new(),
                 read_bytes: 0,
                 deleted_members: 0,
+                not_found: None,
             };
             let reply = self.command.run(&self.id, &self.preconditions, &mut writer);
             *read_bytes += writer.read_bytes;
-            Ok((reply?, writer.written))
-        })
+            reply.map(|reply| writer.not_found.map_or(Ok((reply, writer.written)), Err))
+        })?
     }
 }
 

@@ -51,7 +51,7 @@ pub(super) fn change(
             let cells = if adds {
                 set::add(set, member, entity, dot, time)
             } else {
-                set::remove(entity, dot, time)
+                set::remove(entity, dot)
             };
             Ok((cells, entity.is_visible()))
         })?;

@@ -40,6 +40,8 @@ pub(super) struct Writer<'c, 'b, 'a, 'w> {
     pub(super) read_bytes: usize,
     /// The number of members of the sets that were deleted.
     pub(super) deleted_members: u64,
+    /// The error for a deletion of expired data. Its write stays, because a renewal may arrive.
+    pub(super) not_found: Option<ServiceError>,
 }
 
 /// Refuses a write under a lease that has a later holder, and remembers the holder for all keys.
@@ -76,7 +78,7 @@ impl Writer<'_, '_, '_, '_> {
             fencing::check(fence, context.entity)?;
             let (mut cells, value) = edit(&context)?;
             if fence > context.entity.fence() && id.collection() == Collection::Maps {
-                cells = write_of(&context, now_ms).whole(cells);
+                cells = write_of(&context, now_ms).whole(&cells);
             }
             let written = Written::of(id, &context, &cells);
             Ok::<_, ServiceError>((cells, (value, written)))
@@ -105,9 +107,8 @@ impl Writer<'_, '_, '_, '_> {
 
 /// Returns the approximate size of an entity in bytes.
 pub(super) fn bytes_of(entity: &Entity) -> usize {
-    let cells = entity.cells().map(|(_, cell)| match &cell.value {
-        Value::Bytes(bytes) => MIN_CELL_BYTES + bytes.len(),
-        Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) => MIN_CELL_BYTES,
-    });
-    cells.sum()
+    entity
+        .cells()
+        .map(|(_, cell)| MIN_CELL_BYTES + cell.value.size())
+        .sum()
 }

@@ -10,10 +10,7 @@ use crate::{
     contacts::Contact,
     model::{
         Collection, Counter, EntityId, EntityVersion, MessageDraft, Origin, Retention, Since,
-        TopicEntity,
-        kv::{KeyValue, MAX_VALUE_BYTES},
-        kv_json, read_topic_key,
-        set::Member,
+        TopicEntity, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
     },
     service::{
         Caller, Filter, PositionError, Positions, Service, ServiceError, Session, long_read,
@@ -74,7 +71,7 @@ impl Service {
         since: &Since,
     ) -> Result<(), ServiceError> {
         let newest = *since.newest();
-        let ours = self.store.replica().map(Origin::of);
+        let ours = self.store.replica().map(Origin::from);
         let lacking = |snapshot: &Snapshot| {
             let is_known =
                 Positions::knows(since, snapshot, snapshot.state(), ours).unwrap_or(false);
@@ -90,7 +87,7 @@ impl Service {
             return Ok(());
         };
         let members = self.cluster.members().await;
-        let is_origin = |replica| Origin::of(replica) == origin;
+        let is_origin = |replica| Origin::from(replica) == origin;
         let may_come = members.iter().any(|member| {
             let was_here = member.last_heard.is_some_and(|ago| ago < LOST_AFTER);
             is_origin(member.replica) && (member.alive || was_here)
@@ -135,9 +132,7 @@ pub(in crate::service) fn change(
         Collection::Counters => entity
             .is_visible()
             .then(|| Counter::read(id.key(), entity).to_json()),
-        Collection::Kv => {
-            KeyValue::read(entity, now_ms).map(|value| kv_json(&value, max_value_bytes))
-        }
+        Collection::Kv => kv_json(entity, now_ms, max_value_bytes),
         Collection::Maps => map_entry(id.key(), entity, now_ms).map(|map| json!(map)),
         Collection::Sets => {
             let member = Member::read(id.key(), entity)?;

@@ -134,7 +134,7 @@ impl Checkpoints {
             let cell = is_same.then(|| checkpoint.put(edit.dot, edit.time));
             Ok((cell.into_iter().collect(), is_same))
         };
-        let id = Checkpoint::id(Origin::of(replica), kept);
+        let id = Checkpoint::id(Origin::from(replica), kept);
         if self.write(id.clone(), put).await? {
             published.id = Some(id);
             published.incarnation = Some(replica);
@@ -189,7 +189,7 @@ impl Checkpoints {
     pub async fn tidy(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
         let snapshot = self.store.snapshot();
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
-        let members = members.into_iter().map(Origin::of).collect();
+        let members = members.into_iter().map(Origin::from).collect();
         let (state, now_ms) = (snapshot.state(), self.clock.unix_ms());
         let due = Tidying::due(&*snapshot, state, self.keeping(state), &members, now_ms)?;
         for id in due.needless {
@@ -238,7 +238,7 @@ impl Checkpoints {
     }
 
     async fn raise(&self, snapshot: &Snapshot, horizon: Horizon) -> Result<(), StoreError> {
-        let id = Horizon::id(Origin::of(self.replica().await?));
+        let id = Horizon::id(Origin::from(self.replica().await?));
         let put = move |edit: Edit<'_>| Ok((vec![horizon.put(edit.dot, edit.time)], ()));
         self.write(id.clone(), put).await?;
         // The new horizon includes the others. One incarnation writes both, so a node that learns of the

@@ -96,7 +96,7 @@ impl Positions {
         }
         Some(Position {
             moment: Moment {
-                origin: Origin::of(replica),
+                origin: Origin::from(replica),
                 group,
             },
             own_writes,
@@ -151,7 +151,7 @@ impl Positions {
         let mut replicas = held.vector.iter().map(|(replica, _)| replica);
         // An incarnation writes a checkpoint before it gives a position. If none is here, all its writes count as
         // missing.
-        let replica = replicas.find(|replica| Origin::of(*replica) == position.moment.origin);
+        let replica = replicas.find(|replica| Origin::from(*replica) == position.moment.origin);
         let Some(replica) = replica else {
             return position.own_writes;
         };
@@ -218,7 +218,7 @@ impl Positions {
 
     fn is_ours(&self, moment: Moment) -> bool {
         let ours = self.incarnation();
-        ours.is_some_and(|replica| Origin::of(replica) == moment.origin)
+        ours.is_some_and(|replica| Origin::from(replica) == moment.origin)
     }
 
     fn moments(&self) -> MutexGuard<'_, Moments> {

@@ -34,7 +34,7 @@ impl Collected {
         let number = match cell.value {
             Value::Tombstone => &mut self.tombstones,
             Value::Dots(_) => &mut self.removals,
-            Value::Bytes(_) | Value::Counted => &mut self.values,
+            Value::Bytes(_) | Value::Part(_) | Value::Counted => &mut self.values,
             Value::Request(_) => &mut self.requests,
         };
         *number += 1;
@@ -106,7 +106,11 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
 fn add(frontier: &mut Frontier, FieldCell { field, cell }: &FieldCell) {
     let named = match &cell.value {
         Value::Dots(dots) => Some(dots),
-        Value::Bytes(_) | Value::Tombstone | Value::Counted | Value::Request(_) => None,
+        Value::Bytes(_)
+        | Value::Tombstone
+        | Value::Counted
+        | Value::Request(_)
+        | Value::Part(_) => None,
     };
     let named = named.into_iter().flat_map(CausalContext::iter);
     for dot in cell.seen.iter().chain(named).chain([cell.dot]) {

@@ -1,6 +1,6 @@
 //! The input and the output of a group commit.
 
-use grapevine_crdt::{Dot, Entity, Timestamp};
+use grapevine_crdt::{Dot, Entity, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -51,4 +51,6 @@ pub struct Edit<'a> {
     pub time: Timestamp,
     /// The GC frontier of the partition.
     pub frontier: &'a Frontier,
+    /// The version vector of the partition before the write.
+    pub vector: &'a VersionVector,
 }

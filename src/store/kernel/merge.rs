@@ -221,8 +221,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
 }
 
 fn value_bytes(entity: &Entity) -> usize {
-    let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
-    values.map(<[u8]>::len).sum()
+    entity.cells().map(|(_, cell)| cell.value.size()).sum()
 }
 
 /// Raises the GC frontier. Returns true if it changed. Entries that the version vector does not cover are

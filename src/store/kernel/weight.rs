@@ -32,7 +32,7 @@ fn claim_bytes(claim: &Claim) -> usize {
 fn entity_bytes(entity: &EntityCells) -> usize {
     let cells = entity.cells.iter().map(|FieldCell { cell, .. }| {
         let value = match &cell.value {
-            Value::Bytes(bytes) => bytes.len(),
+            Value::Bytes(_) | Value::Part(_) => cell.value.size(),
             Value::Dots(dots) => dots.len() * DOT_BYTES,
             Value::Tombstone | Value::Counted | Value::Request(_) => 0,
         };

@@ -46,7 +46,7 @@ pub struct WriteBatch<'a, R: Rows + ?Sized> {
     /// The last row of the history that this batch has deleted because of its age.
     pub(super) swept: Bytes,
     /// Whether the disk has space for new data. If not, only deletions are accepted.
-    pub(super) has_space: bool,
+    pub(crate) has_space: bool,
 }
 
 /// The beginning of a unit.
@@ -203,12 +203,13 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         let time = clock.tick(now_unix_ms).map_err(|_| StoreError::Exhausted)?;
         let dot = Dot::new(replica, upto);
         let stored = self.load(partition, id)?;
-        let frontier = self.state.partition(partition).frontier.clone();
+        let state = self.state.partition(partition);
         let edit = Edit {
             entity: &stored.entity,
             dot,
             time,
-            frontier: &frontier,
+            frontier: &state.frontier,
+            vector: &state.vector,
         };
         let cells = match decide(edit) {
             Ok(cells) => cells,

@@ -26,6 +26,25 @@ pub struct BatchWriter<'a, 'w> {
 }
 
 impl BatchWriter<'_, '_> {
+    /// Lets `write` use `write_batch` as `replica`, without a writer thread.
+    #[cfg(test)]
+    pub fn scope<T>(
+        write_batch: &mut WriteBatch<'_, Snapshot>,
+        replica: grapevine_crdt::ReplicaId,
+        now: u64,
+        write: impl FnOnce(&mut BatchWriter<'_, '_>) -> T,
+    ) -> T {
+        let mut incarnation = Incarnation::default();
+        incarnation.replica = Some(replica);
+        write(&mut BatchWriter {
+            begun_at: write_batch.bytes(),
+            write_batch,
+            incarnation: &mut incarnation,
+            now,
+            spans: &WriteSpans::begin(),
+        })
+    }
+
     /// Returns the last change of an entity that this node remembers, including the changes of this batch.
     pub fn last_change<V: DeserializeOwned>(&self, id: &EntityId) -> Result<Option<V>, StoreError> {
         let now = Timestamp::from_unix_ms(self.now);
@@ -35,6 +54,12 @@ impl BatchWriter<'_, '_> {
     /// Returns an entity, including the changes of this batch. It is empty if nothing is stored.
     pub fn entity(&self, id: &EntityId) -> Result<Entity, StoreError> {
         self.write_batch.entity(id)
+    }
+
+    /// Returns false if the disk is so full that only stored data can be deleted.
+    #[must_use]
+    pub const fn has_space(&self) -> bool {
+        self.write_batch.has_space
     }
 
     /// Returns all rows, including the changes of this batch.

@@ -16,7 +16,7 @@ use crate::store::{Outcome, Snapshot, StoreError, WriteBatch};
 /// The incarnation under which this node writes. Its replica id is created at the first write.
 #[derive(Debug, Default)]
 pub(in crate::store) struct Incarnation {
-    replica: Option<ReplicaId>,
+    pub(super) replica: Option<ReplicaId>,
     /// True if the next write must begin a new incarnation.
     ends: bool,
     /// The time when the previous incarnation was given up because of a peer's claim.

@@ -10,7 +10,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::{ReplicaId, VersionVector};
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -35,7 +35,7 @@ use super::{
 use crate::{
     clock::WallClock,
     cluster::RefusedStatus,
-    model::{Collection, EntityId, Horizon, Root},
+    model::{Collection, EntityId, Horizon, PartitionId, Root},
     store::{Edit, Store},
     sync::{
         PeerInfo,
@@ -135,6 +135,7 @@ impl Driver {
             up: watch::Sender::new(Arc::new(UpPeers::new())),
             returned: watch::Sender::new(BTreeSet::new()),
             horizon: ArcSwap::default(),
+            stable: watch::Sender::default(),
             stopping: CancellationToken::new(),
             stopped: CancellationToken::new(),
         });
@@ -260,6 +261,13 @@ impl Driver {
             self.shared.horizon.store(horizon);
             let _stopped = self.control.send(Control::HorizonRose).await;
         }
+    }
+
+    /// Returns the causally stable writes of each partition: every member has reported them, and this
+    /// node has all that the members wrote before. Only partitions with tombstones are up to date.
+    #[must_use]
+    pub fn stable(&self) -> watch::Receiver<BTreeMap<PartitionId, VersionVector>> {
+        self.shared.stable.subscribe()
     }
 
     /// Returns the evictions of this store after which it has rejoined every partition.

@@ -9,7 +9,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use grapevine_crdt::ReplicaId;
+use grapevine_crdt::{ReplicaId, VersionVector};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     clock::WallClock,
-    model::Horizon,
+    model::{Horizon, PartitionId},
     secret::Fingerprint,
     store::Store,
     sync::{
@@ -91,6 +91,8 @@ pub(super) struct Shared {
     pub(super) returned: watch::Sender<BTreeSet<Evicting>>,
     /// Which deletions by users can be garbage-collected.
     pub(super) horizon: ArcSwap<Horizon>,
+    /// For each partition, the writes that were causally stable at its last garbage collection.
+    pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
     /// Cancelled when no new links and no new work may begin.
     pub(super) stopping: CancellationToken,
     /// Cancelled when the event loop has sent its last message.

@@ -87,14 +87,18 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
     Ok(())
 }
 
-/// Returns true if `cell` only writes a value again, because a deletion covers it. Such a cell keeps its time.
+/// Returns true if `cell` only writes a value again, because a deletion covers it, or cancels
+/// the value of a register. Such a cell keeps its time.
 fn is_written_again(world: &World, id: &EntityId, cell: &FieldCell) -> bool {
     let writes = world.history.partitions.get(&id.partition());
     let written = writes.and_then(|writes| writes.entities.get(id));
     let mut earlier = written.into_iter().flatten().flat_map(|(_, cells)| cells);
     earlier.any(|earlier| {
         let is_same = (&earlier.field, earlier.cell.rank) == (&cell.field, cell.cell.rank);
-        is_same && earlier.cell.value == cell.cell.value && earlier.cell.dot != cell.cell.dot
+        let cancels = cell.field.attribute().is_none() && cell.cell.seen.covers(earlier.cell.dot);
+        is_same
+            && (cancels || earlier.cell.value == cell.cell.value)
+            && earlier.cell.dot != cell.cell.dot
     })
 }
 

@@ -42,7 +42,6 @@ function MapView({ name }) {
   };
   return html`<h2 class="mono">${name}</h2>
     <${Failure} error=${error ?? failure} />
-    ${map?.revived && html`<p class="note">${t.maps.revived}</p>`}
     ${map && map.conflicts > 0 && html`<${MapConflicts} map=${map} />`}
     <div class="entries">
       ${map && Object.entries(map.fields).map(([field, value]) => html`<${Field} key=${field} ...${{ map, field, value }} />`)}

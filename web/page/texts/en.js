@@ -214,7 +214,6 @@ export default {
     fields: (/** @type {number} */ n) => (n === 1 ? "1 field" : `${n.toLocaleString("en")} fields`),
     field: "New field",
     help: "A value is a text, a number, true, false, or JSON.",
-    revived: "This map was deleted, and came back because somebody changed it at the same time.",
     confirmDelete: (/** @type {string} */ key) => `Delete the map ${key}?`,
   },
   sets: {

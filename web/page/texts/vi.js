@@ -217,7 +217,6 @@ export default {
     fields: (n) => `${n.toLocaleString("vi")} trường`,
     field: "Trường mới",
     help: "Giá trị là văn bản, số, true, false hoặc JSON.",
-    revived: "Bản ghi này đã bị xóa, rồi xuất hiện lại vì có người sửa nó cùng lúc đó.",
     confirmDelete: (key) => `Xóa bản ghi ${key}?`,
   },
   sets: {

@@ -1,6 +1,6 @@
 //! Changes of a key.
 
-use grapevine_crdt::CounterError;
+use grapevine_crdt::{CounterError, OrMap};
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType, at,
@@ -9,12 +9,12 @@ use super::{
 use crate::{
     model::{
         Collection, Counter, Direction, EntityId,
-        kv::{self, AddError, DEFAULT_CONTENT_TYPE, InvalidValue},
+        kv::{self, AddError, DEFAULT_CONTENT_TYPE, EncodedValue, InvalidValue},
         map, set,
     },
     service::{
         ServiceError,
-        commands::{Writer, maps::write_of, sets},
+        commands::{Writer, kv::delete, maps::write_of, sets},
         first_members,
     },
 };
@@ -30,7 +30,7 @@ type Result<T> = core::result::Result<T, ServiceError>;
 pub(super) fn encode(
     bytes: &[u8],
     expires_ms: Option<u64>,
-) -> core::result::Result<Vec<u8>, InvalidValue> {
+) -> core::result::Result<EncodedValue, InvalidValue> {
     let is_text = str::from_utf8(bytes).is_ok();
     let content_type = if is_text { TEXT } else { DEFAULT_CONTENT_TYPE };
     kv::encode(content_type, bytes, expires_ms)
@@ -89,16 +89,24 @@ impl KeyOperation {
                 Ok(KeyReply::count(bytes.len()))
             }
             Self::Add(by) => add(id, by, &found, writer),
-            Self::Delete if key_type.is_none() => Ok(KeyReply::Nothing),
             Self::Delete => {
                 found.clear(id, None, writer)?;
-                Ok(KeyReply::Done)
+                Ok(key_type.map_or(KeyReply::Nothing, |_| KeyReply::Done))
             }
             Self::Expire {
                 expires_ms,
                 only_if,
             } => {
                 if key_type.is_none() || !only_if.holds(shown.expires_ms(), expires_ms) {
+                    let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
+                    let can_expire = matches!(shown, Shown::Value(_) | Shown::Map(_));
+                    if is_persist
+                        && can_expire
+                        && found.value.fence().or(found.map.fence()).is_none()
+                    {
+                        // A part of the key may expire, or another node may set a lifetime now.
+                        expire(id, None, &found, writer)?;
+                    }
                     return Ok(KeyReply::Nothing);
                 }
                 expire(id, expires_ms, &found, writer)
@@ -107,18 +115,12 @@ impl KeyOperation {
                 let now_ms = found.now_ms();
                 let (count, deletes_nothing) = writer.write(&at(id, Collection::Maps), |edit| {
                     let write = write_of(edit, now_ms);
-                    let held = write.map();
                     let is_changed = |(name, value): &(&String, &Option<_>)| {
-                        held.and_then(|map| map.get(name)).is_some() != value.is_some()
+                        write.get(name).is_some() != value.is_some()
                     };
                     let count = changes.iter().filter(is_changed).count();
                     let deletes_nothing = count == 0 && changes.values().all(Option::is_none);
-                    let cells = if deletes_nothing {
-                        Vec::new()
-                    } else {
-                        write.change(&changes)
-                    };
-                    Ok((cells, (count, deletes_nothing)))
+                    Ok((write.change(&changes), (count, deletes_nothing)))
                 })?;
                 if !deletes_nothing {
                     found.clear(id, Some(KeyType::Hash), writer)?;
@@ -153,7 +155,7 @@ impl KeyOperation {
 /// Stores an encoded value, and removes what the other collections hold under the key.
 fn put(
     id: &EntityId,
-    encoded: Vec<u8>,
+    encoded: EncodedValue,
     found: &Found,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<()> {
@@ -177,16 +179,12 @@ fn add(
     }
     let now_ms = found.now_ms();
     let reply = writer.write(id, |edit| {
-        let stamp = (edit.dot, edit.time);
-        let (cells, after) = match kv::add(edit.entity, by, now_ms, edit.frontier, stamp) {
-            Ok(added) => added,
-            Err(error) => return Ok((Vec::new(), KeyReply::NotAdded(error))),
-        };
-        let number = str::from_utf8(&after.bytes).map(str::parse);
-        let Ok(Ok(number)) = number else {
-            return Err(ServiceError::internal("a number is not written as one"));
-        };
-        Ok((cells, KeyReply::Number(number)))
+        Ok(
+            match kv::add(edit.entity, by, now_ms, edit.dot, edit.time) {
+                Ok((cells, number)) => (cells, KeyReply::Number(number)),
+                Err(error) => (Vec::new(), KeyReply::NotAdded(error)),
+            },
+        )
     })?;
     if matches!(reply, KeyReply::Number(_)) {
         found.clear(id, Some(KeyType::String), writer)?;
@@ -224,13 +222,16 @@ fn expire(
     let now_ms = found.now_ms();
     match found.shown() {
         Shown::Value(_) => writer.write(id, |edit| {
-            let stamp = (edit.dot, edit.time);
-            let cells = kv::expire(edit.entity, expires_ms, now_ms, stamp);
-            Ok((cells.unwrap_or_default(), ()))
+            let map = OrMap::new(edit.entity);
+            let cells = map
+                .write(edit.dot, edit.time, now_ms)
+                .expire(expires_ms.into())
+                .finish();
+            Ok((cells, ()))
         })?,
         Shown::Map(_) => writer.write(&at(id, Collection::Maps), |edit| {
             let cells = write_of(edit, now_ms).expire(expires_ms);
-            Ok((cells.unwrap_or_default(), ()))
+            Ok((cells, ()))
         })?,
         Shown::Set(_) => {
             let detail = "a set cannot expire; delete it, or remove its members";
@@ -261,26 +262,30 @@ impl Found {
             );
             return Err(ServiceError::too_large(None, detail));
         }
-        if kept != Some(KeyType::String) && self.value.is_visible() {
-            writer.write(id, |edit| {
-                Ok((kv::delete(edit.entity, false, edit.dot, edit.time), ()))
-            })?;
+        // A deletion of the key also counts against a value that has not arrived yet.
+        let deletes_unknown = kept.is_none()
+            && self.value.fence().is_none()
+            && writer
+                .context
+                .only
+                .is_none_or(|only| only == Collection::Kv);
+        if deletes_unknown || (kept != Some(KeyType::String) && OrMap::new(&self.value).has_data())
+        {
+            delete(id, writer, |_| Ok(()))?;
         }
         if self.counter.is_visible() {
             writer.write(&at(id, Collection::Counters), |edit| {
                 Ok((Counter::delete(edit.entity, edit.dot), ()))
             })?;
         }
-        if kept != Some(KeyType::Hash) && self.map.is_visible() {
+        if kept != Some(KeyType::Hash) && OrMap::new(&self.map).has_data() {
             writer.write(&at(id, Collection::Maps), |edit| {
-                Ok((map::delete(edit.entity, edit.dot), ()))
+                Ok((write_of(edit, self.now_ms()).delete(), ()))
             })?;
         }
         if let Some(set) = set {
             for member in first_members(writer.batch.rows(), &set.key, usize::MAX)? {
-                writer.write(&member, |edit| {
-                    Ok((set::remove(edit.entity, edit.dot, edit.time), ()))
-                })?;
+                writer.write(&member, |edit| Ok((set::remove(edit.entity, edit.dot), ())))?;
             }
         }
         Ok(())

@@ -68,7 +68,7 @@ impl KeyQuery {
             return Ok(KeyReply::WrongType);
         }
         let map = match &shown {
-            Shown::Map(map) => Some(*map),
+            Shown::Map(map) => Some(map),
             Shown::Value(_) | Shown::Set(_) | Shown::Counter(_) | Shown::Nothing => None,
         };
         Ok(match self {

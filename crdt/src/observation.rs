@@ -1,0 +1,141 @@
+//! What a client had read of one entity. An offline edit cancels exactly this.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    CausalContext, Dot, Entity, OrMap, Origin, Seq, Timestamp, VersionVector,
+    or_map::{Count, Generation},
+};
+
+/// Maximum number of slots whose counts an observation has. Of a further slot, an edit cancels
+/// nothing that its replica has added to since.
+const MAX_COUNTS: usize = 256;
+/// Maximum number of single writes beside the causal context.
+const MAX_DOTS: usize = 64;
+
+/// The writes to one entity that a client had read or made. The default has none.
+///
+/// It depends only on the digested cells, so replicas with equal vectors return the same one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Observation {
+    /// The last write of each replica. It stands for the earlier ones too.
+    context: BTreeMap<Origin, Seq>,
+    /// The client's own edits. They do not stand for earlier writes of their replicas.
+    dots: BTreeSet<(Origin, Seq)>,
+    /// The state of each slot of an [`OrMap`].
+    pub(crate) counts: BTreeSet<(Origin, Count)>,
+    /// The generation that a write to an [`OrMap`] would have joined.
+    pub(crate) generation: Option<Generation>,
+    /// The time of the latest value or increment of an [`OrMap`].
+    pub(crate) time: Timestamp,
+}
+
+impl Observation {
+    /// Returns what a client observes when it reads `entity`.
+    #[must_use]
+    pub fn new(entity: &Entity) -> Self {
+        let mut context = BTreeMap::new();
+        for (_, cell) in entity.digested() {
+            for dot in cell.seen.iter().chain([cell.dot]) {
+                let seq: &mut Seq = context.entry(Origin::from(dot.replica)).or_default();
+                *seq = dot.seq.max(*seq);
+            }
+        }
+        let map = OrMap::new(entity);
+        Self {
+            context,
+            dots: BTreeSet::new(),
+            counts: map.counts().take(MAX_COUNTS).collect(),
+            generation: map.generations().max(),
+            time: map.updated(0),
+        }
+    }
+
+    /// Returns true if the client had observed nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        !self.has_read() && !self.has_edited()
+    }
+
+    /// Returns true if the client had read the entity, and not only written to it.
+    pub(crate) fn has_read(&self) -> bool {
+        !self.context.is_empty()
+    }
+
+    /// Returns true if the client has edited the entity since it read it.
+    pub(crate) fn has_edited(&self) -> bool {
+        !self.dots.is_empty()
+    }
+
+    /// Returns true if the client had observed the write `dot`.
+    #[must_use]
+    pub fn covers(&self, dot: Dot) -> bool {
+        self.covers_seq(dot.replica.into(), dot.seq)
+    }
+
+    /// Returns true if the client had observed all values and increments of `entity`.
+    #[must_use]
+    pub fn covers_all(&self, entity: &Entity) -> bool {
+        entity.digested().all(|(_, cell)| self.covers(cell.dot))
+            && OrMap::new(entity)
+                .counts()
+                .all(|count| self.counts.contains(&count))
+    }
+
+    pub(crate) fn covers_seq(&self, origin: Origin, seq: Seq) -> bool {
+        self.context.get(&origin).is_some_and(|last| *last >= seq)
+            || self.dots.contains(&(origin, seq))
+    }
+
+    /// Adds single writes, without the earlier writes of their replicas.
+    pub fn extend(&mut self, dots: impl IntoIterator<Item = Dot>) {
+        self.dots
+            .extend(dots.into_iter().map(|dot| (dot.replica.into(), dot.seq)));
+    }
+
+    /// Forgets single writes beyond a limit, so that the observation fits into a token.
+    pub fn truncate(&mut self) {
+        while self.dots.len() > MAX_DOTS {
+            self.dots.pop_first();
+        }
+    }
+
+    /// Returns what the client had read, for the replicas that `entity` still names.
+    #[must_use]
+    pub fn context(&self, entity: &Entity) -> CausalContext {
+        let dots = entity
+            .cells()
+            .flat_map(|(_, cell)| cell.seen.iter().chain([cell.dot]));
+        let read = |dot: Dot| {
+            Some(Dot::new(
+                dot.replica,
+                *self.context.get(&dot.replica.into())?,
+            ))
+        };
+        dots.filter_map(read).collect()
+    }
+
+    /// Counts the observed writes that `vector`, that of the entity's partition, does not cover.
+    #[must_use]
+    pub fn missing(&self, vector: &VersionVector) -> u64 {
+        if self.is_empty() {
+            return 0;
+        }
+        let known: BTreeMap<Origin, Seq> =
+            vector.iter().map(|(id, seq)| (id.into(), seq)).collect();
+        let observed = self
+            .context
+            .iter()
+            .chain(self.dots.iter().map(|(origin, seq)| (origin, seq)));
+        observed
+            .filter(|(origin, seq)| known.get(origin).is_none_or(|last| last < seq))
+            .count() as u64
+    }
+
+    /// Returns the number of its entries.
+    pub(crate) fn len(&self) -> usize {
+        self.context.len() + self.dots.len() + self.counts.len()
+    }
+}

@@ -1,0 +1,33 @@
+//! The observed-remove map: values and numbers that can expire. `docs/merging.md` has its rules.
+//!
+//! A key-value is such a map with one field, whose name is empty and whose value is in a register.
+//!
+//! | field of the entity | content |
+//! |---|---|
+//! | register `value` | the value of a key-value |
+//! | attribute `=name` | the concurrent values of the field `name` |
+//! | attribute `+name`, then a replica | the increments of that replica, and how many are cancelled |
+//! | attribute `lifetimes` | the deadlines that were changed |
+//! | attribute `-`, then a dot | what an offline edit cancels but could not replace |
+//!
+//! Invariants:
+//!
+//! - The visible state depends only on the time and on the cells that are not tombstones. So
+//!   garbage collection never changes it. Only a write removes data: see [`OrMap::clean_up`].
+//! - No field is named after a generation. So a key does not grow with its generations.
+//! - Generations and counts have their identity in the value, not in the dot of the cell. So a
+//!   rejoin can write the cell again under another dot.
+
+mod clean_up;
+mod lifetimes;
+mod part;
+mod slot;
+mod view;
+mod write;
+
+pub use lifetimes::Deadline;
+pub(crate) use lifetimes::Generation;
+pub use part::Part;
+pub(crate) use slot::Count;
+pub use view::{Entry, LiveField, OrMap};
+pub use write::OrMapWrite;

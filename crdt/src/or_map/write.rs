@@ -1,0 +1,351 @@
+//! Builds the cells of one write to an observed-remove map.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Deadline, Entry, Generation, OrMap,
+    lifetimes::GenerationId,
+    part::{
+        Cancellation, Content, cancellation_key, lifetimes_key, register_key, slot_key, value_key,
+    },
+    slot::Slot,
+};
+use crate::{
+    CausalContext, Cell, Dot, Field, FieldCell, FieldKey, Observation, OutsideEdit, Rank,
+    Timestamp, Value, Verdict,
+};
+
+/// Maximum number of offline edits of one key that wait for writes which their clients had read.
+/// A further edit cancels only what the replica has.
+const MAX_PENDING_EDITS: usize = 64;
+
+/// One write to an [`OrMap`]. It has observed all that the replica has, unless it is
+/// [offline](Self::offline).
+#[derive(Debug)]
+pub struct OrMapWrite<'a> {
+    map: &'a OrMap<'a>,
+    dot: Dot,
+    time: Timestamp,
+    now_ms: u64,
+    client: Option<(&'a Observation, OutsideEdit<'a>)>,
+    /// The generation that new data joins; `None` if the key is absent for the writer.
+    generation: Option<Generation>,
+    /// A later cell replaces an earlier one of the same field.
+    cells: Vec<FieldCell>,
+    cancellation: Cancellation,
+}
+
+impl OrMap<'_> {
+    /// Begins the write `dot` at `time`. Data that has expired at `now_ms` counts as absent.
+    #[must_use]
+    pub fn write(&self, dot: Dot, time: Timestamp, now_ms: u64) -> OrMapWrite<'_> {
+        OrMapWrite {
+            map: self,
+            dot,
+            time,
+            now_ms,
+            client: None,
+            generation: self.generations().max().filter(|it| it.is_live(now_ms)),
+            cells: Vec::new(),
+            cancellation: Cancellation::default(),
+        }
+    }
+}
+
+impl<'a> OrMapWrite<'a> {
+    /// Makes this the `edit` of a client that had observed only `observation`. `is_behind` says
+    /// that this replica lacks some of that.
+    #[must_use]
+    pub fn offline(
+        mut self,
+        observation: &'a Observation,
+        edit: OutsideEdit<'a>,
+        is_behind: bool,
+    ) -> Self {
+        let mut generation = observation.generation;
+        if observation.has_edited() {
+            // The earlier edits may have ended that generation, or begun another.
+            let values = self
+                .map
+                .entries
+                .iter()
+                .filter(|it| observation.covers(it.cell.dot));
+            let slots = self.map.slots.iter().map(|stored| &stored.slot);
+            let slots =
+                slots.filter(|slot| Slot::clone(slot).cancel(slot.observed_by(observation)));
+            let runs = slots.filter_map(|slot| slot.runs.first());
+            let left = values
+                .map(|it| it.generation)
+                .chain(runs.map(|it| it.generation));
+            generation = left
+                .map(|it| generation.filter(|read| read.id == it.id).unwrap_or(it))
+                .max();
+        }
+        let generation = generation.filter(|it| it.is_live(edit.wanted.unix_ms()));
+        self.generation = generation.map(|it| self.map.lifetimes.resolve(it));
+        self.client = Some((observation, edit));
+        let pending = self
+            .map
+            .cancellations
+            .iter()
+            .filter(|it| it.observation.is_some());
+        if is_behind && pending.count() < MAX_PENDING_EDITS {
+            let mut observation = observation.clone();
+            if observation.has_edited() {
+                observation.time = observation.time.max(edit.wanted);
+            }
+            self.cancellation.observation = Some(observation);
+        }
+        self
+    }
+
+    /// Stores the value of a key-value, or deletes it. Returns the later cell to which an offline
+    /// edit loses, if there is one. The edit cancels the increments that it observed in any case.
+    pub fn set_register(&mut self, value: Option<(Vec<u8>, Deadline)>) -> Option<&'a Cell> {
+        self.cancel_increments(None);
+        let value = value.map_or(Value::Tombstone, |(bytes, deadline)| {
+            Content::Value(self.new_generation(deadline), bytes).into()
+        });
+        let (key, nothing) = (register_key(), CausalContext::default());
+        let Some(edit) = self.client_edit(&key, &nothing) else {
+            self.replace(key, value);
+            return None;
+        };
+        match edit.decide(key.clone(), value, self.dot) {
+            Verdict::Written(cell) | Verdict::Beaten(cell, _) => {
+                self.cells.push(cell);
+                None
+            }
+            Verdict::Held | Verdict::Lost(_) => self.map.entity.field(&key).map(Field::shown),
+        }
+    }
+
+    /// Cancels all that the writer has observed.
+    pub fn clear(&mut self) -> &mut Self {
+        self.generation = None;
+        self.cancel(None)
+    }
+
+    /// Cancels all that the writer has observed, and begins a generation.
+    pub fn reset(&mut self, deadline: Deadline) -> &mut Self {
+        self.generation = Some(self.new_generation(deadline));
+        self.cancel(None)
+    }
+
+    /// Cancels what the writer has observed of the field `name`.
+    pub fn remove(&mut self, name: &str) -> &mut Self {
+        self.cancel(Some(name))
+    }
+
+    /// Replaces what the writer has observed of the field `name` by a value.
+    pub fn set(&mut self, name: &str, bytes: Vec<u8>) -> &mut Self {
+        let value = Content::Value(self.join(), bytes).into();
+        self.cancel_increments(Some(name));
+        let (field, nothing) = (value_key(name), CausalContext::default());
+        let edit = self.client_edit(&field, &nothing);
+        let rank = edit.map_or(Rank::at(self.time), |edit| edit.rank(&field));
+        let seen = self.context(&field, self.map.entries_of(Some(name)), self.is_observed());
+        self.push(field, rank, seen, value);
+        self
+    }
+
+    /// Adds `by` to the number in the field `name`. No other call of this write may change it.
+    pub fn add(&mut self, name: &str, by: i64) -> &mut Self {
+        let owner = self.dot.replica.into();
+        let own = self
+            .map
+            .slots_of(Some(name))
+            .iter()
+            .find(|it| it.slot.owner == owner);
+        let (key, mut slot) = match own.filter(|_| self.generation.is_some()) {
+            Some(stored) => (stored.key.clone(), stored.slot.clone()),
+            None => (slot_key(name, owner), Slot::new(owner)),
+        };
+        slot.add(by, self.join(), self.dot.seq, self.time);
+        self.replace(key, Content::Slot(Box::new(slot)).into());
+        self
+    }
+
+    /// Sets the deadline of the live generations.
+    pub fn expire(&mut self, deadline: Deadline) -> &mut Self {
+        if self.generation.is_none() {
+            return self;
+        }
+        let generations: BTreeSet<Generation> = self.map.generations().collect();
+        let mut lifetimes = self.map.lifetimes.clone();
+        for generation in generations.iter().filter(|it| it.is_live(self.now_ms)) {
+            lifetimes.set(generation.id, deadline, self.dot);
+        }
+        lifetimes.compact(&generations.iter().map(|it| it.id).collect());
+        self.replace(
+            lifetimes_key(),
+            Content::Lifetimes(Box::new(lifetimes)).into(),
+        );
+        self
+    }
+
+    /// Adds a tombstone that cancels nothing, so that the write happens even if it changes no data.
+    pub fn touch(&mut self) -> &mut Self {
+        self.replace(FieldKey::Attribute(String::new()), Value::Tombstone);
+        self
+    }
+
+    /// Returns the cells; none if the write changes nothing.
+    #[must_use]
+    pub fn finish(&mut self) -> Vec<FieldCell> {
+        if !self.cancellation.values.is_empty() || !self.cancellation.fields.is_empty() {
+            let cancellation = Box::new(core::mem::take(&mut self.cancellation));
+            self.replace(
+                cancellation_key(self.dot),
+                Content::Cancellation(cancellation).into(),
+            );
+        }
+        let mut cells = core::mem::take(&mut self.cells);
+        cells.reverse();
+        cells.sort_by(|one, other| one.field.cmp(&other.field));
+        cells.dedup_by(|one, other| one.field == other.field);
+        cells
+    }
+
+    fn new_generation(&self, deadline: Deadline) -> Generation {
+        let id = GenerationId {
+            time: self.time,
+            origin: self.dot.replica.into(),
+        };
+        Generation { deadline, id }
+    }
+
+    /// Returns the generation for new data. The first write to an absent key begins one.
+    fn join(&mut self) -> Generation {
+        if self.generation.is_none() && self.client.is_none_or(|(it, _)| it.has_read()) {
+            self.cancel(None);
+        }
+        let new = self.new_generation(Deadline::Never);
+        *self.generation.get_or_insert(new)
+    }
+
+    /// Returns the client's edit of a field, with a time above all that the client had observed.
+    fn client_edit<'e>(&self, key: &FieldKey, nothing: &'e CausalContext) -> Option<OutsideEdit<'e>>
+    where
+        'a: 'e,
+    {
+        let (observation, edit) = self.client?;
+        let cells = self
+            .map
+            .entity
+            .field(key)
+            .into_iter()
+            .flat_map(Field::cells);
+        let ranks = cells
+            .filter(|cell| observation.covers(cell.dot))
+            .map(|cell| cell.rank);
+        let frontier = ranks.fold(edit.frontier.max(Rank::at(observation.time)), Rank::max);
+        Some(OutsideEdit {
+            frontier,
+            seen: nothing,
+            ..edit
+        })
+    }
+
+    fn is_observed(&self) -> impl Fn(&Entry<'_>) -> bool + use<'a> {
+        let client = self.client;
+        move |entry| client.is_none_or(|(observation, _)| observation.covers(entry.cell.dot))
+    }
+
+    /// Cancels what the writer has observed of one field, or of all.
+    fn cancel(&mut self, name: Option<&str>) -> &mut Self {
+        self.cancel_increments(name);
+        self.cancel_values(self.map.entries_of(name), self.is_observed());
+        self
+    }
+
+    fn cancel_increments(&mut self, name: Option<&str>) {
+        if self.cancellation.observation.is_some() {
+            self.cancellation.fields.insert(name.map(str::to_owned));
+        }
+        for stored in self.map.slots_of(name) {
+            let mut slot = stored.slot.clone();
+            let prefix = match self.client {
+                Some((observation, _)) if observation.has_read() => slot.observed_by(observation),
+                Some((_, edit)) if slot.runs.iter().any(|run| run.time >= edit.wanted) => continue,
+                Some(_) | None => slot.end(),
+            };
+            if slot.cancel(prefix) {
+                self.replace(stored.key.clone(), Content::Slot(Box::new(slot)).into());
+            }
+        }
+    }
+
+    pub(super) fn cancel_values(
+        &mut self,
+        entries: &[Entry<'_>],
+        cancels: impl Fn(&Entry<'_>) -> bool,
+    ) {
+        for entries in entries.chunk_by(|one, other| one.key == other.key) {
+            if let Some(entry) = entries.iter().find(|entry| cancels(entry)) {
+                let seen = self.context(entry.key, entries, &cancels);
+                if entries.iter().any(|entry| seen.covers(entry.cell.dot)) {
+                    // In a register, the tombstone takes the value's place in the order.
+                    let is_register = entry.key.attribute().is_none();
+                    let rank = if is_register {
+                        entry.cell.rank
+                    } else {
+                        Rank::default()
+                    };
+                    self.push(entry.key.clone(), rank, seen, Value::Tombstone);
+                }
+            }
+        }
+    }
+
+    /// Returns the causal context that replaces the cells of a field, but not those `entries` that
+    /// must stay. An offline edit also records the values that the context cannot name.
+    fn context(
+        &mut self,
+        key: &FieldKey,
+        entries: &[Entry<'_>],
+        cancels: impl Fn(&Entry<'_>) -> bool,
+    ) -> CausalContext {
+        let staying = entries
+            .iter()
+            .filter(|entry| !cancels(entry))
+            .map(|entry| entry.cell.dot);
+        let field = self.map.entity.field(key);
+        let seen = field
+            .map(|field| field.seen_except(staying))
+            .unwrap_or_default();
+        if self.client.is_some() {
+            let left = entries
+                .iter()
+                .filter(|it| cancels(it) && !seen.covers(it.cell.dot));
+            self.cancellation
+                .values
+                .extend(left.map(|it| (it.name.to_owned(), it.cell.dot)));
+        }
+        seen
+    }
+
+    /// Replaces all cells of a field.
+    pub(super) fn replace(&mut self, key: FieldKey, value: Value) {
+        let is_attribute = key.attribute().is_some();
+        let seen = is_attribute.then(|| self.map.entity.field(&key).map(Field::seen));
+        // A marker has no time, so it hides no concurrent cell.
+        let is_marker = is_attribute && value == Value::Tombstone;
+        let rank = if is_marker {
+            Rank::default()
+        } else {
+            Rank::at(self.time)
+        };
+        self.push(key, rank, seen.flatten().unwrap_or_default(), value);
+    }
+
+    fn push(&mut self, field: FieldKey, rank: Rank, seen: CausalContext, value: Value) {
+        let cell = Cell {
+            rank,
+            dot: self.dot,
+            seen,
+            value,
+        };
+        self.cells.push(FieldCell { field, cell });
+    }
+}

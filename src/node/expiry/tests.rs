@@ -1,0 +1,137 @@
+use super::*;
+use crate::{
+    clock::SystemClock,
+    model::{Collection, EntityId, kv},
+    node::rounds::tests::Alive,
+    store::StoreOptions,
+};
+
+/// The size of each value, with its content type.
+const VALUE_BYTES: u64 = 6;
+/// More than one step reads.
+const OLD_KEYS: u64 = 600;
+
+struct Fixture {
+    expiry: Expiry,
+    stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
+    _directory: tempfile::TempDir,
+}
+
+fn id(key: u64) -> EntityId {
+    EntityId::new(Collection::Kv, key.to_string()).expect("a valid key")
+}
+
+impl Fixture {
+    /// Stores [`OLD_KEYS`] values that have expired on every clock, the oldest first, and three
+    /// that have not.
+    async fn new(max_retained_bytes: u64) -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = Store::open(StoreOptions::new(directory.path()), Arc::new(SystemClock));
+        let (store, now_ms) = (store.expect("a new store opens"), SystemClock.unix_ms());
+        let deadlines = (1..=OLD_KEYS)
+            .map(Some)
+            .chain([Some(now_ms - 1), Some(now_ms * 2), None]);
+        let commit = store.write_batch(|batch| {
+            for (key, expires_ms) in (0..).zip(deadlines) {
+                let value = kv::encode("a/b", b"hi", expires_ms).expect("a valid value");
+                let put = batch.write(&id(key), |edit| {
+                    Ok::<_, Infallible>((kv::put(edit.entity, value, edit.dot, edit.time), ()))
+                });
+                put.expect("the value is written");
+            }
+        });
+        commit.await.expect("the values are written");
+        let (cluster, stable) = (Arc::new(Alive::default()), watch::Sender::default());
+        cluster.set(vec![store.replica().expect("the store has written")]);
+        let expiry = Expiry {
+            store,
+            cluster,
+            clock: Arc::new(SystemClock),
+            stable: stable.subscribe(),
+            max_clock_skew_ms: 600_000,
+            max_retained_bytes,
+            metrics: Arc::default(),
+            state: Mutex::default(),
+        };
+        Self {
+            expiry,
+            stable,
+            _directory: directory,
+        }
+    }
+
+    /// Lets all members acknowledge all writes so far.
+    fn acknowledge(&self) {
+        let snapshot = self.expiry.store.snapshot();
+        let vectors =
+            PartitionId::all().map(|it| (it, snapshot.state().partition(it).vector.clone()));
+        self.stable.send_replace(vectors.collect());
+    }
+
+    /// Runs a round. Checks that exactly the `oldest` values are removed, `early` of them early.
+    async fn assert_round_leaves_out(&self, oldest: u64, early: u64) {
+        self.expiry.round().await.expect("the round succeeds");
+        let snapshot = self.expiry.store.snapshot();
+        for key in 0..OLD_KEYS + 3 {
+            let entity = snapshot.entity(&id(key)).expect("the store can be read");
+            assert_eq!(
+                entity.is_some_and(|it| it.is_visible()),
+                key >= oldest,
+                "{key}"
+            );
+        }
+        assert_eq!(
+            self.expiry.metrics.early_removals.load(Ordering::Relaxed),
+            early
+        );
+    }
+}
+
+#[tokio::test]
+async fn expired_values_stay_until_all_members_acknowledge_a_later_write() {
+    let fixture = Fixture::new(u64::MAX).await;
+    let root = || fixture.expiry.store.snapshot().state().root();
+    for (removed, retained) in [(0, OLD_KEYS * VALUE_BYTES), (OLD_KEYS, 0)] {
+        fixture.acknowledge();
+        fixture.assert_round_leaves_out(removed, 0).await;
+        let before = root();
+        fixture.assert_round_leaves_out(removed, 0).await;
+        assert_eq!(root(), before, "a second round writes nothing");
+        assert_eq!(
+            fixture
+                .expiry
+                .metrics
+                .retained_bytes
+                .load(Ordering::Relaxed),
+            retained
+        );
+    }
+    fixture.expiry.store.close().await;
+}
+
+#[tokio::test]
+async fn above_the_limit_the_oldest_values_are_removed_and_counted() {
+    let fixture = Fixture::new(50 * VALUE_BYTES).await;
+    for _ in 0..2 {
+        fixture
+            .assert_round_leaves_out(OLD_KEYS - 50, OLD_KEYS - 50)
+            .await;
+    }
+    fixture.expiry.store.close().await;
+}
+
+#[tokio::test]
+async fn removals_after_an_eviction_are_counted() {
+    let fixture = Fixture::new(u64::MAX).await;
+    fixture.assert_round_leaves_out(0, 0).await;
+    fixture
+        .expiry
+        .state
+        .lock()
+        .await
+        .absent
+        .insert("ship".to_owned());
+    fixture.acknowledge();
+    fixture.assert_round_leaves_out(OLD_KEYS, OLD_KEYS).await;
+    fixture.expiry.store.close().await;
+}

@@ -1,0 +1,211 @@
+//! The histories: all short ones of two nodes, random ones of three, and a few long ones.
+
+use proptest::{collection::vec, prelude::*, sample::select};
+
+use super::{
+    cluster::{
+        Cluster, LONG_MS,
+        Request::{self, Add, Delete, Expire, Put, PutText, Remove, Set},
+        SHORT_MS, Step,
+    },
+    node::{NAMES, Protocol},
+    reference::{DataType, NEVER, Name},
+};
+
+const P: Name = NAMES[0];
+const Q: Name = NAMES[1];
+
+/// Returns the requests of the short histories. The first creates the key.
+fn requests(data_type: DataType) -> Vec<Request> {
+    match data_type {
+        DataType::KeyValue => vec![
+            Put("", SHORT_MS),
+            Put("", NEVER),
+            Add(""),
+            Delete,
+            Expire(SHORT_MS),
+            Expire(NEVER),
+        ],
+        DataType::Map => vec![
+            Put(P, SHORT_MS),
+            Set(Q),
+            Add(P),
+            Remove(P),
+            Delete,
+            Expire(LONG_MS),
+        ],
+        DataType::Set => vec![Set(P), Remove(P), Delete],
+        DataType::Counter => vec![Add(""), Remove(""), Delete],
+        DataType::Contact => vec![Put(P, NEVER), Set(P), Remove(P), Delete],
+    }
+}
+
+fn run(node: usize, request: Request) -> Step {
+    Step::Run(node, request, [Protocol::Redis, Protocol::Http][node % 2])
+}
+
+/// Runs all histories of `GRAPEVINE_HISTORY_STEPS` steps, on a new key and on one that both have.
+fn check_short_histories(data_type: DataType) {
+    let length =
+        std::env::var("GRAPEVINE_HISTORY_STEPS").map_or(3, |it| it.parse().expect("a number"));
+    let requests = requests(data_type);
+    let mut alphabet = vec![Step::Pull(0, 1), Step::Pull(1, 0), Step::Wait];
+    alphabet.extend(requests.iter().flat_map(|it| [run(0, *it), run(1, *it)]));
+    let base = alphabet.len();
+    for prefix in [&[][..], &[run(0, requests[0]), Step::Pull(1, 0)]] {
+        for number in 0..base.pow(length) {
+            let steps = (0..length).map(|digit| alphabet[number / base.pow(digit) % base].clone());
+            let steps = [
+                prefix,
+                &steps.collect::<Vec<_>>(),
+                &[Step::Sync, Step::Wait],
+            ]
+            .concat();
+            Cluster::new(data_type, 2).run(&steps);
+        }
+    }
+}
+
+fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
+    // The first offline edit of a list stores a value.
+    let (more, offline) = match data_type {
+        DataType::KeyValue => (
+            vec![
+                Add(""),
+                Add(""),
+                Add(""),
+                PutText("", SHORT_MS),
+                Expire(LONG_MS),
+            ],
+            vec![Put("", NEVER), Delete],
+        ),
+        DataType::Map => (
+            vec![
+                Set(P),
+                Add(P),
+                Add(Q),
+                Put(Q, NEVER),
+                PutText(P, LONG_MS),
+                Expire(SHORT_MS),
+                Expire(NEVER),
+            ],
+            vec![Set(P), Set(Q), Remove(P), Delete],
+        ),
+        DataType::Set => (vec![Set(P), Set(Q)], vec![Set(Q), Set(P), Remove(P)]),
+        DataType::Counter => (vec![Add("")], vec![Add("")]),
+        DataType::Contact => (vec![Set(Q), Remove(Q)], vec![]),
+    };
+    let pairs = offline
+        .iter()
+        .skip(usize::from(data_type == DataType::Set))
+        .map(|it| vec![offline[0], *it]);
+    let edits: Vec<_> = offline
+        .iter()
+        .map(|it| vec![*it])
+        .chain(pairs)
+        .chain([vec![]])
+        .collect();
+    let (node, protocol) = (|| 0..3_usize, select(vec![Protocol::Redis, Protocol::Http]));
+    prop_oneof![
+        16 => (node(), select([requests(data_type), more].concat()), protocol)
+            .prop_map(|(node, request, protocol)| Step::Run(node, request, protocol)),
+        6 => (node(), node()).prop_map(|(node, peer)| Step::Pull(node, peer)),
+        4 => Just(Step::Sync),
+        2 => Just(Step::Wait),
+        1 => node().prop_map(Step::Restart),
+        4 => node().prop_map(Step::CleanUp),
+        3 => node().prop_map(Step::CollectGarbage),
+        2 => (node(), prop::bool::weighted(0.8), select(edits))
+            .prop_map(|(node, has_version, edits)| Step::EditOffline(node, has_version, edits)),
+        4 => node().prop_map(Step::Merge),
+    ]
+}
+
+/// Checks that nothing is left of an absent key after clean-up and garbage collection.
+fn check_collected(cluster: &mut Cluster) {
+    cluster.run(&[
+        Step::Sync,
+        Step::CleanUp(0),
+        Step::Sync,
+        Step::CollectGarbage(1),
+    ]);
+    for entity in NAMES.map(|name| cluster.nodes[1].entity(name)) {
+        assert!(entity.is_empty(), "{entity:?}");
+    }
+}
+
+fn check_random_history(data_type: DataType, steps: &[Step]) {
+    let mut cluster = Cluster::new(data_type, 3);
+    cluster.run(steps);
+    cluster.run(&[
+        Step::Merge(0),
+        Step::Sync,
+        Step::Wait,
+        Step::CleanUp(2),
+        Step::Wait,
+        Step::Wait,
+    ]);
+    if cluster.nodes[0].visible(cluster.now_ms).is_some() {
+        cluster.run(&[run(0, Delete)]);
+    }
+    if data_type != DataType::Counter {
+        check_collected(&mut cluster);
+    }
+}
+
+macro_rules! histories {
+    ($($module:ident: $data_type:expr),*) => {$(
+        mod $module {
+            use super::*;
+
+            #[test]
+            fn all_short_histories_of_two_nodes_match_the_model() {
+                check_short_histories($data_type);
+            }
+
+            proptest! {
+                #[test]
+                fn random_histories_of_three_nodes_match_the_model(
+                    steps in vec(random_step($data_type), 0..60),
+                ) {
+                    check_random_history($data_type, &steps);
+                }
+            }
+        }
+    )*};
+}
+
+histories! {
+    key_values: DataType::KeyValue,
+    maps: DataType::Map,
+    sets: DataType::Set,
+    counters: DataType::Counter,
+    contacts: DataType::Contact
+}
+
+/// The absent node counts once in the first window, and never learns the deadline of that window.
+#[test]
+fn a_rate_limiter_does_not_grow_while_a_member_is_away_and_is_collected_in_the_end() {
+    for (data_type, name) in [(DataType::KeyValue, ""), (DataType::Map, P)] {
+        let mut cluster = Cluster::new(data_type, 3);
+        cluster.run(&[run(0, Add(name)), Step::Sync, run(2, Add(name))]);
+        let mut sizes = Vec::new();
+        for window in 0..60 {
+            let (first, second) = (window % 2, 1 - window % 2);
+            cluster.run(&[
+                run(first, Add(name)),
+                Step::Pull(second, first),
+                run(second, Add(name)),
+                run(first, Expire(SHORT_MS)),
+                Step::Pull(second, first),
+                Step::Wait,
+            ]);
+            let mut row = Vec::new();
+            crate::codec::encode_into(&cluster.nodes[0].entity(""), &mut row).expect("a small row");
+            sizes.push(row.len());
+        }
+        // Numbers get a few digits longer.
+        assert!(sizes[59] <= sizes[19] + 16, "{sizes:?}");
+        check_collected(&mut cluster);
+    }
+}

@@ -1,0 +1,309 @@
+//! The reference model of `docs/merging.md`: the visible state that follows from a history.
+//!
+//! It knows only operations, their timestamps, and which operations each one had observed. It
+//! forgets nothing, and it imports nothing from the product.
+//!
+//! Source of the method: Burckhardt et al., "Replicated Data Types: Specification, Verification,
+//! Optimality" (POPL 2014).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The deadline of data that does not expire.
+pub(super) const NEVER: u64 = u64::MAX;
+
+/// A field or a member. It is empty for a key-value and a counter.
+pub(super) type Name = &'static str;
+/// Indexes into a history.
+pub(super) type EventSet = BTreeSet<usize>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DataType {
+    KeyValue,
+    Map,
+    Set,
+    Counter,
+    Contact,
+}
+
+/// An operation on one key. Deadlines are in milliseconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    /// Replaces the whole key, and sets its deadline.
+    Put(Vec<(Name, String)>, u64),
+    Set(Name, String),
+    Add(Name, i64),
+    /// Removes a field or a member, or resets a counter.
+    Remove(Name),
+    Delete,
+    Expire(u64),
+}
+
+/// An operation that a node has accepted.
+#[derive(Clone, Debug)]
+pub(super) struct Event {
+    pub(super) operation: Operation,
+    pub(super) replica: u8,
+    pub(super) timestamp: u64,
+    /// The timestamp at which the node got it. For an offline edit, it is later than `timestamp`.
+    pub(super) arrival: u64,
+    /// The writer's clock.
+    pub(super) now_ms: u64,
+    pub(super) observed: EventSet,
+    /// For an offline edit without a version: the events of the node that merged it.
+    pub(super) unversioned_on: Option<EventSet>,
+}
+
+/// What a client can read of a key that exists.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Visible {
+    pub(super) values: BTreeMap<String, String>,
+    pub(super) conflicts: BTreeSet<(String, String)>,
+    pub(super) deadline: Option<u64>,
+}
+
+/// A value or an increment.
+#[derive(Clone, Debug)]
+struct Write {
+    event: usize,
+    name: Name,
+    value: Option<String>,
+    increment: i64,
+    /// The event that began its generation.
+    generation: usize,
+    cancelled_by: EventSet,
+}
+
+/// The history of one key.
+#[derive(Clone, Debug)]
+pub(super) struct History {
+    pub(super) data_type: DataType,
+    pub(super) events: Vec<Event>,
+    writes: Vec<Write>,
+    /// The changes of lifetimes: the event, the generation, and its new deadline.
+    renewals: Vec<(usize, usize, u64)>,
+}
+
+impl History {
+    pub(super) const fn new(data_type: DataType) -> Self {
+        Self {
+            data_type,
+            events: Vec::new(),
+            writes: Vec::new(),
+            renewals: Vec::new(),
+        }
+    }
+
+    /// Appends an event. Its effect depends only on what it had observed.
+    pub(super) fn push(&mut self, event: &Event) {
+        let id = self.events.len();
+        let live = self.live(&event.observed, event.now_ms);
+        let generations: EventSet = live.iter().map(|write| write.generation).collect();
+        // Rule 6.
+        let joined = generations.iter().copied().max_by_key(|generation| {
+            let first = &self.events[*generation];
+            (
+                self.deadline(*generation, &event.observed),
+                first.arrival,
+                first.replica,
+            )
+        });
+        self.events.push(event.clone());
+        let write = |name, value: Option<&String>, increment, generation| Write {
+            event: id,
+            name,
+            value: value.cloned(),
+            increment,
+            generation,
+            cancelled_by: EventSet::new(),
+        };
+        if joined.is_none() && matches!(event.operation, Operation::Set(..) | Operation::Add(..)) {
+            let observed = self
+                .writes
+                .iter_mut()
+                .filter(|it| event.observed.contains(&it.event));
+            observed.for_each(|write| write.cancelled_by.extend([id]));
+        }
+        let generation = joined.unwrap_or(id);
+        match &event.operation {
+            Operation::Put(values, _) => {
+                self.cancel(id, None);
+                self.writes.extend(
+                    values
+                        .iter()
+                        .map(|(name, it)| write(*name, Some(it), 0, id)),
+                );
+            }
+            Operation::Set(name, value) => {
+                self.cancel(id, Some(name));
+                self.writes.push(write(name, Some(value), 0, generation));
+            }
+            Operation::Add(name, by) => self.writes.push(write(name, None, *by, generation)),
+            Operation::Remove(name) => self.cancel(id, Some(name)),
+            Operation::Delete => self.cancel(id, None),
+            Operation::Expire(deadline) => {
+                self.renewals
+                    .extend(generations.iter().map(|it| (id, *it, *deadline)));
+            }
+        }
+    }
+
+    /// Rule 2, and the rule for offline edits without a version.
+    fn cancel(&mut self, id: usize, name: Option<Name>) {
+        let event = &self.events[id];
+        for write in &mut self.writes {
+            let is_earlier_count = event.unversioned_on.as_ref().is_some_and(|known| {
+                let is_later = |other: &Event| {
+                    matches!(other.operation, Operation::Add(name, _) if name == write.name)
+                        && other.replica == self.events[write.event].replica
+                        && other.timestamp > event.timestamp
+                };
+                write.value.is_none()
+                    && known.contains(&write.event)
+                    && !known.iter().any(|other| is_later(&self.events[*other]))
+            });
+            if name.is_none_or(|name| name == write.name)
+                && (event.observed.contains(&write.event) || is_earlier_count)
+            {
+                write.cancelled_by.insert(id);
+            }
+        }
+    }
+
+    /// Rule 7: the longest of the lifetimes that no other change had observed.
+    fn deadline(&self, generation: usize, known: &EventSet) -> u64 {
+        let changes = self.renewals.iter();
+        let changes = changes.filter(|(event, of, _)| *of == generation && known.contains(event));
+        let current = changes.clone().filter(|(event, ..)| {
+            !changes
+                .clone()
+                .any(|(other, ..)| self.events[*other].observed.contains(event))
+        });
+        let initial = match self.events[generation].operation {
+            Operation::Put(_, deadline) => deadline,
+            _ => NEVER,
+        };
+        current
+            .map(|(.., deadline)| *deadline)
+            .max()
+            .unwrap_or(initial)
+    }
+
+    fn order(&self, event: usize) -> (u64, u8) {
+        (self.events[event].timestamp, self.events[event].replica)
+    }
+
+    /// Returns the known events whose operation matches, the latest first.
+    fn matching(&self, known: &EventSet, matches: impl Fn(&Operation) -> bool) -> Vec<usize> {
+        let events = known
+            .iter()
+            .copied()
+            .filter(|it| matches(&self.events[*it].operation));
+        let mut events: Vec<usize> = events.collect();
+        events.sort_by_key(|event| std::cmp::Reverse(self.order(*event)));
+        events
+    }
+
+    /// Rules 3 and 6: the writes that are not cancelled, have not lost, and have not expired.
+    fn live(&self, known: &EventSet, now_ms: u64) -> Vec<&Write> {
+        let register = self.matching(known, |it| {
+            matches!(it, Operation::Put(..) | Operation::Delete)
+        });
+        let live = self.writes.iter().filter(|write| {
+            let has_lost = self.data_type == DataType::KeyValue
+                && write.value.is_some()
+                && register.first() != Some(&write.event);
+            known.contains(&write.event)
+                && write.cancelled_by.is_disjoint(known)
+                && !has_lost
+                && self.deadline(write.generation, known) > now_ms
+        });
+        live.collect()
+    }
+
+    /// Returns what a node with the `known` events returns at `now_ms`; `None` if the key is absent.
+    pub(super) fn visible(&self, known: &EventSet, now_ms: u64) -> Option<Visible> {
+        let visible = self.live_data(known, now_ms);
+        match self.data_type {
+            DataType::KeyValue | DataType::Map | DataType::Set => visible,
+            DataType::Counter => self
+                .outlives_deletes(known, |it| matches!(it, Operation::Add(..)))
+                .then(|| {
+                    let values = [(String::new(), "0".to_owned())].into();
+                    visible.unwrap_or(Visible {
+                        values,
+                        ..Visible::default()
+                    })
+                }),
+            DataType::Contact => self
+                .outlives_deletes(known, |it| *it != Operation::Delete)
+                .then(|| self.contact(known)),
+        }
+    }
+
+    /// Rules 4 and 5.
+    fn live_data(&self, known: &EventSet, now_ms: u64) -> Option<Visible> {
+        let mut live = self.live(known, now_ms);
+        live.sort_by_key(|write| (write.name, std::cmp::Reverse(self.order(write.event))));
+        let deadline = live
+            .iter()
+            .map(|it| self.deadline(it.generation, known))
+            .max()?;
+        let mut visible = Visible {
+            deadline: (deadline != NEVER).then_some(deadline),
+            ..Visible::default()
+        };
+        for writes in live.chunk_by(|one, other| one.name == other.name) {
+            let name = writes[0].name;
+            let mut values = writes.iter().filter_map(|write| write.value.clone());
+            let latest = values.next().unwrap_or_else(|| "0".to_owned());
+            let conflicts = values.filter(|value| *value != latest);
+            visible
+                .conflicts
+                .extend(conflicts.map(|value| (name.to_owned(), value)));
+            let sum: i64 = writes.iter().map(|write| write.increment).sum();
+            let value = latest
+                .parse()
+                .map_or(latest, |number: i64| (number + sum).to_string());
+            visible.values.insert(name.to_owned(), value);
+        }
+        Some(visible)
+    }
+
+    /// A counter or a contact exists while it has an edit that no delete had observed.
+    fn outlives_deletes(&self, known: &EventSet, is_edit: impl Fn(&Operation) -> bool) -> bool {
+        let deletes = self.matching(known, |it| *it == Operation::Delete);
+        self.matching(known, is_edit)
+            .iter()
+            .any(|edit| !self.is_observed(*edit, &deletes))
+    }
+
+    fn is_observed(&self, event: usize, by: &[usize]) -> bool {
+        by.iter()
+            .any(|other| self.events[*other].observed.contains(&event))
+    }
+
+    /// A contact exists as a whole. In each field, the latest edit wins, even if it is a removal.
+    fn contact(&self, known: &EventSet) -> Visible {
+        let mut visible = Visible::default();
+        for write in self
+            .writes
+            .iter()
+            .filter(|write| known.contains(&write.event))
+        {
+            let edits = self.matching(known, |operation| match operation {
+                Operation::Set(name, _) | Operation::Remove(name) => *name == write.name,
+                other => matches!(other, Operation::Put(..)),
+            });
+            let field = write
+                .value
+                .clone()
+                .map(|value| (write.name.to_owned(), value));
+            if edits[0] == write.event {
+                visible.values.extend(field);
+            } else if !self.is_observed(write.event, &edits) {
+                visible.conflicts.extend(field);
+            }
+        }
+        visible
+    }
+}
