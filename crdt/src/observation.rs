@@ -23,7 +23,7 @@ pub struct Observation {
     /// The last write of each replica. It stands for the earlier ones too.
     context: BTreeMap<Origin, Seq>,
     /// The client's own edits. They do not stand for earlier writes of their replicas.
-    dots: BTreeSet<(Origin, Seq)>,
+    pub(crate) dots: BTreeSet<(Origin, Seq)>,
     /// The state of each slot of an [`OrMap`].
     pub(crate) counts: BTreeSet<(Origin, Count)>,
     /// The generation that a write to an [`OrMap`] would have joined.
@@ -56,7 +56,7 @@ impl Observation {
     /// Returns true if the client had observed nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        !self.has_read() && !self.has_edited()
+        !self.has_read() && self.dots.is_empty()
     }
 
     /// Returns true if the client had read the entity, and not only written to it.
@@ -64,9 +64,9 @@ impl Observation {
         !self.context.is_empty()
     }
 
-    /// Returns true if the client has edited the entity since it read it.
-    pub(crate) fn has_edited(&self) -> bool {
-        !self.dots.is_empty()
+    /// Returns true if the write `dot` is an edit that the client made after its reading.
+    pub(crate) fn is_own(&self, dot: Dot) -> bool {
+        self.dots.contains(&(dot.replica.into(), dot.seq))
     }
 
     /// Returns true if the client had observed the write `dot`.

@@ -37,6 +37,8 @@ const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
 const ROWS_PER_STEP: usize = 500;
 /// A commit ends after it has read values of this size, because other writes wait meanwhile.
 const BYTES_PER_COMMIT: usize = 4 * 1_024 * 1_024;
+/// An older barrier is written again, because a new holder of a lease can erase it.
+const MAX_BARRIER_AGE_MS: u64 = 6 * 60 * 60 * 1_000;
 /// The pause between two steps.
 const STEP_PERIOD: Duration = Duration::from_millis(10);
 
@@ -87,6 +89,9 @@ impl Rounds for Expiry {
         let mut state = self.state.lock().await;
         self.find_evictions(&mut state).await;
         self.clean_up(&mut state, &is_ours).await?;
+        state
+            .barriers
+            .retain(|_, (_, at_ms)| at_ms.abs_diff(before_ms) < MAX_BARRIER_AGE_MS);
         let retained = self.write_barriers(&mut state, before_ms, &is_ours).await?;
         self.metrics
             .retained_bytes

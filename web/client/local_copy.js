@@ -13,6 +13,13 @@ const MAX_ENTITIES = 20_000;
 /** A request takes this many edits, and about this many characters. */
 const MAX_EDITS = 500;
 const MAX_EDITS_CHARS = 2_000_000;
+
+/**
+ * Entities in different partitions can have equal versions.
+ * @param {Edit} edit
+ * @param {string | undefined} version
+ */
+const versionKey = (edit, version) => JSON.stringify([edit.collection, rowKey(edit), version]);
 /** How many outcomes are kept until somebody has read them. */
 const MAX_OUTCOMES = 200;
 /** The longest pause before the copy tries again. */
@@ -47,7 +54,7 @@ export class LocalCopy extends EventTarget {
   #maxEdits = MAX_EDITS;
   /**
    * The version after an edit of this client was merged, by the version before.
-   * @type {Map<string | undefined, string>}
+   * @type {Map<string, string>}
    */
   #versions = new Map();
   /** @type {() => void} */
@@ -180,7 +187,8 @@ export class LocalCopy extends EventTarget {
     );
     if (read && !stored) entities.put({ collection, key, value: read });
     let version = read?.version ?? stored?.value.version;
-    while (this.#versions.has(version)) version = this.#versions.get(version);
+    while (this.#versions.has(versionKey(edit, version)))
+      version = this.#versions.get(versionKey(edit, version));
     // A counter remembers a limited number of edits. So counts become one edit while no node can
     // know of them.
     const last =
@@ -311,8 +319,11 @@ export class LocalCopy extends EventTarget {
       const { status, later, why, version } = result;
       if (later || !["applied", "already_there"].includes(status))
         outcomes.add({ edit, status, later, why });
-      if (version && edit.version && version !== edit.version)
-        setBounded(this.#versions, edit.version, version);
+      if (version && edit.version && version !== edit.version) {
+        // An edit that undoes an earlier one can lead back to an earlier version.
+        this.#versions.delete(versionKey(edit, version));
+        setBounded(this.#versions, versionKey(edit, edit.version), version);
+      }
       if (status !== "applied") continue;
       const stored = await resultOf(entities.get(entity));
       const value = applyEdit(stored?.value, edit);

@@ -105,8 +105,7 @@ impl OrMap<'_> {
             .iter()
             .map(|it| (it.key, it.cell.dot))
             .collect();
-        let mut entries = [&self.entries[..], &self.cancelled].concat();
-        entries.sort_by_key(|entry| entry.key);
+        let entries = [&self.entries[..], &self.cancelled].concat();
         write.cancel_values(&entries, |it| {
             cancelled.contains(&(it.key, it.cell.dot)) || has_ended(it.key, it.generation)
         });

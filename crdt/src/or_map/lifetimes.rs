@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CausalContext, Dot, Origin, Timestamp, VersionVector};
+use crate::{CausalContext, Dot, Origin, ReplicaId, Seq, Timestamp, VersionVector};
 
 /// Maximum number of generations without data whose exact deadlines are retained.
 const MAX_RETIRED: usize = 8;
@@ -98,7 +98,7 @@ impl Lifetimes {
 
     /// Returns the deadline that overrides that of `generation`, if there is one.
     pub(super) fn get(&self, generation: Generation) -> Option<Deadline> {
-        let changes = self.changes.iter().filter(|(id, ..)| *id == generation.id);
+        let changes = self.changes_of(generation.id);
         changes.map(|(.., deadline)| *deadline).max().or_else(|| {
             let summary = self.summaries.get(&generation.id.origin)?;
             let own_ms = generation.deadline.unix_ms().unwrap_or(0);
@@ -119,14 +119,15 @@ impl Lifetimes {
 
     /// Returns true if `stable` covers the current changes of a generation.
     pub(super) fn is_stable(&self, generation: GenerationId, stable: &VersionVector) -> bool {
-        self.changes
-            .iter()
-            .all(|(id, dot, _)| *id != generation || stable.covers(*dot))
+        self.changes_of(generation)
+            .all(|(_, dot, _)| stable.covers(*dot))
     }
 
     /// Sets the deadline of a generation, by the write `dot`.
     pub(super) fn set(&mut self, generation: GenerationId, deadline: Deadline, dot: Dot) {
-        self.changes.retain(|(id, ..)| *id != generation);
+        for change in self.changes_of(generation).copied().collect::<Vec<_>>() {
+            self.changes.remove(&change);
+        }
         self.changes.insert((generation, dot, deadline));
         self.context.insert(dot);
     }
@@ -169,8 +170,12 @@ impl Lifetimes {
         summary.deadline_ms = summary.deadline_ms.max(more.deadline_ms);
     }
 
-    /// Returns the number of its entries.
-    pub(super) fn len(&self) -> usize {
-        self.changes.len() + self.context.len() + self.summaries.len()
+    fn changes_of(
+        &self,
+        generation: GenerationId,
+    ) -> impl Iterator<Item = &(GenerationId, Dot, Deadline)> {
+        let first = Dot::new(ReplicaId::from_bytes([0; 16]), Seq::ZERO);
+        let changes = self.changes.range((generation, first, Deadline::At(0))..);
+        changes.take_while(move |(id, ..)| *id == generation)
     }
 }

@@ -6,9 +6,10 @@
 //! |---|---|
 //! | register `value` | the value of a key-value |
 //! | attribute `=name` | the concurrent values of the field `name` |
+//! | attribute `~name`, then a dot | an offline value beside an unobserved one of the same replica |
 //! | attribute `+name`, then a replica | the increments of that replica, and how many are cancelled |
 //! | attribute `lifetimes` | the deadlines that were changed |
-//! | attribute `-`, then a dot | what an offline edit cancels but could not replace |
+//! | attribute `-`, then a dot | what an offline edit cancels that had not arrived |
 //!
 //! Invariants:
 //!

@@ -7,10 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::{Generation, lifetimes::Lifetimes, slot::Slot};
 use crate::{Cell, Dot, FieldKey, Observation, Origin, Value, raw_bytes};
 
-/// The approximate size of an entry of a slot, a lifetime or a cancellation.
+/// The approximate size of an entry of a slot or a cancellation.
 const ENTRY_BYTES: usize = 48;
 /// The length of an [`Origin`] as text.
 const ORIGIN_CHARS: usize = 12;
+/// The length of [`dot_text`].
+const DOT_CHARS: usize = ORIGIN_CHARS + 16;
 
 /// The value of a cell of an [`OrMap`](super::OrMap).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -25,13 +27,10 @@ pub(super) enum Content {
     Cancellation(Box<Cancellation>),
 }
 
-/// The writes that an offline edit cancels, but that the causal contexts of its cells cannot name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// An offline edit that cancels writes which its replica had not received yet.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Cancellation {
-    /// Values that come after a value of the same replica and field that must stay.
-    pub(super) values: Vec<(String, Dot)>,
-    /// What the client had read, if the replica has not received all of it.
-    pub(super) observation: Option<Observation>,
+    pub(super) observation: Observation,
     /// The fields in which `observation` is cancelled. `None` stands for all fields.
     pub(super) fields: BTreeSet<Option<String>>,
 }
@@ -40,7 +39,7 @@ impl Cancellation {
     /// Returns the observation that is cancelled in the field `name`.
     pub(super) fn of_field(&self, name: &str) -> Option<&Observation> {
         let applies = self.fields.contains(&None) || self.fields.contains(&Some(name.to_owned()));
-        self.observation.as_ref().filter(|_| applies)
+        applies.then_some(&self.observation)
     }
 }
 
@@ -57,11 +56,9 @@ impl Part {
         match &self.0 {
             Content::Value(_, bytes) => bytes.len(),
             Content::Slot(slot) => ENTRY_BYTES * slot.runs.len(),
-            Content::Lifetimes(lifetimes) => ENTRY_BYTES * lifetimes.len(),
-            Content::Cancellation(it) => {
-                let observed = it.observation.as_ref().map_or(0, Observation::len);
-                ENTRY_BYTES * (it.values.len() + it.fields.len() + observed)
-            }
+            // A node with a full disk must accept a shorter lifetime.
+            Content::Lifetimes(_) => 0,
+            Content::Cancellation(it) => ENTRY_BYTES * (it.fields.len() + it.observation.len()),
         }
     }
 }
@@ -88,19 +85,24 @@ pub(super) fn value_key(name: &str) -> FieldKey {
     FieldKey::Attribute(["=", name].concat())
 }
 
-pub(super) fn value_name(key: &FieldKey) -> &str {
-    key.attribute()
-        .and_then(|key| key.get(1..))
-        .unwrap_or_default()
+/// Returns the key for a value that must be cancellable without the earlier values of its replica.
+pub(super) fn single_value_key(name: &str, dot: Dot) -> FieldKey {
+    FieldKey::Attribute(format!("~{name}{}", dot_text(dot)))
 }
 
 pub(super) fn slot_key(name: &str, owner: Origin) -> FieldKey {
     FieldKey::Attribute(format!("+{name}{owner}"))
 }
 
-pub(super) fn slot_name(key: &FieldKey) -> &str {
-    let name = value_name(key);
-    name.get(..name.len().saturating_sub(ORIGIN_CHARS))
+/// Returns the name in the key of a value or a slot.
+pub(super) fn field_name(key: &FieldKey) -> &str {
+    let key = key.attribute().unwrap_or_default();
+    let suffix = match key.as_bytes().first() {
+        Some(b'+') => ORIGIN_CHARS,
+        Some(b'~') => DOT_CHARS,
+        Some(_) | None => 0,
+    };
+    key.get(1..key.len().saturating_sub(suffix))
         .unwrap_or_default()
 }
 
@@ -108,6 +110,15 @@ pub(super) fn lifetimes_key() -> FieldKey {
     FieldKey::Attribute("lifetimes".to_owned())
 }
 
+/// Returns the key of the tombstone by which a client's next edit knows that it has cleared the map.
+pub(super) fn cleared_key() -> FieldKey {
+    FieldKey::Attribute("cleared".to_owned())
+}
+
 pub(super) fn cancellation_key(dot: Dot) -> FieldKey {
-    FieldKey::Attribute(format!("-{}{}", Origin::from(dot.replica), dot.seq.get()))
+    FieldKey::Attribute(format!("-{}", dot_text(dot)))
+}
+
+fn dot_text(dot: Dot) -> String {
+    format!("{}{:016x}", Origin::from(dot.replica), dot.seq.get())
 }

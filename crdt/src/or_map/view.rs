@@ -1,14 +1,14 @@
 //! Reads an observed-remove map.
 
-use std::collections::BTreeSet;
+use core::cmp::Reverse;
 
 use super::{
     Count, Deadline, Generation,
     lifetimes::Lifetimes,
-    part::{Cancellation, Content, content, slot_name, value_name},
+    part::{Cancellation, Content, content, field_name},
     slot::{Run, Slot},
 };
-use crate::{Cell, Dot, Entity, FieldKey, Observation, Origin, Timestamp};
+use crate::{Cell, Entity, FieldKey, Observation, Origin, Timestamp};
 
 /// A view of an entity as an observed-remove map.
 ///
@@ -90,7 +90,7 @@ impl<'a> OrMap<'a> {
             match content(cell) {
                 Some(Content::Value(generation, bytes)) => {
                     map.entries.push(Entry {
-                        name: value_name(key),
+                        name: field_name(key),
                         bytes,
                         cell,
                         key,
@@ -100,7 +100,7 @@ impl<'a> OrMap<'a> {
                 Some(Content::Slot(slot)) => match map.slots.last_mut() {
                     Some(stored) if stored.key == key => stored.slot.merge(slot),
                     Some(_) | None => map.slots.push(StoredSlot {
-                        name: slot_name(key),
+                        name: field_name(key),
                         key,
                         cell,
                         slot: Slot::clone(slot),
@@ -112,35 +112,36 @@ impl<'a> OrMap<'a> {
                 None => {}
             }
         }
+        map.entries
+            .sort_by_key(|it| (it.name, Reverse((it.cell.rank, it.cell.dot))));
         map.slots.sort_by_key(|stored| stored.name);
         if !map.cancellations.is_empty() {
             map.apply_cancellations();
         }
-        let runs = map
-            .slots
-            .iter_mut()
-            .flat_map(|stored| &mut stored.slot.runs);
-        let of_values = map.entries.iter_mut().map(|entry| &mut entry.generation);
-        for generation in runs.map(|run| &mut run.generation).chain(of_values) {
-            *generation = map.lifetimes.resolve(*generation);
+        for entry in &mut map.entries {
+            entry.generation = map.lifetimes.resolve(entry.generation);
+        }
+        for stored in &mut map.slots {
+            for run in &mut stored.slot.runs {
+                run.generation = map.lifetimes.resolve(run.generation);
+                // A repair of the clock corrects only the time of the cell.
+                run.time = run.time.min(stored.cell.rank.time());
+            }
         }
         map
     }
 
     fn apply_cancellations(&mut self) {
-        let values = self.cancellations.iter().flat_map(|it| &it.values);
-        let values: BTreeSet<(&str, Dot)> = values.map(|(name, dot)| (&**name, *dot)).collect();
-        let pending: Vec<_> = self
-            .cancellations
-            .iter()
-            .filter(|it| it.observation.is_some())
-            .collect();
-        let observations = |name| pending.iter().filter_map(move |it| it.of_field(name));
+        let observations = |name| {
+            self.cancellations
+                .iter()
+                .filter_map(move |it| it.of_field(name))
+        };
         (self.cancelled, self.entries) = self.entries.iter().partition(|entry| {
             // The time protects later writes from a version that names dots of the future.
             let covers =
                 |it: &Observation| it.covers(entry.cell.dot) && entry.cell.rank.time() <= it.time;
-            values.contains(&(entry.name, entry.cell.dot)) || observations(entry.name).any(covers)
+            observations(entry.name).any(covers)
         });
         for stored in &mut self.slots {
             for observation in observations(stored.name) {
@@ -223,7 +224,7 @@ impl<'a> OrMap<'a> {
     /// are then only conflicts.
     #[must_use]
     pub fn can_trim(&self, key: &FieldKey) -> bool {
-        let entries = self.entries_of(Some(value_name(key)));
+        let entries = self.entries_of(Some(field_name(key)));
         entries.first().is_some_and(|first| {
             self.entity
                 .field(key)

@@ -6,7 +6,8 @@ use super::{
     Deadline, Entry, Generation, OrMap,
     lifetimes::GenerationId,
     part::{
-        Cancellation, Content, cancellation_key, lifetimes_key, register_key, slot_key, value_key,
+        Cancellation, Content, cancellation_key, cleared_key, lifetimes_key, register_key,
+        single_value_key, slot_key, value_key,
     },
     slot::Slot,
 };
@@ -18,6 +19,8 @@ use crate::{
 /// Maximum number of offline edits of one key that wait for writes which their clients had read.
 /// A further edit cancels only what the replica has.
 const MAX_PENDING_EDITS: usize = 64;
+/// Maximum number of unobserved values that stay beside the value of an offline edit.
+const MAX_CONFLICTS: usize = 16;
 
 /// One write to an [`OrMap`]. It has observed all that the replica has, unless it is
 /// [offline](Self::offline).
@@ -32,7 +35,7 @@ pub struct OrMapWrite<'a> {
     generation: Option<Generation>,
     /// A later cell replaces an earlier one of the same field.
     cells: Vec<FieldCell>,
-    cancellation: Cancellation,
+    cancellation: Option<Cancellation>,
 }
 
 impl OrMap<'_> {
@@ -47,7 +50,7 @@ impl OrMap<'_> {
             client: None,
             generation: self.generations().max().filter(|it| it.is_live(now_ms)),
             cells: Vec::new(),
-            cancellation: Cancellation::default(),
+            cancellation: None,
         }
     }
 }
@@ -62,39 +65,39 @@ impl<'a> OrMapWrite<'a> {
         edit: OutsideEdit<'a>,
         is_behind: bool,
     ) -> Self {
-        let mut generation = observation.generation;
-        if observation.has_edited() {
-            // The earlier edits may have ended that generation, or begun another.
-            let values = self
-                .map
-                .entries
-                .iter()
-                .filter(|it| observation.covers(it.cell.dot));
-            let slots = self.map.slots.iter().map(|stored| &stored.slot);
-            let slots =
-                slots.filter(|slot| Slot::clone(slot).cancel(slot.observed_by(observation)));
-            let runs = slots.filter_map(|slot| slot.runs.first());
-            let left = values
-                .map(|it| it.generation)
-                .chain(runs.map(|it| it.generation));
-            generation = left
-                .map(|it| generation.filter(|read| read.id == it.id).unwrap_or(it))
-                .max();
-        }
-        let generation = generation.filter(|it| it.is_live(edit.wanted.unix_ms()));
-        self.generation = generation.map(|it| self.map.lifetimes.resolve(it));
-        self.client = Some((observation, edit));
-        let pending = self
+        // The client's earlier edits may have ended the generation that it read, or begun another.
+        let markers = self.map.entity.field(&cleared_key());
+        let has_cleared = markers
+            .into_iter()
+            .flat_map(Field::cells)
+            .any(|it| observation.is_own(it.dot));
+        let read = observation.generation.filter(|_| !has_cleared);
+        let own = self
             .map
-            .cancellations
+            .entries
             .iter()
-            .filter(|it| it.observation.is_some());
-        if is_behind && pending.count() < MAX_PENDING_EDITS {
+            .filter(|it| observation.is_own(it.cell.dot));
+        // A renewal counts although the client missed it. A new generation would cancel the data.
+        let generations = read
+            .into_iter()
+            .chain(own.map(|it| it.generation))
+            .filter_map(|it| {
+                let current = self.map.lifetimes.resolve(it);
+                it.max(current)
+                    .is_live(edit.wanted.unix_ms())
+                    .then_some(current)
+            });
+        self.generation = generations.max();
+        self.client = Some((observation, edit));
+        if is_behind && self.map.cancellations.len() < MAX_PENDING_EDITS {
             let mut observation = observation.clone();
-            if observation.has_edited() {
+            if !observation.dots.is_empty() {
                 observation.time = observation.time.max(edit.wanted);
             }
-            self.cancellation.observation = Some(observation);
+            self.cancellation = Some(Cancellation {
+                observation,
+                fields: BTreeSet::new(),
+            });
         }
         self
     }
@@ -107,7 +110,8 @@ impl<'a> OrMapWrite<'a> {
             Content::Value(self.new_generation(deadline), bytes).into()
         });
         let (key, nothing) = (register_key(), CausalContext::default());
-        let Some(edit) = self.client_edit(&key, &nothing) else {
+        let stored = self.map.entity.field(&key).map(Field::shown);
+        let Some(edit) = self.client_edit(stored, &nothing) else {
             self.replace(key, value);
             return None;
         };
@@ -116,13 +120,16 @@ impl<'a> OrMapWrite<'a> {
                 self.cells.push(cell);
                 None
             }
-            Verdict::Held | Verdict::Lost(_) => self.map.entity.field(&key).map(Field::shown),
+            Verdict::Held | Verdict::Lost(_) => stored,
         }
     }
 
     /// Cancels all that the writer has observed.
     pub fn clear(&mut self) -> &mut Self {
         self.generation = None;
+        if self.client.is_some_and(|(it, _)| it.generation.is_some()) && self.map.has_data() {
+            self.replace(cleared_key(), Value::Tombstone);
+        }
         self.cancel(None)
     }
 
@@ -141,10 +148,31 @@ impl<'a> OrMapWrite<'a> {
     pub fn set(&mut self, name: &str, bytes: Vec<u8>) -> &mut Self {
         let value = Content::Value(self.join(), bytes).into();
         self.cancel_increments(Some(name));
-        let (field, nothing) = (value_key(name), CausalContext::default());
-        let edit = self.client_edit(&field, &nothing);
-        let rank = edit.map_or(Rank::at(self.time), |edit| edit.rank(&field));
-        let seen = self.context(&field, self.map.entries_of(Some(name)), self.is_observed());
+        let (mut field, entries) = (value_key(name), self.map.entries_of(Some(name)));
+        let nothing = CausalContext::default();
+        let Some(edit) = self.client_edit(entries.iter().map(|it| it.cell), &nothing) else {
+            if entries.iter().any(|entry| *entry.key != field) {
+                self.cancel_values(entries, |_| true);
+            }
+            self.replace(field, value);
+            return self;
+        };
+        let (rank, is_observed) = (edit.rank(&field), self.is_observed());
+        let staying: Vec<_> = entries
+            .iter()
+            .filter(|it| !is_observed(it))
+            .take(MAX_CONFLICTS)
+            .collect();
+        self.cancel_values(entries, |entry| {
+            staying.iter().all(|it| it.cell.dot != entry.cell.dot)
+        });
+        if staying
+            .iter()
+            .any(|it| *it.key == field && it.cell.dot.replica == self.dot.replica)
+        {
+            field = single_value_key(name, self.dot);
+        }
+        let seen = self.context(&field, staying);
         self.push(field, rank, seen, value);
         self
     }
@@ -193,11 +221,10 @@ impl<'a> OrMapWrite<'a> {
     /// Returns the cells; none if the write changes nothing.
     #[must_use]
     pub fn finish(&mut self) -> Vec<FieldCell> {
-        if !self.cancellation.values.is_empty() || !self.cancellation.fields.is_empty() {
-            let cancellation = Box::new(core::mem::take(&mut self.cancellation));
+        if let Some(cancellation) = self.cancellation.take_if(|it| !it.fields.is_empty()) {
             self.replace(
                 cancellation_key(self.dot),
-                Content::Cancellation(cancellation).into(),
+                Content::Cancellation(Box::new(cancellation)).into(),
             );
         }
         let mut cells = core::mem::take(&mut self.cells);
@@ -225,18 +252,17 @@ impl<'a> OrMapWrite<'a> {
     }
 
     /// Returns the client's edit of a field, with a time above all that the client had observed.
-    fn client_edit<'e>(&self, key: &FieldKey, nothing: &'e CausalContext) -> Option<OutsideEdit<'e>>
+    fn client_edit<'e>(
+        &self,
+        cells: impl IntoIterator<Item = &'a Cell>,
+        nothing: &'e CausalContext,
+    ) -> Option<OutsideEdit<'e>>
     where
         'a: 'e,
     {
         let (observation, edit) = self.client?;
-        let cells = self
-            .map
-            .entity
-            .field(key)
-            .into_iter()
-            .flat_map(Field::cells);
         let ranks = cells
+            .into_iter()
             .filter(|cell| observation.covers(cell.dot))
             .map(|cell| cell.rank);
         let frontier = ranks.fold(edit.frontier.max(Rank::at(observation.time)), Rank::max);
@@ -260,8 +286,8 @@ impl<'a> OrMapWrite<'a> {
     }
 
     fn cancel_increments(&mut self, name: Option<&str>) {
-        if self.cancellation.observation.is_some() {
-            self.cancellation.fields.insert(name.map(str::to_owned));
+        if let Some(cancellation) = &mut self.cancellation {
+            cancellation.fields.insert(name.map(str::to_owned));
         }
         for stored in self.map.slots_of(name) {
             let mut slot = stored.slot.clone();
@@ -281,9 +307,11 @@ impl<'a> OrMapWrite<'a> {
         entries: &[Entry<'_>],
         cancels: impl Fn(&Entry<'_>) -> bool,
     ) {
+        let mut entries = entries.to_vec();
+        entries.sort_by_key(|entry| entry.key);
         for entries in entries.chunk_by(|one, other| one.key == other.key) {
             if let Some(entry) = entries.iter().find(|entry| cancels(entry)) {
-                let seen = self.context(entry.key, entries, &cancels);
+                let seen = self.context(entry.key, entries.iter().filter(|it| !cancels(it)));
                 if entries.iter().any(|entry| seen.covers(entry.cell.dot)) {
                     // In a register, the tombstone takes the value's place in the order.
                     let is_register = entry.key.attribute().is_none();
@@ -298,31 +326,21 @@ impl<'a> OrMapWrite<'a> {
         }
     }
 
-    /// Returns the causal context that replaces the cells of a field, but not those `entries` that
-    /// must stay. An offline edit also records the values that the context cannot name.
-    fn context(
-        &mut self,
+    /// Returns the causal context that replaces the cells of a field, except the `staying` ones.
+    fn context<'e>(
+        &self,
         key: &FieldKey,
-        entries: &[Entry<'_>],
-        cancels: impl Fn(&Entry<'_>) -> bool,
+        staying: impl IntoIterator<Item = &'e Entry<'e>>,
     ) -> CausalContext {
-        let staying = entries
-            .iter()
-            .filter(|entry| !cancels(entry))
-            .map(|entry| entry.cell.dot);
-        let field = self.map.entity.field(key);
-        let seen = field
+        let staying = staying
+            .into_iter()
+            .filter(|it| it.key == key)
+            .map(|it| it.cell.dot);
+        self.map
+            .entity
+            .field(key)
             .map(|field| field.seen_except(staying))
-            .unwrap_or_default();
-        if self.client.is_some() {
-            let left = entries
-                .iter()
-                .filter(|it| cancels(it) && !seen.covers(it.cell.dot));
-            self.cancellation
-                .values
-                .extend(left.map(|it| (it.name.to_owned(), it.cell.dot)));
-        }
-        seen
+            .unwrap_or_default()
     }
 
     /// Replaces all cells of a field.

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{
-    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, ReplicaId, Seq, Timestamp,
+    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, ReplicaId, Seq, Timestamp, Value,
 };
 
 use super::{
@@ -246,7 +246,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
                 == cells.len(),
             "a write has at most one cell for each field"
         );
-        let needs = dependencies(id, &stored.entity, replica);
+        let needs = dependencies(id, &stored.entity, &cells, replica);
         let op = Op {
             partition,
             entities: vec![EntityCells {
@@ -468,10 +468,21 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
 /// Returns the writes that a peer must have before it may apply a write of `replica` to this entity. `held`
 /// is the entity before the write.
 ///
-/// Only entities that keep conflicts need this: several cells together determine what such an entity shows, and
+/// Only entities with conflicts, increments or changed lifetimes need this:
+/// several cells together determine what such an entity shows, and
 /// an edit replaces the cells that its writer had seen.
-fn dependencies(id: &EntityId, held: &Entity, replica: ReplicaId) -> CausalContext {
-    if !id.collection().rules().keeps_conflicts {
+fn dependencies(
+    id: &EntityId,
+    held: &Entity,
+    cells: &[FieldCell],
+    replica: ReplicaId,
+) -> CausalContext {
+    let mut all = held
+        .cells()
+        .chain(cells.iter().map(|it| (&it.field, &it.cell)));
+    let has_parts =
+        all.any(|(key, cell)| key.attribute().is_some() && matches!(cell.value, Value::Part(_)));
+    if !id.collection().rules().keeps_conflicts && !has_parts {
         return CausalContext::default();
     }
     let others = held.cells().map(|(_, cell)| cell.dot);

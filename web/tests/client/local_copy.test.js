@@ -232,3 +232,14 @@ test("counts without a network become one edit, so that the counter takes them a
   await cluster.agreed();
   assert.equal((await client().request("GET", "/v1/counters/guests")).value, 1_100);
 });
+
+test("a field of a map can be added and removed again and again", async () => {
+  await client().request("PUT", "/v1/maps/undone", { json: { a: 1 } });
+  const copy = await open();
+  await until(() => copy.get("maps", "undone"), "the copy has the map");
+  for (const patch of [{ b: 1 }, { b: null }, { b: 2 }, { b: null, c: 3 }]) {
+    await copy.edit({ collection: "maps", key: "undone", op: "patch", patch });
+    await copy.sync();
+  }
+  assert.deepEqual((await copy.get("maps", "undone")).fields, { a: 1, c: 3 });
+});

@@ -241,7 +241,7 @@ impl Cluster {
                 arrival: timestamp,
                 now_ms,
                 observed,
-                unversioned_on: None,
+                offline: None,
             });
         }
     }
@@ -322,7 +322,7 @@ impl Cluster {
                 arrival: node.batch.state().clock().as_u64(),
                 now_ms: at_ms,
                 observed: client.observed.clone(),
-                unversioned_on: (!has_version).then(|| node.known.clone()),
+                offline: Some((node.known.clone(), has_version)),
             };
             node.known.insert(self.history.events.len());
             client.observed.insert(self.history.events.len());

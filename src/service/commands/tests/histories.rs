@@ -209,3 +209,61 @@ fn a_rate_limiter_does_not_grow_while_a_member_is_away_and_is_collected_in_the_e
         check_collected(&mut cluster);
     }
 }
+
+#[test]
+fn each_offline_edit_observes_the_earlier_ones_of_its_request() {
+    let edits = [
+        vec![Remove(P), Set(P)],
+        vec![Delete, Set(P)],
+        vec![Set(Q), Set(Q), Remove(Q)],
+        vec![Set(P); 25],
+    ];
+    for edits in edits {
+        for (node, concurrent) in [(0, Set(Q)), (1, Set(Q)), (0, Expire(LONG_MS))] {
+            Cluster::new(DataType::Map, 2).run(&[
+                run(0, Put(P, SHORT_MS)),
+                run(0, Set(Q)),
+                Step::Pull(1, 0),
+                // The second node lacks this write when it gets the edits.
+                run(0, Set(Q)),
+                Step::EditOffline(0, true, edits.clone()),
+                run(0, concurrent),
+                Step::Merge(node),
+                Step::Sync,
+                Step::CleanUp(0),
+                Step::Wait,
+            ]);
+        }
+    }
+}
+
+#[test]
+fn an_offline_edit_joins_a_map_that_was_renewed_meanwhile() {
+    let mut cluster = Cluster::new(DataType::Map, 2);
+    cluster.run(&[
+        run(0, Put(P, SHORT_MS)),
+        Step::Sync,
+        run(0, Expire(LONG_MS)),
+    ]);
+    // The last edits come after the deadline that the client has read.
+    cluster.run(&[Step::EditOffline(1, true, vec![Set(Q); 25]), Step::Merge(0)]);
+    let visible = cluster.nodes[0].visible(cluster.now_ms);
+    assert_eq!(visible.map(|map| map.values.len()), Some(2));
+}
+
+#[test]
+fn a_pushed_put_waits_for_the_delete_that_its_node_had_observed() {
+    let mut cluster = Cluster::new(DataType::KeyValue, 3);
+    cluster.run(&[
+        run(0, Add("")),
+        Step::Sync,
+        run(0, Delete),
+        Step::Pull(1, 0),
+        run(1, Put("", NEVER)),
+    ]);
+    let (mut group, _) = cluster.nodes.remove(1).batch.finish(0);
+    let outcome = cluster.nodes[1]
+        .batch
+        .apply(group.ops.pop().expect("the put"), group.clock);
+    assert_eq!(outcome.ok(), Some(crate::model::Outcome::Gap));
+}

@@ -49,8 +49,8 @@ pub(super) struct Event {
     /// The writer's clock.
     pub(super) now_ms: u64,
     pub(super) observed: EventSet,
-    /// For an offline edit without a version: the events of the node that merged it.
-    pub(super) unversioned_on: Option<EventSet>,
+    /// For an offline edit: the events of the node that merged it, and whether it had a version.
+    pub(super) offline: Option<(EventSet, bool)>,
 }
 
 /// What a client can read of a key that exists.
@@ -99,13 +99,23 @@ impl History {
         let live = self.live(&event.observed, event.now_ms);
         let generations: EventSet = live.iter().map(|write| write.generation).collect();
         // Rule 6.
-        let joined = generations.iter().copied().max_by_key(|generation| {
+        let stored = self
+            .live(&event.observed, 0)
+            .into_iter()
+            .map(|write| write.generation);
+        let latest = stored.max_by_key(|generation| {
             let first = &self.events[*generation];
             (
                 self.deadline(*generation, &event.observed),
                 first.arrival,
                 first.replica,
             )
+        });
+        let joined = latest.filter(|generation| {
+            let is_renewed = |(known, _): &(EventSet, bool)| {
+                self.deadline(*generation, &(known | &event.observed)) > event.now_ms
+            };
+            generations.contains(generation) || event.offline.as_ref().is_some_and(is_renewed)
         });
         self.events.push(event.clone());
         let write = |name, value: Option<&String>, increment, generation| Write {
@@ -151,13 +161,14 @@ impl History {
     fn cancel(&mut self, id: usize, name: Option<Name>) {
         let event = &self.events[id];
         for write in &mut self.writes {
-            let is_earlier_count = event.unversioned_on.as_ref().is_some_and(|known| {
+            let is_earlier_count = event.offline.as_ref().is_some_and(|(known, has_version)| {
                 let is_later = |other: &Event| {
                     matches!(other.operation, Operation::Add(name, _) if name == write.name)
                         && other.replica == self.events[write.event].replica
                         && other.timestamp > event.timestamp
                 };
-                write.value.is_none()
+                !has_version
+                    && write.value.is_none()
                     && known.contains(&write.event)
                     && !known.iter().any(|other| is_later(&self.events[*other]))
             });
