@@ -16,12 +16,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine::{
-    config::NodeConfig,
-    node::Node,
-    secret::{Secret, Secrets},
-};
+use grapevine_config::NodeConfig;
 use grapevine_crdt::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
+use grapevine_node::Node;
+use grapevine_secret::{Secret, Secrets};
 use reqwest::Client;
 use tempfile::TempDir;
 
@@ -149,8 +147,8 @@ async fn fill(node: &Node, name: &str, count: usize) -> Anyhow<()> {
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..count {
         let store = node.store().clone();
-        let id = grapevine::model::EntityId::new(
-            grapevine::model::Collection::Kv,
+        let id = grapevine_model::EntityId::new(
+            grapevine_model::Collection::Kv,
             format!("{name}-{number}"),
         )?;
         tasks.spawn(async move {

@@ -3,9 +3,10 @@
 //! It merges contacts with 10 fields that were edited on two nodes, merges counters with 1 to 1,000 slots,
 //! and computes the delta of an entity for a version vector.
 
+use std::hint::black_box;
+
 use criterion::{BatchSize, BenchmarkId, Criterion, criterion_group, criterion_main};
 use grapevine_crdt::{Dot, Entity, LwwMap, PnCounter, ReplicaId, Seq, Timestamp, VersionVector};
-use std::hint::black_box;
 
 fn replica(number: u128) -> ReplicaId {
     ReplicaId::from_bytes(number.to_be_bytes())

@@ -5,15 +5,11 @@
 use std::{hint::black_box, sync::Arc, time::Instant};
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use grapevine::{
-    clock::SystemClock,
-    contacts::{
-        ContactDraft, ContactOrder, ContactQuery, WriteStamp, edits,
-        search::{Taken, list_contacts, list_duplicates, search},
-    },
-    model::{Collection, EntityId},
-    store::{Snapshot, Store, StoreError, StoreOptions},
-};
+use grapevine_contacts::{ContactDraft, ContactOrder, ContactQuery, SCHEMA, WriteStamp, edits};
+use grapevine_model::{Collection, EntityId};
+use grapevine_service::search::{Taken, list_contacts, list_duplicates, search};
+use grapevine_store::{Snapshot, Store, StoreError, StoreOptions};
+use grapevine_util::clock::SystemClock;
 use serde_json::json;
 use tokio::runtime::Runtime;
 
@@ -117,8 +113,11 @@ fn pages(criterion: &mut Criterion) {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let runtime = Runtime::new().expect("the runtime starts");
     let open = || {
-        Store::open(StoreOptions::new(directory.path()), Arc::new(SystemClock))
-            .expect("the store opens")
+        Store::open(
+            StoreOptions::new(directory.path(), SCHEMA),
+            Arc::new(SystemClock),
+        )
+        .expect("the store opens")
     };
     let store = open();
     runtime.block_on(fill(&store));

@@ -7,12 +7,11 @@ use std::{
 };
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use grapevine::{
-    clock::SystemClock,
-    model::{Collection, EntityId},
-    store::{Edit, Store, StoreOptions},
-};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
+use grapevine_model::{Collection, EntityId};
+use grapevine_store::{Edit, Store, StoreOptions};
+use grapevine_util::clock::SystemClock;
 use tokio::runtime::Runtime;
 
 static KEYS: LazyLock<u64> = LazyLock::new(|| {
@@ -72,8 +71,11 @@ fn write(runtime: &Runtime, store: &Store, writers: u64, count: u64) -> Duration
 }
 
 fn open(directory: &tempfile::TempDir) -> Store {
-    Store::open(StoreOptions::new(directory.path()), Arc::new(SystemClock))
-        .expect("the store opens")
+    Store::open(
+        StoreOptions::new(directory.path(), SCHEMA),
+        Arc::new(SystemClock),
+    )
+    .expect("the store opens")
 }
 
 /// Returns the resident memory of the process in KiB, if the operating system reports it.
@@ -89,7 +91,7 @@ fn opening(criterion: &mut Criterion) {
     let crashed = tempfile::tempdir().expect("a temporary directory can be made");
     let never_idle = StoreOptions {
         idle_apply_after_ms: u64::MAX,
-        ..StoreOptions::new(directory.path())
+        ..StoreOptions::new(directory.path(), SCHEMA)
     };
     let store = Store::open(never_idle, Arc::new(SystemClock)).expect("the store opens");
     write(&runtime, &store, 64, *KEYS);

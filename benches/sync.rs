@@ -7,16 +7,17 @@
 use std::{collections::VecDeque, hint::black_box, sync::Arc};
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use grapevine::{
-    codec,
-    model::{Collection, EntityId, Op, PartitionId, PartitionState, PartitionSummary, Root},
-    store::{DeltaBudget, Edit, MemoryRows, State, WriteBatch, read_delta},
-    sync::{
-        Message, PROTOCOL_VERSION, PeerInfo,
-        engine::{Command, Engine, EngineConfig, Event, Now, PullRequest, Request, Ticket, View},
-    },
-};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{FieldCell, LwwMap, ReplicaId, Timestamp};
+use grapevine_model::{
+    Collection, EntityId, Op, PartitionId, PartitionState, PartitionSummary, Root,
+};
+use grapevine_store::{DeltaBudget, Edit, MemoryRows, State, WriteBatch, read_delta};
+use grapevine_sync::{
+    Message, PROTOCOL_VERSION, PeerInfo,
+    engine::{Command, Engine, EngineConfig, Event, Now, PullRequest, Request, Ticket, View},
+};
+use grapevine_util::codec;
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 const ENTITIES: usize = 100_000;
@@ -40,7 +41,7 @@ struct Held {
 impl Held {
     /// Writes once to each of the first `count` entities.
     fn write(&mut self, writer: ReplicaId, count: usize) {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone());
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
         for number in 0..count {
             let id = EntityId::new(Collection::Contacts, format!("contact-{number:08}"));
             let id = id.expect("the key is valid");
@@ -54,8 +55,8 @@ impl Held {
         self.take(write_batch.finish(1).1);
     }
 
-    fn apply(&mut self, op: Op, announced: Timestamp) -> grapevine::store::Outcome {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone());
+    fn apply(&mut self, op: Op, announced: Timestamp) -> grapevine_store::Outcome {
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
         let outcome = write_batch.apply(op, announced);
         let outcome = outcome.expect("rows in memory can be read");
         let changes = write_batch.finish(1).1;
@@ -63,7 +64,7 @@ impl Held {
         outcome
     }
 
-    fn take(&mut self, changes: grapevine::store::Changes) {
+    fn take(&mut self, changes: grapevine_store::Changes) {
         self.rows.apply(changes.rows);
         self.state = changes.state;
     }
@@ -185,7 +186,7 @@ impl Pair {
         &mut self,
         number: usize,
         command: Command,
-    ) -> Option<(Ticket, grapevine::store::Outcome)> {
+    ) -> Option<(Ticket, grapevine_store::Outcome)> {
         let node = &mut self.nodes[number];
         match command {
             Command::Send(_, message) => self.send(number, &message),

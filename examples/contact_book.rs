@@ -6,11 +6,9 @@
 
 use std::{env, error::Error, net::SocketAddr};
 
-use grapevine::{
-    client::{Client, ClientOptions, Condition, ContactBody, EmailBody, PhoneBody},
-    config::NodeConfig,
-    node::Node,
-};
+use grapevine_client::{Client, ClientOptions, Condition, ContactBody, EmailBody, PhoneBody};
+use grapevine_config::NodeConfig;
+use grapevine_node::Node;
 use serde_json::json;
 
 #[tokio::main]

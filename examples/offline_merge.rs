@@ -13,13 +13,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine::{
-    config::NodeConfig,
-    contacts::{CardFile, Contact, ContactDraft, WriteStamp, edits, vcard::edit},
-    model::{Collection, Counter, Direction, EntityId},
-    node::Node,
-    store::{Edit, Listing},
+use grapevine_config::NodeConfig;
+use grapevine_contacts::{
+    CardFile, Contact, ContactDraft, WriteStamp, edits, read_contact, vcard::edit,
 };
+use grapevine_model::{Collection, Counter, Direction, EntityId, counter};
+use grapevine_node::Node;
+use grapevine_store::{Edit, Listing};
 use serde_json::json;
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -116,7 +116,7 @@ async fn edit(node: &Node, id: &str, patch: serde_json::Value) -> Result<(), Fai
     let key = id.to_owned();
     node.store()
         .write(EntityId::new(Collection::Contacts, id)?, move |edit| {
-            let current = Contact::read(&key, edit.entity).ok_or("there is no such contact")?;
+            let current = read_contact(&key, edit.entity).ok_or("there is no such contact")?;
             let draft =
                 ContactDraft::patched(&current, &patch).map_err(|error| error.to_string())?;
             Ok::<_, String>(edits::put(edit.entity, &draft, stamp(&edit)))
@@ -139,7 +139,7 @@ async fn count(node: &Node, direction: Direction, by: u64) -> Result<(), Failure
     let id = EntityId::new(Collection::Counters, "cargo")?;
     node.store()
         .write(id, move |edit| {
-            Counter::count(edit.entity, direction, by, edit.dot).map(|cells| (cells, ()))
+            counter::count(edit.entity, direction, by, edit.dot).map(|cells| (cells, ()))
         })
         .await?;
     Ok(())
@@ -163,7 +163,7 @@ fn book(node: &Node) -> Result<BTreeMap<String, Contact>, Failure> {
         after: None,
     };
     node.store().snapshot().list(&listing, &mut |id, entity| {
-        if let Some(contact) = Contact::read(id.key(), &entity) {
+        if let Some(contact) = read_contact(id.key(), &entity) {
             book.insert(id.key().to_owned(), contact);
         }
         std::ops::ControlFlow::Continue(())
@@ -174,7 +174,7 @@ fn book(node: &Node) -> Result<BTreeMap<String, Contact>, Failure> {
 fn counter(node: &Node) -> Result<Counter, Failure> {
     let id = EntityId::new(Collection::Counters, "cargo")?;
     let entity = node.store().snapshot().entity(&id)?.unwrap_or_default();
-    Ok(Counter::read("cargo", &entity))
+    Ok(counter::read("cargo", &entity))
 }
 
 /// Returns all data of a node as bytes.

@@ -8,11 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine::{
-    client::{Client, ClientError, ClientOptions, Leadership},
-    config::NodeConfig,
-    node::Node,
-};
+use grapevine_client::{Client, ClientError, ClientOptions, Leadership};
+use grapevine_config::NodeConfig;
+use grapevine_node::Node;
 
 const LEASE: &str = "report";
 /// A worker that dies is replaced after this time.

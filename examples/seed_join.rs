@@ -9,11 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine::{
-    client::{Client, ClientOptions},
-    config::NodeConfig,
-    node::Node,
-};
+use grapevine_client::{Client, ClientOptions};
+use grapevine_config::NodeConfig;
+use grapevine_node::Node;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {

@@ -1,35 +1,42 @@
-//! Grapevine: a gossip-based, eventually consistent CRDT store that accepts writes while the network is down.
+//! Grapevine: a gossip-based, eventually consistent CRDT store that accepts writes while the network
+//! is down.
 //!
-//! Each layer knows only the layers before it. A test reads the sources and fails on an import from a later
-//! layer. The layers are: [`grapevine_crdt`] < [`model`], [`contacts`], [`codec`], [`config`], [`clock`], [`metrics`],
-//! [`secret`], [`traces`] < `sync::engine` < [`store`], `access`, `contacts::search`, `bundle`, `cluster`,
-//! `sync::transport`, [`logging`], [`server`] < [`lease`] < [`service`] < [`carddav`] < `sync::driver`, `http`,
-//! `redis` < [`node`] < [`client`] < [`cli`].
-//! The client is independent of the layers below it: it knows a node only by its HTTP answers.
+//! A program can be a node itself. This one joins a cluster through a seed, writes a contact and a
+//! counter, and watches the changes of all nodes. It opens no HTTP port.
+//!
+//! ```no_run
+//! use grapevine::{EmbeddedNode, NodeConfig, api::ContactBody};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let (name, data, peer) = ("kiosk".into(), "kiosk-data".into(), "127.0.0.1:0".parse()?);
+//! let seeds = vec!["127.0.0.1:7901".into()];
+//! let config = NodeConfig { name, data, peer, seeds, ..NodeConfig::default() };
+//! let node = EmbeddedNode::start(config).await?;
+//! let (store, mut changes) = (node.handle(), node.handle().watch().await?);
+//! store.put_contact("ada", ContactBody { name: Some("Ada".into()), ..Default::default() }).await?;
+//! store.increment("visits", 1).await?;
+//! while let Some(change) = changes.next().await? {
+//!     println!("{} {} has changed", change.collection, change.key);
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! If the cluster has a secret, put it into [`NodeConfig::cluster_secrets`] with [`Secrets::read`].
+//! To use a cluster over HTTP without being a node, take the crate `grapevine-client`.
+//!
+//! | feature | what it adds |
+//! |---|---|
+//! | `cli` (default) | the program `grapevine`, and `servers` |
+//! | `servers` | `Node`, which serves HTTP, `CardDAV` and Redis clients |
+//! | `otlp` | traces |
+//!
+//! With `default-features = false`, the build has neither clap nor axum.
 
-pub mod access;
-pub mod api;
-pub mod bundle;
-pub mod carddav;
-pub mod cli;
-pub mod client;
-pub mod clock;
-pub mod cluster;
-pub mod codec;
-pub mod config;
-pub mod contacts;
-pub mod http;
-pub mod lease;
-pub mod logging;
-pub mod metrics;
-pub mod model;
-mod network;
-pub mod node;
-pub mod redis;
-pub mod secret;
-pub mod server;
-pub mod service;
-pub mod store;
-pub mod sync;
-pub mod traces;
-mod warnings;
+pub use grapevine_api as api;
+pub use grapevine_config::{ConfigError, NodeConfig};
+#[cfg(feature = "servers")]
+pub use grapevine_node::Node;
+pub use grapevine_node::{EmbeddedNode, Handle, NodeCore, NodeError, Watcher};
+pub use grapevine_secret::Secrets;
+pub use grapevine_service::ServiceError;

@@ -1,4 +1,4 @@
-//! The `grapevine` program. The `cli` module of the library does all the work.
+//! The `grapevine` program. The crate `grapevine-cli` does all the work.
 
 use std::process::ExitCode;
 
@@ -6,5 +6,5 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    grapevine::cli::run()
+    grapevine_cli::run()
 }

@@ -1,6 +1,6 @@
 //! A bundle from another node.
 
-use grapevine::bundle::verify;
+use grapevine_store::bundle::verify;
 
 pub(super) fn run(bytes: &[u8]) {
     if let Ok(imported) = verify(bytes) {

@@ -1,9 +1,7 @@
 //! A gossip datagram, sealed or in plain form, and the content of a sealed one.
 
-use grapevine::{
-    cluster::{decode_datagram, is_sealed_datagram},
-    secret::{Secret, Secrets},
-};
+use grapevine_cluster::{decode_datagram, is_sealed_datagram};
+use grapevine_secret::{Secret, Secrets};
 
 pub(super) fn run(bytes: &[u8]) {
     let _garbage = decode_datagram(bytes);

@@ -1,10 +1,8 @@
 //! The handshake of a connection and the bytes after it: accepted and dialled connections, with and without a
 //! cluster secret.
 
-use grapevine::{
-    secret::{Keyring, Secret, Secrets},
-    sync::transport::{Connection, Role, admit},
-};
+use grapevine_cluster::transport::{Connection, Role, admit};
+use grapevine_secret::{Keyring, Secret, Secrets};
 use tokio::io::AsyncReadExt as _;
 
 pub(super) fn run(bytes: &[u8]) {

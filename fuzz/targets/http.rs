@@ -13,15 +13,14 @@ use axum::{
     body::Body,
     http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri},
 };
-use grapevine::{
-    clock::SystemClock,
-    cluster::{ClusterView, ForgetError, Health, MemberStatus, NodeStatus},
-    http::{HttpLimits, HttpState, router},
-    model::Root,
-    service::{Service, ServiceOptions},
-    store::{Store, StoreOptions},
-};
+use grapevine_cluster::{ClusterView, ForgetError, Health, MemberStatus, NodeStatus};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::ReplicaId;
+use grapevine_http::{HttpLimits, HttpState, router};
+use grapevine_model::Root;
+use grapevine_service::{Service, ServiceOptions};
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::SystemClock;
 use tower::ServiceExt;
 
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
@@ -75,7 +74,7 @@ fn server() -> &'static Server {
     static SERVER: OnceLock<Server> = OnceLock::new();
     SERVER.get_or_init(|| {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        let options = StoreOptions::new(directory.path());
+        let options = StoreOptions::new(directory.path(), SCHEMA);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let limits = HttpLimits {
             max_body_bytes: MAX_BODY_BYTES,

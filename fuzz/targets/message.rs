@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use grapevine::{
-    model::{PartitionId, PartitionState, PartitionSummary, Root},
-    store::{MemoryRows, State, WriteBatch},
-    sync::{
-        Message, PROTOCOL_VERSION, PeerInfo,
-        engine::{Command, Engine, EngineConfig, Event, Now, View, check_hello},
-        transport::{Connection, Link, LinkConfig},
-    },
-};
+use grapevine_cluster::transport::{Connection, Link, LinkConfig};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{PartitionId, PartitionState, PartitionSummary, Root};
+use grapevine_store::{MemoryRows, State, WriteBatch};
+use grapevine_sync::{
+    Message, PROTOCOL_VERSION, PeerInfo,
+    engine::{Command, Engine, EngineConfig, Event, Now, View, check_hello},
+};
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 const US: ReplicaId = ReplicaId::from_bytes([1; 16]);
@@ -72,7 +71,7 @@ pub(super) fn run(bytes: &[u8]) {
             else {
                 continue;
             };
-            let mut write_batch = WriteBatch::new(&rows, std::mem::take(&mut held.0));
+            let mut write_batch = WriteBatch::new(&rows, std::mem::take(&mut held.0), SCHEMA);
             let outcome = write_batch.apply(op, announced);
             group += 1;
             let (_, changes) = write_batch.finish(group);
@@ -84,7 +83,7 @@ pub(super) fn run(bytes: &[u8]) {
             });
         }
     }
-    let latest_ms = UNIX_MS + monotonic_ms + grapevine::sync::engine::MAX_CLOCK_AHEAD_MS;
+    let latest_ms = UNIX_MS + monotonic_ms + grapevine_sync::engine::MAX_CLOCK_AHEAD_MS;
     assert!(
         held.0.clock().unix_ms() <= latest_ms,
         "a peer must not move our clock too far ahead"

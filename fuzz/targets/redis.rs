@@ -1,6 +1,6 @@
 //! The bytes of a Redis client. The commands must be the same however the bytes are cut into pieces.
 
-use grapevine::redis::{CommandLimits, Decoder, ProtocolError};
+use grapevine_redis::{CommandLimits, Decoder, ProtocolError};
 
 const LIMITS: CommandLimits = CommandLimits {
     arguments: 1_000,

@@ -1,11 +1,9 @@
 //! The data on disk: rows of entities, groups of the write-ahead log, and their parts.
 
-use grapevine::{
-    codec,
-    model::{Collection, CommitRecord, EntityCells, EntityId},
-    store::{Group, MemoryRows, Table, entity_hash, read_entity},
-};
 use grapevine_crdt::{Entity, VersionVector};
+use grapevine_model::{Collection, CommitRecord, EntityCells, EntityId};
+use grapevine_store::{Group, MemoryRows, Table, entity_hash, read_entity};
+use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub(super) fn run(bytes: &[u8]) {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use grapevine::config::Layers;
+use grapevine_config::Layers;
 
 pub(super) fn run(bytes: &[u8]) {
     let file = tempfile::NamedTempFile::new().expect("a temporary file can be made");

@@ -1,6 +1,6 @@
 //! The tokens that clients and other nodes send back: positions, versions, session tokens and cuts.
 
-use grapevine::model::{Cut, EntityVersion, SessionToken, Since};
+use grapevine_model::{Cut, EntityVersion, SessionToken, Since};
 
 pub(super) fn run(bytes: &[u8]) {
     let Ok(text) = core::str::from_utf8(bytes) else {

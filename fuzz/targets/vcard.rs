@@ -1,6 +1,6 @@
 //! A vCard file. Each card is imported into a new contact.
 
-use grapevine::contacts::{Card, CardFile, Contact, WriteStamp, vcard::edit::import_alone};
+use grapevine_contacts::{Card, CardFile, WriteStamp, read_contact, vcard::edit::import_alone};
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
 
 const MAX_CARDS: usize = 100;
@@ -32,7 +32,7 @@ fn import(card: &Card) {
     for cell in cells {
         entity.merge_cell(cell);
     }
-    assert!(Contact::read(&card.identity.id, &entity).is_some());
+    assert!(read_contact(&card.identity.id, &entity).is_some());
     let again = import_alone(&entity, card, stamp(2));
     assert!(again.is_ok_and(|(cells, _)| cells.is_empty()));
 }

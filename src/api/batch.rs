@@ -108,3 +108,11 @@ pub struct BatchResults {
     /// The results.
     pub results: Vec<WriteResult>,
 }
+
+impl WriteResult {
+    /// Returns true if the write succeeded.
+    #[must_use]
+    pub const fn is_done(&self) -> bool {
+        self.status < 400
+    }
+}

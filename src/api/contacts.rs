@@ -173,7 +173,6 @@ pub enum Photo {
 
 /// A contact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Contact {
     /// The id of the contact. It never changes.
     pub id: String,
@@ -338,7 +337,6 @@ fn null_is_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 
 /// One write to a field of a contact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct FieldVersion {
     /// The value, in the same form as in the contact; null for a deletion.
     pub value: Value,
@@ -373,7 +371,6 @@ pub struct Conflict {
 /// The kind of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum ChangeKind {
     /// Fields changed.
     Edited,

@@ -8,7 +8,6 @@ use utoipa::ToSchema;
 
 /// A counter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Counter {
     /// The name.
     pub name: String,
@@ -46,7 +45,6 @@ impl Default for CountBody {
 
 /// The external count of a writer that is not a node, such as a kiosk or a phone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Tally {
     /// The name of the writer.
     pub writer: String,

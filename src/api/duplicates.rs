@@ -32,7 +32,6 @@ impl DuplicateReason {
 
 /// Contacts that may be the same person.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Duplicates {
     /// What they share.
     pub reason: DuplicateReason,
@@ -46,7 +45,6 @@ pub struct Duplicates {
 
 /// The id and the name of a contact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Named {
     /// The id.
     pub id: String,

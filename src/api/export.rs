@@ -2,7 +2,6 @@
 
 /// The format of an export of contacts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ExportFormat {
     /// vCard 3.0 (RFC 2426), which most programs can read.
     VCard3,

@@ -21,7 +21,6 @@ pub enum CardStatus {
 
 /// The result of one card.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct CardReport {
     /// The position of the card in the file, from 0.
     pub index: usize,
@@ -54,7 +53,6 @@ pub struct RejectedProperty {
 
 /// The number of cards by result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ImportCounts {
     /// Cards that created a contact.
     pub created: usize,
@@ -77,7 +75,6 @@ pub struct ImportCounts {
 
 /// The report of an import.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ImportReport {
     /// The number of cards by result.
     #[serde(flatten)]

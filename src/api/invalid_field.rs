@@ -68,3 +68,13 @@ impl From<serde_path_to_error::Error<serde_json::Error>> for InvalidField {
         }
     }
 }
+
+impl InvalidField {
+    /// Creates the error for `field`. `detail` says what the field must be.
+    pub fn new(field: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self {
+            field: field.into(),
+            detail: detail.into(),
+        }
+    }
+}

@@ -5,7 +5,6 @@ use utoipa::ToSchema;
 
 /// The number under a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Number {
     /// The key.
     pub key: String,

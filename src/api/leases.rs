@@ -8,7 +8,6 @@ pub const DEFAULT_LEASE_TTL_S: u64 = 15;
 
 /// A lease that somebody holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Lease {
     /// The name of the lease.
     pub name: String,

@@ -6,7 +6,6 @@ use utoipa::ToSchema;
 
 /// A changed entity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Change {
     /// The collection: `contacts`, `counters`, `kv`, `maps`, `sets` or `topics`.
     pub collection: String,

@@ -6,7 +6,6 @@ use utoipa::ToSchema;
 
 /// A map, as lists and changes show it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct MapEntry {
     /// The key.
     pub key: String,
@@ -27,7 +26,6 @@ pub struct MapEntry {
 
 /// A value of a field that lost a merge, and that the writer of the shown value had not seen.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct LostField {
     /// The field.
     pub field: String,
@@ -41,7 +39,6 @@ pub struct LostField {
 
 /// The number in a field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct FieldNumber {
     /// The key of the map.
     pub key: String,

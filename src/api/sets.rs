@@ -9,7 +9,6 @@ pub const MAX_MEMBERS_PER_WRITE: usize = 1_000;
 
 /// A set, without its members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct SetEntry {
     /// The key.
     pub key: String,
@@ -28,7 +27,6 @@ pub struct MembersBody {
 
 /// The result of a change of a set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct SetChange {
     /// The key.
     pub key: String,

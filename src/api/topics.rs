@@ -5,7 +5,6 @@ use utoipa::ToSchema;
 
 /// A message. It never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Message {
     /// The id. The messages of a topic are sorted by id, in the same order on every node.
     pub id: String,

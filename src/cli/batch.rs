@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use grapevine_client::MAX_BATCH;
 use serde_json::{Value, json};
 
 use super::{
@@ -14,7 +15,6 @@ use super::{
         progress,
     },
 };
-use crate::client::MAX_BATCH;
 
 /// Send many writes from a file, up to 1,000 in one durable commit
 ///

@@ -7,6 +7,8 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use grapevine_client::{Client, ClientError, ClientOptions};
+use grapevine_store::bundle;
 use indicatif::ProgressBar;
 use serde_json::json;
 use tokio::{fs::File, task::spawn_blocking};
@@ -18,10 +20,6 @@ use super::{
         partial::beside,
         progress,
     },
-};
-use crate::{
-    bundle,
-    client::{Client, ClientError, ClientOptions},
 };
 
 /// Move data between nodes that have no network connection

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use grapevine_client::{Client, ClientError, ClusterStatus, Member, Voters};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -15,7 +16,6 @@ use super::{
         stop::Stop,
     },
 };
-use crate::client::{Client, ClientError, ClusterStatus, Member, Voters};
 
 /// The longest wait for convergence in one request.
 const MAX_WAIT: Duration = Duration::from_secs(60);

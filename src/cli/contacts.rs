@@ -1,13 +1,15 @@
 //! `grapevine contacts`: the address book.
 
-pub(in crate::cli) mod export;
-pub(in crate::cli) mod fields;
-pub(in crate::cli) mod history;
-pub(in crate::cli) mod import;
-pub(in crate::cli) mod named;
-pub(in crate::cli) mod photo;
+pub(crate) mod export;
+pub(crate) mod fields;
+pub(crate) mod history;
+pub(crate) mod import;
+pub(crate) mod named;
+pub(crate) mod photo;
 
 use clap::{Args, Subcommand};
+use grapevine_client::{Client, Conflict, Contact, List};
+use grapevine_contacts::SortLocale;
 
 use self::{
     export::Export,
@@ -22,10 +24,6 @@ use super::{
         listed::{self, ListLimit},
         output::{Output, rendered, shown, table},
     },
-};
-use crate::{
-    client::{Client, Conflict, Contact, List},
-    contacts::SortLocale,
 };
 
 /// Manage the address book

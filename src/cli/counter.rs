@@ -1,6 +1,7 @@
 //! `grapevine counter`: reads and changes counters.
 
 use clap::{Args, Subcommand};
+use grapevine_client::{Client, ClientError, Condition, Counter};
 
 use super::{
     nodes::NodeArgs,
@@ -9,7 +10,6 @@ use super::{
         output::shown,
     },
 };
-use crate::client::{Client, ClientError, Condition, Counter};
 
 /// Read and change counters
 #[derive(Debug, Args)]

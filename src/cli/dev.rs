@@ -10,6 +10,12 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use comfy_table::{Table, presets};
+use grapevine_config::{
+    ConfigError, Layers, LogConfig, NodeConfig, Origin, Setting, logging::Logging,
+};
+use grapevine_lease::VOTER_COUNTS;
+use grapevine_node::Node;
+use grapevine_secret::{Secret, Secrets};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -17,13 +23,6 @@ use super::{
     listen::ListenAddress,
     serve::use_small_pages,
     terminal::{new_file::NewFile, stop::Stop},
-};
-use crate::{
-    config::{ConfigError, Layers, LogConfig, NodeConfig, Origin, Setting},
-    lease::VOTER_COUNTS,
-    logging::Logging,
-    node::Node,
-    secret::{Secret, Secrets},
 };
 
 /// How long the command waits for the nodes to find each other. Usually they need less than a second.

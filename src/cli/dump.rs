@@ -4,8 +4,8 @@
 //! Use `backup` to restore a node; use a dump to inspect data, to move it to other programs, or to archive it
 //! in a simple format.
 
-pub(in crate::cli) mod lines;
-pub(in crate::cli) mod load;
+pub(crate) mod lines;
+pub(crate) mod load;
 
 use std::{
     io::{self, BufWriter, Write},
@@ -16,6 +16,10 @@ use std::{
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::Args;
+use grapevine_api::MAX_MEMBERS_PER_WRITE;
+use grapevine_client::{Client, List};
+use grapevine_model::rfc3339;
+use grapevine_util::clock::{SystemClock, WallClock as _};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -28,12 +32,6 @@ use super::{
         partial::beside,
         progress,
     },
-};
-use crate::{
-    api::MAX_MEMBERS_PER_WRITE,
-    client::{Client, List},
-    clock::{SystemClock, WallClock as _},
-    model::rfc3339,
 };
 
 /// Once the members of a set in one line have this size, the next line begins.

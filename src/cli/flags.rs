@@ -3,8 +3,7 @@
 use std::{env, path::PathBuf};
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
-
-use crate::config::{ConfigError, Layers, SETTINGS, Setting};
+use grapevine_config::{ConfigError, Layers, SETTINGS, Setting};
 
 /// The settings that the user gave as flags. Settings that identify a node are flags only if `IDENTITY` is
 /// true.

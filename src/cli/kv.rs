@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
+use grapevine_client::{Client, Condition, Tagged, Value};
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
@@ -19,7 +20,6 @@ use super::{
         output::{Output, shown},
     },
 };
-use crate::client::{Client, Condition, Tagged, Value};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";

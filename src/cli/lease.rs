@@ -2,6 +2,7 @@
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use grapevine_client::Lease;
 use serde_json::json;
 
 use super::{
@@ -11,7 +12,6 @@ use super::{
         output::{rendered, shown, table},
     },
 };
-use crate::client::Lease;
 
 /// Show leases and release them; `grapevine lock` acquires them
 #[derive(Debug, Args)]

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use grapevine_client::Leadership;
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep_until, timeout},
@@ -17,7 +18,6 @@ use super::{
     nodes::NodeArgs,
     terminal::{output::shown, stop::Stop},
 };
-use crate::client::Leadership;
 
 /// Run a command while holding a lease, so that only one machine runs it at a time
 ///

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
+use grapevine_client::{Condition, Fields};
 use serde_json::Value;
 
 use super::{
@@ -12,7 +13,6 @@ use super::{
         output::shown,
     },
 };
-use crate::client::{Condition, Fields};
 
 /// Read and change maps: JSON objects whose fields merge one by one
 #[derive(Debug, Args)]

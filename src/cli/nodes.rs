@@ -10,9 +10,9 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
+use grapevine_client::{Client, ClientOptions};
 
 use super::terminal::output::Output;
-use crate::client::{Client, ClientOptions};
 
 /// The environment variable with the access token.
 const TOKEN_VARIABLE: &str = "GRAPEVINE_TOKEN";

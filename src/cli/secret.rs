@@ -7,9 +7,9 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use grapevine_secret::{Secret, Secrets};
 
 use super::terminal::new_file::NewFile;
-use crate::secret::{Secret, Secrets};
 
 /// Create a cluster secret, or show its fingerprint
 #[derive(Debug, Args)]

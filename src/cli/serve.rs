@@ -4,10 +4,12 @@ use std::io::{self, Write as _};
 
 use anyhow::Context as _;
 use clap::Args;
+use grapevine_config::{NodeConfig, logging::Logging};
+use grapevine_node::Node;
+use grapevine_telemetry::traces::Traces;
 use serde::Serialize;
 
 use super::{flags::SettingFlags, listen::ListenAddress, terminal::stop::Stop};
-use crate::{config::NodeConfig, logging::Logging, node::Node, traces::Traces};
 
 /// Run one node of a cluster
 ///

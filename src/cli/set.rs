@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use grapevine_api::MAX_MEMBERS_PER_WRITE;
 use serde_json::{Value, json};
 
 use super::{
@@ -12,7 +13,6 @@ use super::{
         output::shown,
     },
 };
-use crate::api::MAX_MEMBERS_PER_WRITE;
 
 /// Read and change sets of members
 #[derive(Debug, Args)]

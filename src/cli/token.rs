@@ -8,6 +8,13 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
+use grapevine_client::{NewToken, TokenDraft};
+use grapevine_contacts::SCHEMA;
+use grapevine_model as model;
+use grapevine_model::{Bearer, Collection, Grant, GrantDraft, Limit};
+use grapevine_service::access::{GrantError, Grants};
+use grapevine_store::{Store, StoreError, StoreOptions};
+use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
@@ -19,13 +26,6 @@ use super::{
         new_file::NewFile,
         output::{Output, shown},
     },
-};
-use crate::{
-    access::{GrantError, Grants},
-    client::{NewToken, TokenDraft},
-    clock::{SystemClock, WallClock as _},
-    model::{self, Bearer, Collection, Grant, GrantDraft, Limit},
-    store::{Store, StoreError, StoreOptions},
 };
 
 /// Create, list and revoke access tokens
@@ -308,7 +308,7 @@ async fn create_offline(
     mut output: Output,
     create: impl AsyncFnOnce(Grants) -> Result<(Grant, Bearer), GrantError>,
 ) -> anyhow::Result<ExitCode> {
-    let options = StoreOptions::new(data.to_owned());
+    let options = StoreOptions::new(data.to_owned(), SCHEMA);
     let opened = spawn_blocking(move || Store::open(options, Arc::new(SystemClock))).await;
     let store = match opened.unwrap_or(Err(StoreError::Closed)) {
         Ok(store) => store,

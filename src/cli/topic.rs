@@ -1,6 +1,7 @@
 //! `grapevine topic`: posts and reads messages.
 
 use clap::{Args, Subcommand};
+use grapevine_client::Message;
 
 use super::{
     kv,
@@ -11,7 +12,6 @@ use super::{
         output::shown,
     },
 };
-use crate::client::Message;
 
 /// Post and read messages
 #[derive(Debug, Args)]

@@ -1,12 +1,12 @@
 //! `grapevine watch`: prints changes as they happen.
 
 use clap::{Args, ValueEnum};
+use grapevine_client::Change;
 
 use super::{
     nodes::NodeArgs,
     terminal::{following, output::shown},
 };
-use crate::client::Change;
 
 /// The collection to watch.
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -12,14 +12,14 @@ use super::error::ClientError;
 /// The address of a node: `http://host:port` or `https://host:port`. The default scheme is `http`.
 ///
 /// ```
-/// use grapevine::client::NodeAddress;
+/// use grapevine_client::NodeAddress;
 ///
 /// let address: NodeAddress = "localhost:7801".parse()?;
 /// assert_eq!(address.to_string(), "http://localhost:7801");
 /// let address: NodeAddress = "https://ship.example:7801".parse()?;
 /// assert!(address.is_encrypted());
 /// assert!("ftp://localhost".parse::<NodeAddress>().is_err());
-/// # Ok::<(), grapevine::client::ClientError>(())
+/// # Ok::<(), grapevine_client::ClientError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {

@@ -1,23 +1,15 @@
 //! Many writes in one request.
 
+use grapevine_api::BatchResults;
 use hyper::Method;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{call::Call, client::Client, error::ClientError};
-use crate::api::BatchResults;
-pub use crate::api::WriteResult;
+pub use grapevine_api::WriteResult;
 
 /// The most writes in one batch.
 pub const MAX_BATCH: usize = 1_000;
-
-impl WriteResult {
-    /// Returns true if the write succeeded.
-    #[must_use]
-    pub const fn is_done(&self) -> bool {
-        self.status < 400
-    }
-}
 
 impl Client {
     /// Sends up to [`MAX_BATCH`] writes in one durable commit, with an idempotency key. `docs/api.md`

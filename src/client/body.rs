@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
-use axum::body::Body;
 use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use http_body_util::{BodyExt as _, Full, StreamBody, combinators::UnsyncBoxBody};
+use hyper::body::Frame;
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
@@ -11,6 +13,9 @@ use super::error::ClientError;
 
 /// The size of the chunks of a file.
 const CHUNK_BYTES: usize = 64 * 1_024;
+
+pub(super) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
+
 /// The content of a request, from which each attempt makes a body.
 #[derive(Clone, Debug)]
 pub(super) enum Payload {
@@ -22,7 +27,9 @@ impl Payload {
     /// Returns the body for one attempt.
     pub(super) async fn open(&self) -> Result<Body, ClientError> {
         match self {
-            Self::Bytes(bytes) => Ok(Body::from(bytes.clone())),
+            Self::Bytes(bytes) => Ok(Full::new(bytes.clone())
+                .map_err(|never| match never {})
+                .boxed_unsync()),
             Self::File(path) => {
                 let file = File::open(path)
                     .await
@@ -31,7 +38,7 @@ impl Payload {
                         source,
                     })?;
                 let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES);
-                Ok(Body::from_stream(chunks))
+                Ok(StreamBody::new(chunks.map_ok(Frame::data)).boxed_unsync())
             }
         }
     }

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use grapevine_api::{BundleImported, BundleToken, ExportBody};
 use hyper::Method;
 use tokio::fs::File;
 
 use super::{body::Payload, call::Call, client::Client, error::ClientError};
-use crate::api::{BundleImported, BundleToken, ExportBody};
 
 const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
 /// The time limit for a node to check and apply a file.

@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use axum::body::Body;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::{
     Request, Response,
@@ -28,6 +27,7 @@ use tokio::{
 
 use super::{
     address::NodeAddress,
+    body::Body,
     call::{Answer, Call, escaped},
     error::ClientError,
     options::ClientOptions,

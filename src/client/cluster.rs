@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use grapevine_api::ClusterStatus;
 use hyper::Method;
 
 use super::{
@@ -10,7 +11,6 @@ use super::{
     error::ClientError,
     problem::ProblemKind,
 };
-use crate::api::ClusterStatus;
 
 /// How much longer the client waits than the node.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);

@@ -1,6 +1,10 @@
 //! The operations on contacts.
 
 use bytes::Bytes;
+use grapevine_api::{
+    CardReport, Conflict, Contact, ContactBody, ContactChange, Duplicates, ExportFormat,
+    ImportCounts, ImportReport, Photo,
+};
 use hyper::{Method, header};
 use serde::Serialize;
 use tokio::io::AsyncWrite;
@@ -14,10 +18,6 @@ use super::{
     error::ClientError,
     import::ContactsFile,
     list::List,
-};
-use crate::api::{
-    CardReport, Conflict, Contact, ContactBody, ContactChange, Duplicates, ExportFormat,
-    ImportCounts, ImportReport, Photo,
 };
 
 const MERGE_PATCH: &str = "application/merge-patch+json";

@@ -9,7 +9,7 @@ use super::{
     error::ClientError,
     list::List,
 };
-pub use crate::api::{Counter, Tally};
+pub use grapevine_api::{Counter, Tally};
 
 /// The operations on counters.
 #[derive(Clone, Copy, Debug)]

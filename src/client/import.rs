@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use grapevine_api::{CardReport, ImportCounts, ImportLine};
 use http_body_util::BodyExt as _;
 use hyper::{Method, Response, StatusCode, body::Incoming, header::ACCEPT};
 
@@ -13,7 +14,6 @@ use super::{
     error::ClientError,
     problem::Problem,
 };
-use crate::api::{CardReport, ImportCounts, ImportLine};
 
 /// The time limit for the upload, before the node starts to report.
 const UPLOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);

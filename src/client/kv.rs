@@ -1,6 +1,7 @@
 //! The operations on key-values.
 
 use bytes::Bytes;
+use grapevine_api::AddBody;
 use hyper::{Method, header};
 use serde::{Deserialize, Serialize};
 
@@ -11,9 +12,7 @@ use super::{
     error::ClientError,
     list::List,
 };
-
-use crate::api::AddBody;
-pub use crate::api::Number;
+pub use grapevine_api::Number;
 
 const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";
 

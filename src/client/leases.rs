@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use grapevine_api::{AcquireBody, TokenBody, VotersBody};
 use hyper::Method;
 use tokio::{
     sync::watch,
@@ -18,8 +19,7 @@ use super::{
     list::List,
     problem::ProblemKind,
 };
-use crate::api::{AcquireBody, TokenBody, VotersBody};
-pub use crate::api::{Lease, LeaseState, Voters};
+pub use grapevine_api::{Lease, LeaseState, Voters};
 
 /// The longest time that a node waits for a lease.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -116,7 +116,7 @@ impl Leases<'_> {
     /// background, until [`Leadership::lost`] returns or the [`Leadership`] is dropped.
     ///
     /// ```no_run
-    /// # async fn example(client: grapevine::client::Client) -> Result<(), grapevine::client::ClientError> {
+    /// # async fn example(client: grapevine_client::Client) -> Result<(), grapevine_client::ClientError> {
     /// use std::time::Duration;
     ///
     /// let leadership = client.leases().elect("report", "worker-1", Duration::from_secs(15)).await?;

@@ -1,10 +1,11 @@
 //! Lists that are fetched page by page.
 
-use serde::de::DeserializeOwned;
 use std::collections::VecDeque;
 
+use grapevine_api::Page;
+use serde::de::DeserializeOwned;
+
 use super::{call::Call, client::Client, error::ClientError};
-use crate::api::Page;
 
 /// The number of items per page.
 const PAGE_ITEMS: u32 = 500;

@@ -1,5 +1,6 @@
 //! The operations on maps.
 
+use grapevine_api::AddBody;
 use hyper::Method;
 use serde_json::{Map, Value};
 
@@ -9,8 +10,7 @@ use super::{
     error::ClientError,
     list::List,
 };
-use crate::api::AddBody;
-pub use crate::api::{FieldNumber, LostField, MapEntry};
+pub use grapevine_api::{FieldNumber, LostField, MapEntry};
 
 /// The fields of a map.
 pub type Fields = Map<String, Value>;

@@ -12,8 +12,8 @@ pub const MAX_NODES: usize = 64;
 /// The options of a client. The defaults suit a program near the cluster.
 ///
 /// ```no_run
-/// # async fn example() -> Result<(), grapevine::client::ClientError> {
-/// use grapevine::client::ClientOptions;
+/// # async fn example() -> Result<(), grapevine_client::ClientError> {
+/// use grapevine_client::ClientOptions;
 ///
 /// let client = ClientOptions::default()
 ///     .node("http://127.0.0.1:7801")?

@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use serde::Deserialize;
 use serde_json::Value;
 
-pub use crate::api::ProblemKind;
+pub use grapevine_api::ProblemKind;
 
 /// An error answer of a node.
 #[derive(Clone, Debug, PartialEq)]

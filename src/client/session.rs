@@ -2,12 +2,11 @@
 
 use std::sync::Mutex;
 
+use grapevine_api::session::SessionToken;
 use hyper::{
     HeaderMap,
     header::{HeaderName, HeaderValue},
 };
-
-use crate::model::SessionToken;
 
 const HEADER: HeaderName = HeaderName::from_static("grapevine-token");
 
@@ -76,10 +75,10 @@ fn joined(one: &HeaderValue, other: &HeaderValue) -> Option<HeaderValue> {
 
 #[cfg(test)]
 mod tests {
+    use grapevine_api::session::PartitionId;
     use grapevine_crdt::{Dot, ReplicaId, Seq};
 
     use super::*;
-    use crate::model::PartitionId;
 
     #[test]
     fn the_tokens_of_concurrent_answers_are_merged() {

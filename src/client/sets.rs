@@ -9,7 +9,7 @@ use super::{
     error::ClientError,
     list::List,
 };
-pub use crate::api::{SetChange, SetEntry};
+pub use grapevine_api::{SetChange, SetEntry};
 
 /// The operations on sets. A member is a string, or an object such as `{"$base64": "AP8="}` for other bytes.
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,6 @@
 //! The operations on access tokens, for admins.
 
+use grapevine_api::{NewToken, TokenDraft, TokenInfo};
 use hyper::Method;
 
 use super::{
@@ -8,7 +9,6 @@ use super::{
     error::ClientError,
     list::List,
 };
-use crate::api::{NewToken, TokenDraft, TokenInfo};
 
 /// The operations on access tokens.
 #[derive(Clone, Copy, Debug)]

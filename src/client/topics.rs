@@ -1,5 +1,6 @@
 //! The operations on topics, and the feed of changes.
 
+use grapevine_api::MessageBody;
 use hyper::Method;
 use uuid::Uuid;
 
@@ -10,8 +11,7 @@ use super::{
     feed::Feed,
     list::List,
 };
-use crate::api::MessageBody;
-pub use crate::api::{Change, Message};
+pub use grapevine_api::{Change, Message};
 
 /// The operations on topics.
 #[derive(Clone, Copy, Debug)]

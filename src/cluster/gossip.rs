@@ -12,6 +12,9 @@ use chitchat::{
     spawn_chitchat,
 };
 use grapevine_crdt::ReplicaId;
+use grapevine_model::Root;
+use grapevine_secret::Keyring;
+use grapevine_util::clock::WallClock;
 use tokio::{
     net::UdpSocket,
     time::{MissedTickBehavior, interval, sleep},
@@ -25,7 +28,6 @@ use super::{
     seeds::Seeds,
     socket::BoundSocket,
 };
-use crate::{clock::WallClock, model::Root, secret::Keyring};
 
 /// How long the state of a dead node is kept.
 const DEAD_NODE_GRACE: Duration = Duration::from_secs(10 * 60);
@@ -390,9 +392,9 @@ impl std::fmt::Debug for Shared {
 #[cfg(test)]
 mod tests {
     use chitchat::Serializable;
+    use grapevine_util::clock::SystemClock;
 
     use super::*;
-    use crate::clock::SystemClock;
 
     /// How long a test waits for an expected event.
     const DEADLINE: Duration = Duration::from_secs(30);

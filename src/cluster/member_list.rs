@@ -21,14 +21,11 @@ use std::{
 };
 
 use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value};
+use grapevine_model::{Collection, EntityId, PartitionId, register_cell};
+use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, WriteError};
+use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use crate::{
-    codec::{self, CodecError},
-    model::{Collection, EntityId, PartitionId, register_cell},
-    store::{Edit, Listing, Snapshot, Store, StoreError, WriteError},
-};
 
 /// The most members that are read. If there are more, those with the lowest replica ids are read.
 pub const MAX_MEMBERS: usize = 10_000;
@@ -359,13 +356,15 @@ fn entry_id(replica: ReplicaId) -> EntityId {
 mod tests {
     use std::{convert::Infallible, sync::Arc};
 
+    use grapevine_contacts::SCHEMA;
+    use grapevine_store::StoreOptions;
+    use grapevine_util::clock::SystemClock;
     use tempfile::TempDir;
 
     use super::*;
-    use crate::{clock::SystemClock, store::StoreOptions};
 
     fn opened(directory: &TempDir) -> Store {
-        let options = StoreOptions::new(directory.path());
+        let options = StoreOptions::new(directory.path(), SCHEMA);
         Store::open(options, Arc::new(SystemClock)).expect("no other process uses the directory")
     }
 

@@ -20,8 +20,7 @@ use chacha20poly1305::{
     KeyInit as _, XChaCha20Poly1305, XNonce,
     aead::{Aead as _, Payload},
 };
-
-use crate::secret::SecretKeys;
+use grapevine_secret::SecretKeys;
 
 /// The number of bytes that sealing adds to a datagram.
 pub const SEALED_EXTRA_BYTES: usize = 1 + NONCE_BYTES + HEADER_BYTES + TAG_BYTES;
@@ -231,10 +230,10 @@ pub(super) fn address_bytes(address: SocketAddr) -> [u8; ADDRESS_BYTES] {
 
 #[cfg(test)]
 mod tests {
+    use grapevine_secret::{Secret, Secrets};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::secret::{Secret, Secrets};
 
     fn seal(secret: u8, cluster: &str) -> Seal {
         let secrets = Secrets::new(vec![Secret::from_bytes([secret; 32])]).expect("one secret");

@@ -24,6 +24,8 @@ use std::{
     net::SocketAddr,
 };
 
+use grapevine_secret::{Keyring, SecretKeys};
+
 use super::{
     datagram::MAX_DATAGRAM_BYTES,
     sealed_datagram::{
@@ -32,7 +34,6 @@ use super::{
     },
     window::Window,
 };
-use crate::secret::{Keyring, SecretKeys};
 
 /// The most processes whose replay windows are kept.
 const MAX_PROCESSES: usize = 4_096;

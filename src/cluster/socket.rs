@@ -14,6 +14,7 @@ use chitchat::{
     ChitchatMessage,
     transport::{Socket, Transport},
 };
+use grapevine_util::warnings::Warnings;
 use tokio::{net::UdpSocket, sync::mpsc, time::sleep};
 
 use super::{
@@ -21,7 +22,6 @@ use super::{
     sealed_datagram::SealError,
     sealer::{Incoming, Outgoing, Sealer},
 };
-use crate::warnings::Warnings;
 
 /// The pause after a failed receive, so that a lasting error does not use all of a CPU.
 const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(10);

@@ -6,8 +6,8 @@ use std::{
 };
 
 use grapevine_crdt::ReplicaId;
-
-use crate::{metrics::Exposition, model::Root};
+use grapevine_model::Root;
+use grapevine_telemetry::metrics::Exposition;
 
 /// The status of the answering node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -169,7 +169,6 @@ pub struct Health {
 
 /// The member was not removed. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ForgetError {
     /// The member list does not contain it.
     #[error("the member list has no such member")]
@@ -184,7 +183,6 @@ pub enum ForgetError {
 
 /// This node could not leave. It takes part as before.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum LeaveError {
     /// No other member is alive to take over the data.
     #[error("no other member is alive to take over the data of this node")]

@@ -2,24 +2,18 @@
 
 use core::{fmt::Display, ops::RangeInclusive, str::FromStr};
 use std::{
-    ffi::OsStr,
     net::{IpAddr, Ipv6Addr, SocketAddr},
     path::PathBuf,
     sync::Arc,
 };
 
-use clap::{
-    Arg, Command, Error,
-    builder::{PossibleValue, TypedValueParser},
-    error::{ContextKind, ContextValue, ErrorKind},
-};
+use grapevine_contacts::{Region, SortLocale};
+use grapevine_secret::Secret;
 use ipnet::IpNet;
+use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 
-use crate::{
-    contacts::{Region, SortLocale},
-    secret::Secret,
-};
+use super::{ConfigError, Origin, error::shown};
 
 /// The most characters of the name of a node or a cluster.
 pub const MAX_NAME_CHARS: usize = 63;
@@ -33,30 +27,33 @@ const MAX_HOST_CHARS: usize = 253;
 /// A parser that returns `None` for what is not allowed, and the description of what is.
 #[derive(Clone)]
 pub(super) struct Allowed<T> {
-    description: String,
-    parse: Parse<T>,
+    pub(super) description: String,
+    pub(super) parse: Parse<T>,
 }
 
 type Parse<T> = Arc<dyn Fn(&str) -> Option<T> + Send + Sync>;
 
-impl<T: Clone + Send + Sync + 'static> TypedValueParser for Allowed<T> {
-    type Value = T;
-
-    fn parse_ref(&self, _: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<T, Error> {
-        let parsed = value.to_str().and_then(|text| (self.parse)(text));
-        parsed.ok_or_else(|| {
-            let mut error = Error::new(ErrorKind::InvalidValue);
-            let flag = arg.map(ToString::to_string).unwrap_or_default();
-            let value = value.to_string_lossy().into_owned();
-            error.insert(ContextKind::InvalidArg, ContextValue::String(flag));
-            error.insert(ContextKind::InvalidValue, ContextValue::String(value));
-            error
+impl<T> Allowed<T> {
+    /// Checks the value, or the list of values, that a program has given to the setting `key`.
+    pub(super) fn check(&self, key: &'static str, value: &Value) -> Result<(), ConfigError> {
+        let text = match value {
+            Value::Null => return Ok(()),
+            Value::Array(values) if values.len() <= MAX_LIST_VALUES => {
+                return values.iter().try_for_each(|value| self.check(key, value));
+            }
+            Value::Array(values) => format!("{} values", values.len()),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        if !value.is_array() && (self.parse)(&text).is_some() {
+            return Ok(());
+        }
+        Err(ConfigError::NotAllowed {
+            key,
+            value: shown(&text).to_owned(),
+            origin: Origin::Program,
+            allowed: self.description.clone(),
         })
-    }
-
-    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        let description = PossibleValue::new(self.description.clone());
-        Some(Box::new([description].into_iter()))
     }
 }
 
@@ -165,6 +162,7 @@ pub(super) fn locale() -> Allowed<SortLocale> {
 }
 
 /// The text of a [`log_filter`].
+#[cfg(feature = "clap")]
 pub(super) fn log_level() -> Allowed<String> {
     text(
         "off, error, warn, info, debug or trace, or levels by module such as info,grapevine=debug",

@@ -3,8 +3,23 @@
 use core::fmt;
 use std::{io, net::SocketAddr, path::PathBuf};
 
-use super::layers::SECRET_VARIABLE;
-use crate::secret::{SecretError, SecretFileError};
+use grapevine_secret::{Secret, SecretError, SecretFileError};
+
+/// The variable with the cluster secret. It is not a setting, because a flag or a settings file must not
+/// contain the secret.
+pub(super) const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
+
+/// Stands for a value that must not be shown.
+pub(super) const NOT_SHOWN: &str = "(not shown)";
+
+/// Returns a value for a message, unless it is a cluster secret at the wrong place.
+pub(super) fn shown(value: &str) -> &str {
+    if Secret::is_like(value) {
+        NOT_SHOWN
+    } else {
+        value
+    }
+}
 
 /// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,13 +15,14 @@ use clap::{
     Parser as _,
     error::{ContextKind, ContextValue},
 };
+use grapevine_secret::{SecretError, Secrets};
 use serde_json::{Map, Value};
 
 use super::{
     ConfigError, LogConfig, MAX_LIST_VALUES, NodeConfig, Origin, SETTINGS, Setting,
+    error::{NOT_SHOWN, SECRET_VARIABLE, shown},
     setting::Settings,
 };
-use crate::secret::{Secret, SecretError, Secrets};
 
 /// The most bytes of a settings file.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
@@ -39,13 +40,6 @@ const CLIENT_VARIABLES: [&str; 4] = [
     "GRAPEVINE_TOKEN_FILE",
     "GRAPEVINE_CA",
 ];
-
-/// The variable with the cluster secret. It is not a setting, because a flag or a settings file must not
-/// contain the secret.
-pub(super) const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
-
-/// Stands for a value that must not be shown.
-const NOT_SHOWN: &str = "(not shown)";
 
 /// One value, or several for a list, and their source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,16 +81,6 @@ impl Layers {
                 layers.variable(name, &value)?;
             }
         }
-        Ok(layers)
-    }
-
-    /// The settings that a program wrote into the fields of `config`.
-    pub(super) fn from_program(config: &NodeConfig) -> Result<Self, ConfigError> {
-        let table = serde_json::to_value(config).and_then(serde_json::from_value);
-        let mut table: Map<String, Value> = table.expect("a struct of plain values is an object");
-        table.retain(|_, value| !value.is_null());
-        let mut layers = Self::default();
-        layers.table(table, &Origin::Program)?;
         Ok(layers)
     }
 
@@ -251,15 +235,6 @@ fn not_allowed(setting: &'static Setting, value: &str, origin: Origin, hint: &st
         value: shown(value).to_owned(),
         origin,
         allowed: setting.allowed() + hint,
-    }
-}
-
-/// Returns a value for a message, unless it is a cluster secret at the wrong place.
-fn shown(value: &str) -> &str {
-    if Secret::is_like(value) {
-        NOT_SHOWN
-    } else {
-        value
     }
 }
 

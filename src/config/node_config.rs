@@ -5,22 +5,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::{Parser, ValueEnum};
+use grapevine_contacts::{Region, SortLocale};
+use grapevine_model::Retention;
+use grapevine_secret::Secrets;
 use ipnet::IpNet;
 use serde::{Serialize, Serializer};
 
 use super::{
-    ConfigError, Layers,
+    ConfigError,
     allowed::{address, locale, name, network, number, origin, path, reachable, region, seed},
-};
-use crate::{
-    contacts::{Region, SortLocale},
-    model::Retention,
-    secret::Secrets,
 };
 
 /// The changes that are logged under the target `audit`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum AuditLog {
     /// None.
     Off,
@@ -32,224 +30,224 @@ pub enum AuditLog {
 }
 
 /// The help headings of the settings that identify a node. `grapevine dev` has no flags for them.
+#[cfg(feature = "clap")]
 pub(super) const IDENTITY_HEADINGS: [&str; 2] = ["Node", "TLS"];
 
-/// The settings of one node.
-///
-/// The documentation of a field is also the help of its flag. Fields that serde skips have a type that allows
-/// no wrong value, or are checked when they are used.
-#[derive(Clone, Debug, PartialEq, Eq, Parser, Serialize)]
-#[command(no_binary_name = true)]
-pub struct NodeConfig {
+/// Declares [`NodeConfig`]. A setting has a type, and may have a default and a parser of the allowed
+/// values. So the flags, [`Default`] and the validation agree, and only the flags need clap.
+macro_rules! settings {
+    ($(
+        $(#[doc = $doc:tt])*
+        $(#[arg $arg:tt])*
+        $(#[serde $serde:tt])?
+        $name:ident: $type:ident $(<$item:ident>)? $(= $default:expr)? $(, allow $allowed:expr)?;
+    )*) => {
+        /// The settings of one node.
+        ///
+        /// The documentation of a field is also the help of its flag. Fields that serde skips have
+        /// a type that allows no wrong value, or are checked when they are used.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+        #[cfg_attr(feature = "clap", derive(clap::Args))]
+        pub struct NodeConfig {$(
+            $(#[doc = $doc])*
+            $(#[cfg_attr(feature = "clap", arg $arg)])*
+            $(#[cfg_attr(feature = "clap", arg(default_value_t = $default))])?
+            $(#[cfg_attr(feature = "clap", arg(value_parser = $allowed))])?
+            $(#[serde $serde])?
+            pub $name: $type $(<$item>)?,
+        )*}
+
+        impl Default for NodeConfig {
+            /// The name and the data directory are empty, and must be set.
+            fn default() -> Self {
+                Self { $($name: settings!(@default $($default)?),)* }
+            }
+        }
+
+        impl NodeConfig {
+            fn check_each(&self) -> Result<(), ConfigError> {
+                let values = serde_json::to_value(self).expect("the fields are plain values");
+                $($($allowed.check(stringify!($name), &values[stringify!($name)])?;)?)*
+                Ok(())
+            }
+        }
+    };
+    (@default) => { Default::default() };
+    (@default $default:expr) => { $default };
+}
+
+settings! {
     /// Name of the node, unique in its cluster
-    #[arg(long, help_heading = "Node", value_name = "NAME", value_parser = name())]
-    pub name: String,
+    #[arg(long, help_heading = "Node", value_name = "NAME")]
+    name: String, allow name();
     /// Data directory; created if it is missing
-    #[arg(long, help_heading = "Node", value_name = "DIR", value_parser = path("directory"))]
+    #[arg(long, help_heading = "Node", value_name = "DIR")]
     #[serde(serialize_with = "displayed")]
-    pub data: PathBuf,
+    data: PathBuf, allow path("directory");
     /// Address on which the node serves HTTP
     #[arg(long, help_heading = "Node", value_name = "ADDR")]
-    #[arg(value_parser = address(), default_value = "127.0.0.1:7801")]
-    pub http: SocketAddr,
+    http: SocketAddr = loopback(7801), allow address();
     /// Address on which the node serves Redis clients, with the access tokens and the certificate of HTTP
     ///
     /// Default: none: no Redis clients
-    #[arg(long, help_heading = "Node", value_name = "ADDR", value_parser = address())]
-    pub redis: Option<SocketAddr>,
+    #[arg(long, help_heading = "Node", value_name = "ADDR")]
+    redis: Option<SocketAddr>, allow address();
     /// Address on which the node listens for peers, TCP and UDP on the same port
     #[arg(long, help_heading = "Node", value_name = "ADDR")]
-    #[arg(value_parser = address(), default_value = "127.0.0.1:7901")]
-    pub peer: SocketAddr,
+    peer: SocketAddr = loopback(7901), allow address();
     /// Address at which others reach the node's HTTP, if it differs from `http`
     ///
     /// Default: the address of `http`; for 0.0.0.0, the address from which the node reaches its first seed
-    #[arg(long, help_heading = "Node", value_name = "ADDR", value_parser = reachable())]
-    pub advertise_http: Option<SocketAddr>,
+    #[arg(long, help_heading = "Node", value_name = "ADDR")]
+    advertise_http: Option<SocketAddr>, allow reachable();
     /// Address at which other nodes reach the node, TCP and UDP on the same port, if it differs from `peer`
     ///
     /// Default: the address of `peer`; for 0.0.0.0, the address from which the node reaches its first seed
-    #[arg(long, help_heading = "Node", value_name = "ADDR", value_parser = reachable())]
-    pub advertise_peer: Option<SocketAddr>,
+    #[arg(long, help_heading = "Node", value_name = "ADDR")]
+    advertise_peer: Option<SocketAddr>, allow reachable();
     /// Peer addresses of nodes to join through; repeat the flag, or separate them with commas
-    #[arg(long = "seed", help_heading = "Node", value_name = "HOST:PORT", value_parser = seed())]
-    pub seeds: Vec<String>,
+    #[arg(long = "seed", help_heading = "Node", value_name = "HOST:PORT")]
+    seeds: Vec<String>, allow seed();
     /// Name of the cluster; nodes of other clusters are refused
     #[arg(long, help_heading = "Node", value_name = "NAME")]
-    #[arg(value_parser = name(), default_value = "grapevine")]
-    pub cluster: String,
+    cluster: String = "grapevine".to_owned(), allow name();
     /// Certificate chain for TLS, in PEM; read again when it changes
     ///
     /// Default: none: no TLS
-    #[arg(long, help_heading = "TLS", value_name = "FILE", value_parser = path("file"))]
+    #[arg(long, help_heading = "TLS", value_name = "FILE")]
     #[serde(skip)]
-    pub tls_cert: Option<PathBuf>,
+    tls_cert: Option<PathBuf>, allow path("file");
     /// Private key of the certificate, in PEM; read again when it changes
-    #[arg(long, help_heading = "TLS", value_name = "FILE", value_parser = path("file"))]
+    #[arg(long, help_heading = "TLS", value_name = "FILE")]
     #[serde(skip)]
-    pub tls_key: Option<PathBuf>,
-
+    tls_key: Option<PathBuf>, allow path("file");
     /// Time between two gossip rounds
     #[arg(long, help_heading = "Replication", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(50..=60_000, "milliseconds"), default_value_t = 200)]
-    pub gossip_interval_ms: u64,
+    gossip_interval_ms: u64 = 200, allow number::<u64>(50..=60_000, "milliseconds");
     /// Time between two probes of a random peer
     #[arg(long, help_heading = "Replication", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(50..=60_000, "milliseconds"), default_value_t = 1_000)]
-    pub pull_interval_ms: u64,
+    pull_interval_ms: u64 = 1_000, allow number::<u64>(50..=60_000, "milliseconds");
     /// Largest allowed difference between the clocks of two nodes
     #[arg(long, help_heading = "Replication", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(1_000..=3_600_000, "milliseconds"))]
-    #[arg(default_value_t = 60_000)]
-    pub max_clock_skew_ms: u64,
+    max_clock_skew_ms: u64 = 60_000, allow number::<u64>(1_000..=3_600_000, "milliseconds");
     /// How long a member may be silent, while this node runs, before it is evicted
     #[arg(long, help_heading = "Replication", value_name = "S")]
-    #[arg(value_parser = number::<u64>(10..=315_360_000, "seconds"), default_value_t = 2_592_000)]
-    pub max_offline_s: u64,
+    max_offline_s: u64 = 2_592_000, allow number::<u64>(10..=315_360_000, "seconds");
     /// Pause after each partition in the background check of the stored data (scrub); 0 turns the check off
     #[arg(long, help_heading = "Storage", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(0..=86_400_000, "milliseconds"), default_value_t = 60_000)]
-    pub scrub_pause_ms: u64,
+    scrub_pause_ms: u64 = 60_000, allow number::<u64>(0..=86_400_000, "milliseconds");
     /// Memory for the storage cache
     #[arg(long, help_heading = "Storage", value_name = "MIB")]
-    #[arg(value_parser = number::<usize>(8..=65_536, "MiB"), default_value_t = 64)]
-    pub cache_mib: usize,
+    cache_mib: usize = 64, allow number::<usize>(8..=65_536, "MiB");
     /// Largest HTTP request body, and largest argument of a Redis command
     #[arg(long, help_heading = "Clients", value_name = "BYTES")]
-    #[arg(value_parser = number::<usize>(1_024..=67_108_864, "bytes"), default_value_t = 8_388_608)]
-    pub max_body_bytes: usize,
+    max_body_bytes: usize = 8_388_608, allow number::<usize>(1_024..=67_108_864, "bytes");
     /// Time limit for an HTTP request, and for a Redis command to arrive
     #[arg(long, help_heading = "Clients", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(100..=600_000, "milliseconds"), default_value_t = 30_000)]
-    pub request_timeout_ms: u64,
+    request_timeout_ms: u64 = 30_000, allow number::<u64>(100..=600_000, "milliseconds");
     /// How long a request waits for the writes that its session token names
     #[arg(long, help_heading = "Clients", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(0..=60_000, "milliseconds"), default_value_t = 2_000)]
-    pub token_wait_ms: u64,
+    token_wait_ms: u64 = 2_000, allow number::<u64>(0..=60_000, "milliseconds");
     /// Maximum number of messages that a topic keeps; a topic's own setting may be lower
     #[arg(long, help_heading = "Topics", value_name = "COUNT")]
-    #[arg(value_parser = number::<u64>(1..=10_000_000, "messages"), default_value_t = 100_000)]
-    pub topic_max_messages: u64,
+    topic_max_messages: u64 = 100_000, allow number::<u64>(1..=10_000_000, "messages");
     /// How long a message is kept; a topic's own setting may be lower
     #[arg(long, help_heading = "Topics", value_name = "S")]
-    #[arg(value_parser = number::<u64>(1..=3_153_600_000, "seconds"), default_value_t = 31_536_000)]
-    pub topic_max_age_s: u64,
+    topic_max_age_s: u64 = 31_536_000, allow number::<u64>(1..=3_153_600_000, "seconds");
     /// How many changes of a contact are kept in its history, to view and undo them
     #[arg(long, help_heading = "Contacts", value_name = "COUNT")]
-    #[arg(value_parser = number::<usize>(0..=1_000, "changes"), default_value_t = 20)]
-    pub contact_history_versions: usize,
+    contact_history_versions: usize = 20, allow number::<usize>(0..=1_000, "changes");
     /// How long a change of a contact is kept in its history
     #[arg(long, help_heading = "Contacts", value_name = "S")]
-    #[arg(value_parser = number::<u64>(1..=3_153_600_000, "seconds"), default_value_t = 2_592_000)]
-    pub contact_history_age_s: u64,
+    contact_history_age_s: u64 = 2_592_000, allow number::<u64>(1..=3_153_600_000, "seconds");
     /// How long deletions are remembered, positions of clients are valid, and offline edits are accepted
     #[arg(long, help_heading = "Storage", value_name = "S")]
-    #[arg(value_parser = number::<u64>(1..=31_536_000, "seconds"), default_value_t = 604_800)]
-    pub remember_deletions_s: u64,
+    remember_deletions_s: u64 = 604_800, allow number::<u64>(1..=31_536_000, "seconds");
     /// Space for remembered deletions; above this limit, the oldest are forgotten sooner
     #[arg(long, help_heading = "Storage", value_name = "MIB")]
-    #[arg(value_parser = number::<u64>(1..=1_048_576, "MiB"), default_value_t = 1_024)]
-    pub remember_deletions_mib: u64,
+    remember_deletions_mib: u64 = 1_024, allow number::<u64>(1..=1_048_576, "MiB");
     /// Space for expired values that an absent member may have renewed; above this limit, the oldest are removed
     #[arg(long, help_heading = "Storage", value_name = "MIB")]
-    #[arg(value_parser = number::<u64>(0..=1_048_576, "MiB"), default_value_t = 256)]
-    pub retain_expired_mib: u64,
+    retain_expired_mib: u64 = 256, allow number::<u64>(0..=1_048_576, "MiB");
     /// Maximum number of clients that are subscribed at the same time, to topics or to all changes
     #[arg(long, help_heading = "Clients", value_name = "COUNT")]
-    #[arg(value_parser = number::<usize>(0..=15_000, "clients"), default_value_t = 10_000)]
-    pub max_listeners: usize,
+    max_listeners: usize = 10_000, allow number::<usize>(0..=15_000, "clients");
     /// Time between two heartbeats to subscribed clients
     #[arg(long, help_heading = "Clients", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(100..=600_000, "milliseconds"), default_value_t = 15_000)]
-    pub heartbeat_ms: u64,
+    heartbeat_ms: u64 = 15_000, allow number::<u64>(100..=600_000, "milliseconds");
     /// How long a node that shuts down still accepts requests, while /readyz already reports the shutdown; use at least
     /// the time that your load balancer needs to notice
     #[arg(long, help_heading = "Shutdown", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(0..=600_000, "milliseconds"), default_value_t = 0)]
-    pub drain_notice_ms: u64,
+    drain_notice_ms: u64 = 0, allow number::<u64>(0..=600_000, "milliseconds");
     /// How long the node waits, after the drain notice, for HTTP requests in progress before it closes their
     /// connections
     #[arg(long, help_heading = "Shutdown", value_name = "MS")]
-    #[arg(value_parser = number::<u64>(0..=600_000, "milliseconds"), default_value_t = 10_000)]
-    pub drain_timeout_ms: u64,
+    drain_timeout_ms: u64 = 10_000, allow number::<u64>(0..=600_000, "milliseconds");
     /// Give free space back to the file system at the start, if more than half of data.redb is free
     #[arg(long, help_heading = "Storage", value_name = "BOOL")]
-    #[arg(action = clap::ArgAction::Set, num_args = 0..=1)]
-    #[arg(default_missing_value = "true", default_value_t = false)]
-    pub compact_at_start: bool,
+    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    compact_at_start: bool = false;
     /// File with the cluster secret from `grapevine secret new`, or with two secrets while you replace one; read again
     /// when the file changes
     ///
     /// Default: none: `GRAPEVINE_CLUSTER_SECRET` is used, or no secret, which is allowed only on loopback
     /// addresses
-    #[arg(long, help_heading = "Security", value_name = "FILE", value_parser = path("file"))]
+    #[arg(long, help_heading = "Security", value_name = "FILE")]
     #[serde(skip)]
-    pub cluster_secret_file: Option<PathBuf>,
+    cluster_secret_file: Option<PathBuf>, allow path("file");
     /// The secrets that the node shares with its cluster. It sends with the first one. They are no setting,
     /// because a flag or a settings file must not contain them.
     #[arg(skip)]
     #[serde(skip)]
-    pub cluster_secrets: Secrets,
+    cluster_secrets: Secrets;
     /// Allow addresses other than loopback without any protection
     #[arg(long, help_heading = "Security", value_name = "BOOL")]
-    #[arg(action = clap::ArgAction::Set, num_args = 0..=1)]
-    #[arg(default_missing_value = "true", default_value_t = false)]
-    pub insecure: bool,
+    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    insecure: bool = false;
     /// What is logged under the target `audit`: nothing (off), changes that need an admin token and refused attempts
     /// (admin), or also every write (writes)
-    #[arg(
-        long,
-        help_heading = "Security",
-        value_name = "WHAT",
-        value_enum,
-        default_value_t
-    )]
+    #[arg(long, help_heading = "Security", value_name = "WHAT", value_enum, default_value_t)]
     #[serde(skip)]
-    pub audit_log: AuditLog,
+    audit_log: AuditLog;
     /// Region of phone numbers that are written without a country code
     ///
     /// Default: none: only numbers that begin with a plus sign are interpreted
-    #[arg(long, help_heading = "Contacts", value_name = "CODE", value_parser = region())]
+    #[arg(long, help_heading = "Contacts", value_name = "CODE")]
     #[serde(skip)]
-    pub default_region: Option<Region>,
+    default_region: Option<Region>, allow region();
     /// Merge edits that an address book program made to an earlier version of a card; if false, they are refused with 412
     #[arg(long, help_heading = "Contacts", value_name = "BOOL")]
-    #[arg(action = clap::ArgAction::Set, num_args = 0..=1)]
-    #[arg(default_missing_value = "true", default_value_t = true)]
-    pub merge_cards: bool,
+    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    merge_cards: bool = true;
     /// Language for sorting names, if a request gives none
     ///
     /// Default: none: the order that fits most languages
-    #[arg(long, help_heading = "Contacts", value_name = "LANGUAGE")]
-    #[arg(value_parser = locale(), default_value = "und")]
+    #[arg(long, help_heading = "Contacts", value_name = "LANGUAGE", default_value = "und")]
     #[serde(skip)]
-    pub locale: SortLocale,
+    locale: SortLocale, allow locale();
     /// Origins of web pages that may use this node from a browser; repeat the flag, or separate them with commas
     #[arg(long = "cors-origin", help_heading = "Security", value_name = "ORIGIN")]
-    #[arg(value_parser = origin())]
-    pub cors_origins: Vec<String>,
+    cors_origins: Vec<String>, allow origin();
     /// Proxies whose `X-Forwarded-For` is trusted, for the audit log and the limit on failed attempts; repeat
     /// the flag, or separate them with commas
-    #[arg(
-        long = "trusted-proxy",
-        help_heading = "Security",
-        value_name = "NETWORK"
-    )]
-    #[arg(value_parser = network())]
-    pub trusted_proxies: Vec<IpNet>,
+    #[arg(long = "trusted-proxy", help_heading = "Security", value_name = "NETWORK")]
+    trusted_proxies: Vec<IpNet>, allow network();
+}
+
+fn loopback(port: u16) -> SocketAddr {
+    ([127, 0, 0, 1], port).into()
 }
 
 impl NodeConfig {
     /// The settings of a node with defaults for everything else.
     #[must_use]
     pub fn new(name: impl Into<String>, data: PathBuf, http: SocketAddr, peer: SocketAddr) -> Self {
-        let defaults = Self::try_parse_from(["--name=node", "--data=data"]);
         Self {
             name: name.into(),
             data,
             http,
             peer,
-            ..defaults.expect("only the name and the data directory have no default")
+            ..Self::default()
         }
     }
 
@@ -271,7 +269,7 @@ impl NodeConfig {
 
     /// Checks every setting, for a program that wrote the fields itself. Opens no file and resolves no name.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        Layers::from_program(self)?.parse()?;
+        self.check_each()?;
         self.check_together()
     }
 

@@ -1,15 +1,16 @@
 //! What the program knows of each setting. All of it is read from the fields of the settings' structs.
 
 use core::any::TypeId;
-use std::sync::LazyLock;
+use std::{ffi::OsStr, sync::LazyLock};
 
 use clap::{
-    Arg, ArgAction, CommandFactory as _, Parser,
-    builder::{PossibleValue, Resettable},
+    Arg, ArgAction, Command, CommandFactory as _, Error, Parser,
+    builder::{PossibleValue, Resettable, TypedValueParser},
+    error::{ContextKind, ContextValue, ErrorKind},
 };
 use serde_json::Value;
 
-use super::{LogConfig, NodeConfig, node_config::IDENTITY_HEADINGS};
+use super::{LogConfig, NodeConfig, allowed::Allowed, node_config::IDENTITY_HEADINGS};
 
 /// The settings that `-h` shows, each with a short line. `--help` shows all settings.
 const SHORT_HELP: [(&str, &str); 9] = [
@@ -32,6 +33,27 @@ pub(super) struct Settings {
     pub(super) node: NodeConfig,
     #[command(flatten)]
     pub(super) log: LogConfig,
+}
+
+impl<T: Clone + Send + Sync + 'static> TypedValueParser for Allowed<T> {
+    type Value = T;
+
+    fn parse_ref(&self, _: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<T, Error> {
+        let parsed = value.to_str().and_then(|text| (self.parse)(text));
+        parsed.ok_or_else(|| {
+            let mut error = Error::new(ErrorKind::InvalidValue);
+            let flag = arg.map(ToString::to_string).unwrap_or_default();
+            let value = value.to_string_lossy().into_owned();
+            error.insert(ContextKind::InvalidArg, ContextValue::String(flag));
+            error.insert(ContextKind::InvalidValue, ContextValue::String(value));
+            error
+        })
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        let description = PossibleValue::new(self.description.clone());
+        Some(Box::new([description].into_iter()))
+    }
 }
 
 /// All settings.
@@ -169,7 +191,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_all_settings_correctly() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/operations.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations.md");
         let documentation = fs::read_to_string(&path).expect("the file can be read");
         let table = table();
         assert!(

@@ -2,7 +2,7 @@
 
 use grapevine_crdt::{Entity, FieldKey};
 
-pub(super) use crate::model::{Attributes, shown_attributes as shown};
+pub(super) use grapevine_model::{Attributes, shown_attributes as shown};
 
 /// The scalar fields, in the order in which they are shown.
 pub(super) const SCALARS: [&str; 7] = [

@@ -1,6 +1,8 @@
 //! The address book as a collection: what the store has to know of it.
 
 use grapevine_crdt::Entity;
+use grapevine_model::{Hooks, IndexRules, Schema};
+use grapevine_util::codec::{self, CodecError};
 
 use super::{
     fold,
@@ -9,23 +11,18 @@ use super::{
     offline::read_operation,
     order::OrderRow,
 };
-use crate::{
-    codec::{self, CodecError},
-    model::{CollectionRules, IndexRules},
-};
 
-/// The rules of the collection.
-pub(crate) const RULES: CollectionRules = CollectionRules {
-    has_fields: true,
-    keeps_conflicts: true,
-    index: Some(IndexRules {
-        version: index_version,
-        rows: contact_rows,
-        key: indexed_contact,
-    }),
-    history: Some(replaced),
-    offline: read_operation,
-    ..CollectionRules::of_users("contacts")
+/// The schema of every node: that of the model, with the hooks of the address book.
+pub const SCHEMA: &Schema = &Schema {
+    contacts: Hooks {
+        index: Some(IndexRules {
+            version: index_version,
+            rows: contact_rows,
+            key: indexed_contact,
+        }),
+        history: Some(replaced),
+        offline: read_operation,
+    },
 };
 
 /// The version of the rules for index rows. Increase it with every change of the rules.

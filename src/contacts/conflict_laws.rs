@@ -10,12 +10,12 @@ use proptest::{collection::vec, prelude::*};
 use serde_json::{Value as Json, json};
 
 use super::{
-    Conflict, Contact, ContactDraft, MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, Settlement,
-    WriteStamp,
+    Conflict, ContactDraft, MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, Settlement, WriteStamp,
     attributes::is_bookkeeping,
     conflicts::{conflicts, settle},
     edits, trim,
 };
+use crate::read_contact;
 
 const ID: &str = "ada";
 const REPLICAS: usize = 3;
@@ -59,7 +59,7 @@ fn settled(
 }
 
 fn count(entity: &Entity) -> usize {
-    Contact::read(ID, entity).map_or(0, |contact| contact.conflicts)
+    read_contact(ID, entity).map_or(0, |contact| contact.conflicts)
 }
 
 #[derive(Clone, Debug)]
@@ -268,7 +268,7 @@ const NOW: Timestamp = Timestamp::from_unix_ms(10_000);
 fn two_nodes_that_trim_at_the_same_time_keep_the_same_latest_conflicts() {
     let original = conflicted(40);
     assert_eq!(count(&original), 39);
-    let shown = Contact::read(ID, &original).expect("the contact is visible");
+    let shown = read_contact(ID, &original).expect("the contact is visible");
     let trims = [201, 202].map(|replica| trim(&original, stamp(replica, 9).dot, NOW));
     let mut nodes = [original.clone(), original.clone()];
     for (node, cells) in nodes.iter_mut().zip(&trims) {
@@ -284,7 +284,7 @@ fn two_nodes_that_trim_at_the_same_time_keep_the_same_latest_conflicts() {
         conflicts(&original)[..MAX_CONFLICTS_PER_FIELD]
     );
     assert_eq!(trim(&forth, stamp(201, 11).dot, NOW), []);
-    let after = Contact::read(ID, &forth).expect("the contact is visible");
+    let after = read_contact(ID, &forth).expect("the contact is visible");
     assert_eq!(after.note, shown.note);
     assert_eq!(after.updated_at, shown.updated_at, "trimming is no edit");
     // A node that still holds the trimmed values does not bring them back.
@@ -339,7 +339,7 @@ fn trimming_does_not_revive_a_contact_or_override_an_unseen_edit() {
         stamp(202, 41),
     );
     merge(&mut edited, &trimming);
-    let contact = Contact::read(ID, &edited).expect("the contact is visible");
+    let contact = read_contact(ID, &edited).expect("the contact is visible");
     assert_eq!(contact.note.as_deref(), Some("later"));
     assert_eq!(contact.conflicts, 0);
 }
@@ -380,7 +380,7 @@ fn a_conflict_stays_if_trimming_it_would_also_trim_a_newer_one() {
         .collect();
     assert_eq!(left, [json!("2/3"), json!("2/9"), json!("1/7")]);
     assert_eq!(
-        Contact::read(ID, &entity)
+        read_contact(ID, &entity)
             .expect("the contact is visible")
             .note
             .as_deref(),

@@ -12,6 +12,7 @@
 use grapevine_crdt::{
     Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, Rank, ReplicaId, Timestamp, Value,
 };
+use grapevine_model::short_hash;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -22,7 +23,7 @@ use super::{
     name_parts::NameParts,
     photo::view::{self as photo, PHOTO},
 };
-use crate::model::short_hash;
+use crate::name_parts::NamePartsExt as _;
 
 /// One write to a field of a contact, as users see it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,6 +13,10 @@
 
 use std::collections::BTreeSet;
 
+use grapevine_api::{Email, NameParts, Phone, PostalAddress, Url};
+use grapevine_crdt::{Entity, FieldKey, LwwMap, Timestamp, Value};
+use grapevine_model::{EntityVersion, rfc3339};
+
 use super::{
     address_parts::AddressParts,
     attributes::{CREATED, GROUP_PREFIX, REQUEST, SCALARS, is_contact},
@@ -21,73 +25,73 @@ use super::{
     kept::KeptProperty,
     photo::view as photo,
 };
-pub use crate::api::{Contact, Entry};
-use crate::{
-    api::{Email, NameParts, Phone, PostalAddress, Url},
-    model::{EntityVersion, rfc3339},
-};
-use grapevine_crdt::{Entity, FieldKey, LwwMap, Timestamp, Value};
+use crate::name_parts::NamePartsExt as _;
 
-impl Contact {
-    /// Reads the contact `id` from `entity`; `None` if it is hidden.
-    #[must_use]
-    pub fn read(id: &str, entity: &Entity) -> Option<Self> {
-        if !is_contact(entity) {
-            return None;
-        }
-        let map = LwwMap::new(entity);
-        let text = |name: &str| {
-            map.get(name)
-                .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
-        };
-        let updated = updated(entity);
-        let created = map.get(CREATED).and_then(decode_time).unwrap_or(updated);
-        let [name, nickname, organization, title, birthday, address, note] = SCALARS.map(text);
-        let kept = KeptProperty::shown(entity);
-        Some(Self {
-            id: id.to_owned(),
-            name: name.unwrap_or_default(),
-            name_parts: map.get(NameParts::FIELD).and_then(NameParts::decode),
-            nickname,
-            phones: elements(entity, Kind::Phone),
-            emails: elements(entity, Kind::Email),
-            urls: elements(entity, Kind::Url),
-            addresses: elements(entity, Kind::Address),
-            organization,
-            title,
-            birthday,
-            address,
-            note,
-            groups: groups(entity).into_iter().map(str::to_owned).collect(),
-            photo: photo::shown_photo(id, &kept),
-            created_at: rfc3339(created),
-            updated_at: rfc3339(updated),
-            revived: entity.is_revived(),
-            conflicts: conflicts(entity).len(),
-            vcard: kept.into_iter().map(|(_, kept)| kept.property).collect(),
-            version: EntityVersion::of(entity).to_text(),
-        })
-    }
+pub use grapevine_api::{Contact, Entry};
 
-    /// Returns the entries of one kind, in order.
-    #[must_use]
-    pub fn entries(&self, kind: Kind) -> Vec<Entry> {
-        match kind {
-            Kind::Phone => self.phones.iter().cloned().map(Entry::Phone).collect(),
-            Kind::Email => self.emails.iter().cloned().map(Entry::Email).collect(),
-            Kind::Url => self.urls.iter().cloned().map(Entry::Url).collect(),
-            Kind::Address => self.addresses.iter().cloned().map(Entry::Address).collect(),
-        }
+/// Reads the contact `id` from `entity`; `None` if it is hidden.
+#[must_use]
+pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
+    if !is_contact(entity) {
+        return None;
     }
+    let map = LwwMap::new(entity);
+    let text = |name: &str| {
+        map.get(name)
+            .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+    };
+    let updated = updated(entity);
+    let created = map.get(CREATED).and_then(decode_time).unwrap_or(updated);
+    let [name, nickname, organization, title, birthday, address, note] = SCALARS.map(text);
+    let kept = KeptProperty::shown(entity);
+    Some(Contact {
+        id: id.to_owned(),
+        name: name.unwrap_or_default(),
+        name_parts: map.get(NameParts::FIELD).and_then(NameParts::decode),
+        nickname,
+        phones: elements(entity, Kind::Phone),
+        emails: elements(entity, Kind::Email),
+        urls: elements(entity, Kind::Url),
+        addresses: elements(entity, Kind::Address),
+        organization,
+        title,
+        birthday,
+        address,
+        note,
+        groups: groups(entity).into_iter().map(str::to_owned).collect(),
+        photo: photo::shown_photo(id, &kept),
+        created_at: rfc3339(created),
+        updated_at: rfc3339(updated),
+        revived: entity.is_revived(),
+        conflicts: conflicts(entity).len(),
+        vcard: kept.into_iter().map(|(_, kept)| kept.property).collect(),
+        version: EntityVersion::of(entity).to_text(),
+    })
+}
 
-    /// Returns the drafts that would write the list as it is.
-    #[must_use]
-    pub(super) fn elements(&self, kind: Kind) -> Vec<ElementDraft> {
-        self.entries(kind)
-            .into_iter()
-            .map(ElementDraft::from)
-            .collect()
+/// Returns the entries of one kind, in order.
+#[must_use]
+pub fn entries(contact: &Contact, kind: Kind) -> Vec<Entry> {
+    match kind {
+        Kind::Phone => contact.phones.iter().cloned().map(Entry::Phone).collect(),
+        Kind::Email => contact.emails.iter().cloned().map(Entry::Email).collect(),
+        Kind::Url => contact.urls.iter().cloned().map(Entry::Url).collect(),
+        Kind::Address => contact
+            .addresses
+            .iter()
+            .cloned()
+            .map(Entry::Address)
+            .collect(),
     }
+}
+
+/// Returns the drafts that would write the list as it is.
+#[must_use]
+pub(super) fn element_drafts(contact: &Contact, kind: Kind) -> Vec<ElementDraft> {
+    entries(contact, kind)
+        .into_iter()
+        .map(ElementDraft::from)
+        .collect()
 }
 
 fn elements<T: From<Element>>(entity: &Entity, kind: Kind) -> Vec<T> {

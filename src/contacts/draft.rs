@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use grapevine_api::{AddressBody, ContactBody, EmailBody, PhoneBody, UrlBody};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 
@@ -18,7 +19,7 @@ use super::{
         contact_key, scalar_rule,
     },
 };
-use crate::api::{AddressBody, ContactBody, EmailBody, PhoneBody, UrlBody};
+use crate::{contact::element_drafts, entries, name_parts::NamePartsExt as _};
 
 const OTHER_ID: &str = "must be the id in the path, or missing: an id never changes";
 
@@ -321,7 +322,7 @@ fn patch_entries(
     changes: &Map<String, Value>,
 ) -> Result<Vec<Value>, InvalidField> {
     check_length(kind.list(), changes.len(), "")?;
-    let entries = contact.entries(kind).into_iter();
+    let entries = entries(contact, kind).into_iter();
     let mut entries: Vec<Value> = entries.map(|entry| json!(entry)).collect();
     for (id, change) in changes {
         let at = inside(kind.list(), id);
@@ -521,10 +522,10 @@ impl From<&Contact> for ContactDraft {
             birthday: contact.birthday.clone(),
             address: contact.address.clone(),
             note: contact.note.clone(),
-            phones: contact.elements(Kind::Phone),
-            emails: contact.elements(Kind::Email),
-            urls: contact.elements(Kind::Url),
-            addresses: contact.elements(Kind::Address),
+            phones: element_drafts(contact, Kind::Phone),
+            emails: element_drafts(contact, Kind::Email),
+            urls: element_drafts(contact, Kind::Url),
+            addresses: element_drafts(contact, Kind::Address),
             groups: contact.groups.iter().cloned().collect(),
             removes_photo: false,
         }

@@ -2,6 +2,7 @@
 //! [differs](difference) is written.
 
 use grapevine_crdt::{Dot, Entity, FieldCell, LwwMap, Timestamp, Value, VersionVector};
+use grapevine_model::{Difference, difference, merged};
 
 use super::{
     Region,
@@ -16,7 +17,7 @@ use super::{
     name_parts::NameParts,
     photo::view::photos,
 };
-use crate::model::{Difference, difference, merged};
+use crate::{name_parts::NamePartsExt as _, read_contact};
 
 /// The dot and the time of a write, and the data that its cells depend on.
 #[derive(Clone, Copy, Debug)]
@@ -113,7 +114,7 @@ pub fn delete(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
 /// Returns the contact that `entity` shows after `cells` are merged.
 #[must_use]
 pub fn after(id: &str, entity: &Entity, cells: &[FieldCell]) -> Option<Contact> {
-    Contact::read(id, &merged(entity, cells))
+    read_contact(id, &merged(entity, cells))
 }
 
 /// Returns the attributes that make `entity` show `draft`. Local phone numbers are read as in `region`.

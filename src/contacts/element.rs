@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::{Entity, LwwMap};
+use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{Region, address_parts::AddressParts, phone_reading::e164};
-use crate::codec;
 
 const FORMAT: u8 = 1;
 /// The distance between the positions of neighbours, so that other elements fit between them.

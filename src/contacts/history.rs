@@ -18,7 +18,7 @@ use super::{
     edits::{WriteStamp, delete, diff},
     photo::view::{self as photo, PHOTO},
 };
-pub use crate::api::{ChangeKind, FieldChange};
+pub use grapevine_api::{ChangeKind, FieldChange};
 
 /// One change of a contact, with the values that it replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -28,6 +28,7 @@ use super::{
     rules::contact_key,
     vcard::{lines::head, text::split_unquoted},
 };
+use crate::name_parts::NamePartsExt as _;
 
 /// Properties that describe the file and not the person.
 const FILE_PROPERTIES: [&str; 4] = ["VERSION", "PRODID", "REV", "SOURCE"];
@@ -166,7 +167,8 @@ impl CardIdentity {
 }
 
 /// The id of the contact that a card with this `UID` belongs to.
-pub(super) fn id_of_uid(uid: &str) -> String {
+#[must_use]
+pub fn id_of_uid(uid: &str) -> String {
     parse_uuid(uid).unwrap_or_else(|| derived(sum_of(&[b"uid", uid.as_bytes()])))
 }
 

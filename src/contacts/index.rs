@@ -22,6 +22,7 @@ use super::{
     order::order_rows,
     phone_digits::{PhoneDigits, significant},
 };
+use crate::name_parts::NamePartsExt as _;
 
 /// Names are sorted by this many bytes of their folded form, then by id.
 pub const MAX_SORT_BYTES: usize = 128;
@@ -322,7 +323,8 @@ fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
 }
 
 /// Returns the index rows of the contact `id`; none if it is hidden.
-pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
+#[must_use]
+pub fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     let Some(terms) = ContactTerms::of(entity) else {
         return group_rows(id, entity);
     };
@@ -344,14 +346,11 @@ fn group_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
 #[cfg(test)]
 mod tests {
     use grapevine_crdt::{Dot, ReplicaId, Seq, Timestamp};
+    use grapevine_model::{Collection, EntityId};
     use serde_json::json;
 
     use super::*;
-    use crate::contacts::{ContactDraft, WriteStamp, edits};
-    use crate::{
-        contacts::OrderRow,
-        model::{Collection, EntityId, index_rows, indexed_entity},
-    };
+    use crate::{ContactDraft, OrderRow, SCHEMA, WriteStamp, edits};
 
     fn entity(json: &serde_json::Value) -> Entity {
         let draft = ContactDraft::from_json(None, json).expect("the contact is valid");
@@ -389,7 +388,7 @@ mod tests {
         }));
         let id = EntityId::new(Collection::Contacts, "x").expect("the id is valid");
         assert_eq!(
-            shown(&index_rows(&id, &entity)),
+            shown(&SCHEMA.index_rows(&id, &entity)),
             [
                 "1 dang|dang le|x",
                 "1 le|dang le|x",
@@ -410,7 +409,7 @@ mod tests {
             ]
         );
         let other = EntityId::new(Collection::Kv, "x").expect("the id is valid");
-        assert!(index_rows(&other, &entity).is_empty());
+        assert!(SCHEMA.index_rows(&other, &entity).is_empty());
     }
 
     #[test]
@@ -443,8 +442,8 @@ mod tests {
             }
         }
         let id = EntityId::new(Collection::Contacts, "i\0d").expect("the id is valid");
-        for row in index_rows(&id, &entity) {
-            assert_eq!(indexed_entity(&row), Some(id.clone()));
+        for row in SCHEMA.index_rows(&id, &entity) {
+            assert_eq!(SCHEMA.indexed_entity(&row), Some(id.clone()));
             let name = IndexRow::read(&row).map_or("", |row| row.name);
             assert!(name.is_empty() || name == "a b\u{fffd}", "{name}");
         }
@@ -456,7 +455,7 @@ mod tests {
             b"\x03a",
             b"\x03\xff\0a",
         ] {
-            assert_eq!(indexed_entity(bad), None, "{bad:?}");
+            assert_eq!(SCHEMA.indexed_entity(bad), None, "{bad:?}");
         }
     }
 }

@@ -3,10 +3,10 @@
 //! same way ([`contact_photo`](super::photo)).
 
 use grapevine_crdt::{Entity, LwwMap};
+use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::element::short_id;
-use crate::codec;
 
 const FORMAT: u8 = 1;
 /// The prefix of the names of its attributes.

@@ -4,7 +4,8 @@ use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, ReplicaId, Seq, Timestamp
 use proptest::{collection::vec, option, prelude::*};
 use serde_json::{Value, json};
 
-use super::{Change, Contact, ContactDraft, Region, WriteStamp, edits};
+use super::{Change, ContactDraft, Region, WriteStamp, edits};
+use crate::read_contact;
 
 const ID: &str = "ada";
 
@@ -35,7 +36,7 @@ fn put(entity: &mut Entity, json: &Value, stamp: WriteStamp<'_>) -> Change {
 }
 
 fn read(entity: &Entity) -> Value {
-    let contact = Contact::read(ID, entity).expect("the contact is visible");
+    let contact = read_contact(ID, entity).expect("the contact is visible");
     serde_json::to_value(contact).expect("a contact is JSON")
 }
 
@@ -119,7 +120,7 @@ proptest! {
             if remove_first {
                 let cells = edits::delete(&entity, stamp(1, seq).dot);
                 merge(&mut entity, &cells);
-                prop_assert!(Contact::read(ID, &entity).is_none());
+                prop_assert!(read_contact(ID, &entity).is_none());
                 seq += 1;
             }
             let visible = entity.is_visible();
@@ -142,7 +143,7 @@ proptest! {
         put(&mut here, &base, stamp(1, 1));
         let mut there = here.clone();
         let patch = |entity: &Entity, patch: &Value| {
-            let current = Contact::read(ID, entity).expect("the contact is visible");
+            let current = read_contact(ID, entity).expect("the contact is visible");
             ContactDraft::patched(&current, patch).expect("the patch is valid")
         };
         let retitled = patch(&here, &json!({"title": format!("new {title}")}));
@@ -312,7 +313,7 @@ fn nodes_in_different_regions_show_the_same_e164_number() {
             region: region(code),
             ..stamp(replica, 2)
         };
-        let current = Contact::read(ID, entity).expect("the contact is visible");
+        let current = read_contact(ID, entity).expect("the contact is visible");
         let patch = json!({ "note": code });
         let patched = ContactDraft::patched(&current, &patch).expect("the patch is valid");
         let (cells, _) = edits::put(entity, &patched, edited);

@@ -18,6 +18,7 @@ use super::{
     phone_digits::PhoneDigits,
     rules::InvalidField,
 };
+use crate::read_contact;
 
 /// The greatest number of merged contacts that one contact remembers.
 pub const MAX_MERGED: usize = 100;
@@ -36,7 +37,7 @@ pub fn merge_into(
     other: &Entity,
     stamp: WriteStamp<'_>,
 ) -> Result<Vec<FieldCell>, InvalidField> {
-    let both = (Contact::read("", entity), Contact::read(other_id, other));
+    let both = (read_contact("", entity), read_contact(other_id, other));
     let (Some(current), Some(second)) = both else {
         return Ok(Vec::new());
     };

@@ -1,23 +1,42 @@
 //! The parts of a name, as in vCard's `N`. They are one value, so an edit replaces all of them. The full name
 //! is a field of its own.
 
+use grapevine_util::codec;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::rules::{InvalidField, MAX_LINE_CHARS, MAX_NAME_CHARS, TextRule, checked};
-pub use crate::api::NameParts;
-use crate::codec;
+
+pub use grapevine_api::NameParts;
 
 const FORMAT: u8 = 1;
 
-impl NameParts {
+/// How the parts of a name are checked, composed and stored.
+pub(crate) trait NamePartsExt: Sized {
     /// The name of the field and of its attribute.
-    pub(super) const FIELD: &'static str = "name_parts";
+    const FIELD: &'static str = "name_parts";
     /// The names of the parts, in the order of vCard's `N` (RFC 6350, section 6.2.2).
-    pub(super) const PARTS: [&'static str; 5] =
-        ["family", "given", "additional", "prefix", "suffix"];
+    const PARTS: [&'static str; 5] = ["family", "given", "additional", "prefix", "suffix"];
 
     /// Makes a name of parts in the order of [`Self::PARTS`]; `None` if all of them are empty.
-    pub(super) fn of(parts: [Option<String>; 5]) -> Option<Self> {
+    fn of(parts: [Option<String>; 5]) -> Option<Self>;
+
+    /// The parts, in the order of [`Self::PARTS`].
+    fn parts(&self) -> [Option<&str>; 5];
+
+    /// Checks the parts that a client sent. Returns `None` if all of them are empty.
+    fn checked(self) -> Result<Option<Self>, InvalidField>;
+
+    /// Composes the full name, in the order that is usual where the name comes from. It is cut to the maximum
+    /// length.
+    fn composed(&self) -> String;
+
+    fn encode(&self) -> Vec<u8>;
+
+    fn decode(bytes: &[u8]) -> Option<Self>;
+}
+
+impl NamePartsExt for NameParts {
+    fn of(parts: [Option<String>; 5]) -> Option<Self> {
         let [family, given, additional, prefix, suffix] =
             parts.map(|part| part.filter(|part| !part.is_empty()));
         let parts = Self {
@@ -30,8 +49,7 @@ impl NameParts {
         (parts != Self::default()).then_some(parts)
     }
 
-    /// The parts, in the order of [`Self::PARTS`].
-    pub(super) fn parts(&self) -> [Option<&str>; 5] {
+    fn parts(&self) -> [Option<&str>; 5] {
         [
             &self.family,
             &self.given,
@@ -42,8 +60,7 @@ impl NameParts {
         .map(|part| part.as_deref())
     }
 
-    /// Checks the parts that a client sent. Returns `None` if all of them are empty.
-    pub(super) fn checked(self) -> Result<Option<Self>, InvalidField> {
+    fn checked(self) -> Result<Option<Self>, InvalidField> {
         let mut parts = [
             self.family,
             self.given,
@@ -58,9 +75,7 @@ impl NameParts {
         Ok(Self::of(parts))
     }
 
-    /// Composes the full name, in the order that is usual where the name comes from. It is cut to the maximum
-    /// length.
-    pub(super) fn composed(&self) -> String {
+    fn composed(&self) -> String {
         let [family, given, additional, prefix, suffix] = self.parts();
         let order = NameOrder::of(&[family, given, additional]);
         let ordered = match order {
@@ -75,12 +90,12 @@ impl NameParts {
         name.trim().to_owned()
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    fn encode(&self) -> Vec<u8> {
         codec::encode_versioned(FORMAT, self)
             .expect("a name is far smaller than the limit of the codec")
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+    fn decode(bytes: &[u8]) -> Option<Self> {
         codec::decode_versioned(FORMAT, bytes).ok()
     }
 }
@@ -131,7 +146,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::contacts::draft::read_json;
+    use crate::draft::read_json;
 
     #[test]
     fn a_full_name_has_the_order_of_its_language() {

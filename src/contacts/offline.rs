@@ -1,6 +1,10 @@
 //! Edits of contacts that clients made offline.
 
 use grapevine_crdt::{FieldCell, FieldKey, OutsideEdit};
+use grapevine_model::{
+    Fate, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
+    offline_edit::{remove, text, traced},
+};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -9,10 +13,6 @@ use super::{
     attributes::NAME,
     contact_key, edits,
     patch::{self, ContactPatch},
-};
-use crate::model::{
-    Fate, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
-    offline_edit::{remove, text, traced},
 };
 
 /// An offline edit of a contact.

@@ -18,6 +18,7 @@ use icu_locale_core::Locale;
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
 use super::{attributes::NAME, name_parts::NameParts};
+use crate::name_parts::NamePartsExt as _;
 
 /// The first byte of the rows.
 const TAG: u8 = 9;

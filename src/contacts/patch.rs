@@ -3,6 +3,7 @@
 use grapevine_crdt::{
     Cell, Dot, Entity, FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict,
 };
+use grapevine_model::{Fate, Later, offline_edit::bring_back, rfc3339};
 use serde_json::{Map, Value};
 
 use super::{
@@ -15,7 +16,7 @@ use super::{
     name_parts::NameParts,
     rules::{InvalidField, MAX_ELEMENTS, checked},
 };
-use crate::model::{Fate, Later, offline_edit::bring_back, rfc3339};
+use crate::name_parts::NamePartsExt as _;
 
 /// The change of one attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,10 +7,10 @@
 //! The tables are those of Google's libphonenumber. That library only gets digits and a plus sign. This
 //! module handles all other characters, so that user input reaches as little of the library as possible.
 
+use grapevine_model::Region;
 use phonenumber::{Type, country, metadata::DATABASE};
 
 use super::fold::fold;
-use crate::model::Region;
 
 /// The most digits of an international number (E.164, section 6.1).
 const MAX_DIGITS: usize = 15;

@@ -12,9 +12,9 @@
 //! The server never fetches a photo. If a photo is on the web, the contact shows its URI, which must be http
 //! or https.
 
-pub(in crate::contacts) mod image_type;
-pub(in crate::contacts) mod reading;
-pub(in crate::contacts) mod view;
+pub(crate) mod image_type;
+pub(crate) mod reading;
+pub(crate) mod view;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_crdt::{Entity, FieldCell};
@@ -30,7 +30,7 @@ use super::{
     rules::InvalidField,
     vcard::version::CardVersion,
 };
-pub use crate::api::Photo;
+pub use grapevine_api::Photo;
 pub use view::{PhotoContent, content, has_photo};
 
 /// The most bytes of a line apart from the image data.

@@ -2,7 +2,7 @@
 
 use time::{Date, macros::format_description};
 
-pub(super) use crate::api::InvalidField;
+pub(super) use grapevine_api::InvalidField;
 
 /// The most characters of an id that a client chooses.
 pub const MAX_CONTACT_ID_CHARS: usize = 128;
@@ -33,15 +33,6 @@ pub const MAX_ELEMENT_ID_CHARS: usize = 64;
 
 /// Paths below `/v1/contacts/` that are not contacts.
 const RESERVED_IDS: [&str; 3] = ["import", "export", "duplicates"];
-
-impl InvalidField {
-    pub(super) fn new(field: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self {
-            field: field.into(),
-            detail: detail.into(),
-        }
-    }
-}
 
 /// Returns the key under which the contact `id` is stored. A UUID becomes lower case with hyphens, in
 /// whatever form it was written. Other ids may have letters, digits and `-`, `_`, `.`, `~`, `@`, and stay as

@@ -4,21 +4,21 @@
 //! Law: every line of a card becomes a field, is kept, or is reported as rejected. A line that becomes a
 //! field is kept too, unless the field holds all of its information. So an export loses nothing.
 
-pub(in crate::contacts) mod convert;
-pub(in crate::contacts) mod decoded;
+pub(crate) mod convert;
+pub(crate) mod decoded;
 pub mod edit;
-pub(in crate::contacts) mod export;
+pub(crate) mod export;
 #[cfg(test)]
 mod export_laws;
-pub(in crate::contacts) mod fields;
-pub(in crate::contacts) mod groups;
-pub(in crate::contacts) mod lines;
-pub(in crate::contacts) mod media_types;
-pub(in crate::contacts) mod property;
-pub(in crate::contacts) mod reading;
+pub(crate) mod fields;
+pub(crate) mod groups;
+pub(crate) mod lines;
+pub(crate) mod media_types;
+pub(crate) mod property;
+pub(crate) mod reading;
 mod rejected;
-pub(in crate::contacts) mod text;
-pub(in crate::contacts) mod version;
+pub(crate) mod text;
+pub(crate) mod version;
 
 use std::io::{self, BufRead};
 
@@ -38,7 +38,7 @@ use super::{
 };
 
 pub use self::rejected::RejectedCard;
-pub use crate::api::RejectedProperty;
+pub use grapevine_api::RejectedProperty;
 
 /// All cards of a file.
 #[derive(Clone, Debug)]

@@ -5,6 +5,15 @@
 
 use axum::http::StatusCode;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use grapevine_api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult};
+use grapevine_contacts::ContactDraft;
+use grapevine_model::{
+    Collection, Direction, EntityId, Topic, kv::DEFAULT_CONTENT_TYPE, set::SetKey,
+};
+use grapevine_service::{
+    Command, ContactCommand, CounterCommand, KvCommand, MapCommand, Preconditions, Reply,
+    ServiceError, SetCommand, Write,
+};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use uuid::Uuid;
@@ -24,15 +33,6 @@ use super::{
         outcome::Outcome,
     },
     sets::read_members,
-};
-use crate::{
-    api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult},
-    contacts::ContactDraft,
-    model::{Collection, Direction, EntityId, Topic, kv::DEFAULT_CONTENT_TYPE, set::SetKey},
-    service::{
-        Command, ContactCommand, CounterCommand, KvCommand, MapCommand, Preconditions, Reply,
-        ServiceError, SetCommand, Write,
-    },
 };
 
 /// The maximum number of writes in a batch.

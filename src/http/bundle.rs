@@ -10,6 +10,8 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::Response,
 };
+use grapevine_api::{BundleImported, BundleToken, ExportBody};
+use grapevine_service::ServiceError;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -21,10 +23,6 @@ use super::{
         streamed::streamed,
     },
     server::body_file::spool,
-};
-use crate::{
-    api::{BundleImported, BundleToken, ExportBody},
-    service::ServiceError,
 };
 
 /// The longest that an import may take.

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use grapevine_api::{CountBody, Counter, Nothing, Page};
+use grapevine_model::{Collection, Direction, EntityId};
+use grapevine_service::{CounterCommand, Preconditions, ServiceError};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -16,11 +19,6 @@ use super::{
         idempotency,
         query::{PrefixQuery, Wait},
     },
-};
-use crate::{
-    api::{CountBody, Counter, Nothing, Page},
-    model::{Collection, Direction, EntityId},
-    service::{CounterCommand, Preconditions, ServiceError},
 };
 
 /// The longest that a read waits for a counter.

@@ -2,6 +2,8 @@
 //!
 //! This file connects [`carddav`] to the server. Everything about that protocol is there.
 
+use std::sync::Arc;
+
 use axum::{
     Router,
     body::Body,
@@ -9,7 +11,6 @@ use axum::{
     response::Response,
     routing::any,
 };
-use std::sync::Arc;
 
 use super::{
     HttpState,

@@ -6,7 +6,14 @@ use axum::{
     http::{HeaderMap, HeaderValue, header},
     response::Response,
 };
+use grapevine_api::{AddBody, KeyEntry, Number, Page};
 use grapevine_crdt::Timestamp;
+use grapevine_model::{
+    Collection, EntityId,
+    kv::{DEFAULT_CONTENT_TYPE, InvalidValue, MAX_VALUE_BYTES},
+    rfc3339,
+};
+use grapevine_service::{KvCommand, MAX_TTL_S, ServiceError, value_tag};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -22,15 +29,6 @@ use super::{
         outcome::set_expiry,
         query::PrefixQuery,
     },
-};
-use crate::{
-    api::{AddBody, KeyEntry, Number, Page},
-    model::{
-        Collection, EntityId,
-        kv::{DEFAULT_CONTENT_TYPE, InvalidValue, MAX_VALUE_BYTES},
-        rfc3339,
-    },
-    service::{KvCommand, MAX_TTL_S, ServiceError, value_tag},
 };
 
 /// List the keys

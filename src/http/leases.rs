@@ -1,6 +1,9 @@
 //! `/v1/leases` and `/v1/cluster/voters`: leases with one holder at a time, and the members that keep them.
 
 use axum::http::StatusCode;
+use grapevine_api::{AcquireBody, Lease, LeaseState, Page, TokenBody, Voters, VotersBody};
+use grapevine_lease::Token;
+use grapevine_service::{LeaseEvent, LeaseListener};
 use serde_json::json;
 use utoipa::IntoParams;
 use uuid::Uuid;
@@ -16,11 +19,6 @@ use super::{
         idempotency,
         query::PrefixQuery,
     },
-};
-use crate::{
-    api::{AcquireBody, Lease, LeaseState, Page, TokenBody, Voters, VotersBody},
-    lease::Token,
-    service::{LeaseEvent, LeaseListener},
 };
 
 /// List the leases that are held

@@ -1,6 +1,9 @@
 //! `/v1/maps`: JSON objects whose fields merge one by one.
 
 use axum::http::StatusCode;
+use grapevine_api::{AddBody, FieldNumber, LostField, MapEntry, Page};
+use grapevine_model::{Collection, EntityId};
+use grapevine_service::{MapCommand, ServiceError, no_field};
 use serde_json::{Map, Value};
 
 use super::{
@@ -16,11 +19,6 @@ use super::{
         outcome::set_expiry,
         query::PrefixQuery,
     },
-};
-use crate::{
-    api::{AddBody, FieldNumber, LostField, MapEntry, Page},
-    model::{Collection, EntityId},
-    service::{MapCommand, ServiceError, no_field},
 };
 
 /// List the maps

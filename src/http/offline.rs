@@ -1,6 +1,8 @@
 //! `/v1/merge`: merges edits that a client made offline. Each edit has its own time and gets its own result.
 
 use axum::http::StatusCode;
+use grapevine_api::{MergeBody, MergeResults};
+use grapevine_model::read_instant;
 
 use super::{
     openapi::describe::Seen,
@@ -9,10 +11,6 @@ use super::{
         api_request::{Answer, ApiRequest},
         body::{json, with_token},
     },
-};
-use crate::{
-    api::{MergeBody, MergeResults},
-    model::read_instant,
 };
 
 /// The maximum number of edits in one request.

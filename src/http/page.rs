@@ -20,6 +20,7 @@ use axum::{
     routing::get,
 };
 use flate2::{Compression, write::GzEncoder};
+use grapevine_service::Tag;
 use rust_embed::Embed;
 
 use super::{
@@ -28,7 +29,6 @@ use super::{
     problem::Problem,
     request::{api_request::Answer, conditions},
 };
-use crate::service::Tag;
 
 const PAGE: &str = "page/index.html";
 const CLIENT: &str = "client/client.js";
@@ -59,12 +59,12 @@ const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 
 #[derive(Embed)]
-#[folder = "web/page/"]
+#[folder = "../../web/page/"]
 #[exclude = "*.d.ts"]
 struct PageFiles;
 
 #[derive(Embed)]
-#[folder = "web/client/"]
+#[folder = "../../web/client/"]
 #[include = "*.js"]
 struct ClientFiles;
 

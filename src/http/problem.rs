@@ -8,14 +8,14 @@ use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use grapevine_api::InvalidField;
+use grapevine_model::InvalidTopic;
+use grapevine_service::{RequestId, ServiceError};
 use serde_json::{Map, Value, json};
 
-pub(super) use crate::api::ProblemKind;
-use crate::{
-    api::InvalidField,
-    model::InvalidTopic,
-    service::{RequestId, ServiceError},
-};
+use crate::server::request_id::RequestIdExt as _;
+
+pub(super) use grapevine_api::ProblemKind;
 
 const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/problem+json");
 /// The seconds after which a client should retry after a 503.

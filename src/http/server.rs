@@ -16,6 +16,7 @@ pub(super) mod metered_body;
 mod progress;
 pub(super) mod request_id;
 
+use self::request_id::RequestIdExt as _;
 use std::{
     convert::Infallible, future::Future, net::SocketAddr, pin::pin, sync::Arc, time::Duration,
 };
@@ -26,6 +27,9 @@ use axum::{
     http::{HeaderValue, Method, Request, Response, StatusCode, Version, header},
     response::IntoResponse,
 };
+use grapevine_server::{Accepted, Answers, Opened, Place, RequestMemory, Server};
+use grapevine_service::{Caller, MAX_LEASE_WAIT};
+use grapevine_telemetry::traces::RequestSpan;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
@@ -54,11 +58,6 @@ use super::{
         request_id::CURRENT,
     },
 };
-use crate::{
-    server::{Accepted, Answers, Opened, Place, RequestMemory, Server},
-    service::{Caller, MAX_LEASE_WAIT},
-    traces::RequestSpan,
-};
 
 /// The maximum size in bytes of the request line and headers together. hyper also allows at most 100 headers.
 const MAX_HEADER_BYTES: usize = 32 * 1_024;
@@ -84,7 +83,7 @@ pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Futur
         tls: state.tls.clone(),
         times: state.limits.drain,
         draining: state.draining.clone(),
-        closing: state.closing.clone(),
+        closing: state.closing(),
     };
     let authorization = Arc::new(Authorization::new(state.clone()));
     let router = router(state);
@@ -329,10 +328,10 @@ fn extra_time(method: &Method, path: &str) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use grapevine_server::ReadDeadline;
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::server::ReadDeadline;
 
     #[tokio::test]
     async fn a_client_that_does_not_read_its_answer_is_disconnected() {

@@ -1,6 +1,12 @@
 //! `/v1/sets`: sets of members that every node can add and remove.
 
 use axum::http::StatusCode;
+use grapevine_api::{MAX_MEMBERS_PER_WRITE, MembersBody, Page, SetChange, SetEntry};
+use grapevine_model::{
+    Collection,
+    set::{SetKey, member_json, member_of_json},
+};
+use grapevine_service::{Preconditions, ServiceError, SetCommand};
 use serde_json::Value;
 
 use super::{
@@ -13,14 +19,6 @@ use super::{
         cursor::ListKind,
         query::{PageQuery, PrefixQuery},
     },
-};
-use crate::{
-    api::{MAX_MEMBERS_PER_WRITE, MembersBody, Page, SetChange, SetEntry},
-    model::{
-        Collection,
-        set::{SetKey, member_json, member_of_json},
-    },
-    service::{Preconditions, ServiceError, SetCommand},
 };
 
 /// List the sets

@@ -9,17 +9,15 @@ use std::{
     time::Duration,
 };
 
+use grapevine_config::NodeConfig;
+use grapevine_server::{DrainTimes, Tls};
+use grapevine_service::Service;
 use ipnet::IpNet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     contacts::import::MAX_IMPORT_BYTES,
     server::{client_address::TrustedProxies, cors::Cors, meter::Meter},
-};
-use crate::{
-    config::NodeConfig,
-    server::{DrainTimes, Tls},
-    service::Service,
 };
 
 /// The maximum time for the headers of a request. It also limits the pause between two requests.
@@ -55,7 +53,7 @@ impl From<&NodeConfig> for HttpLimits {
             request_timeout: Duration::from_millis(config.request_timeout_ms),
             headers_within: HEADER_READ_TIMEOUT,
             max_import_bytes: MAX_IMPORT_BYTES,
-            drain: DrainTimes::from(config),
+            drain: DrainTimes::from_ms(config.drain_notice_ms, config.drain_timeout_ms),
         }
     }
 }

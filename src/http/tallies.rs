@@ -3,7 +3,10 @@
 //! An external count only rises, so repeating a request, late or through another node, changes nothing.
 
 use axum::http::StatusCode;
+use grapevine_api::{Page, Tally, TallyBody};
 use grapevine_crdt::MAX_WRITER_BYTES;
+use grapevine_model::{EntityId, counter};
+use grapevine_service::CounterCommand;
 
 use super::{
     counters::counter_id,
@@ -16,11 +19,6 @@ use super::{
         cursor::{self, ListKind},
         query::PageQuery,
     },
-};
-use crate::{
-    api::{Page, Tally, TallyBody},
-    model::EntityId,
-    service::CounterCommand,
 };
 
 /// List the external counts of a counter
@@ -95,7 +93,7 @@ pub(super) async fn put(PathOf(path): PathOf<(String, String)>, mut request: Api
 
 fn read_path((name, writer): (String, String)) -> Result<(EntityId, String), Problem> {
     let id = counter_id(name)?;
-    if Tally::is_writer(&writer) {
+    if counter::is_writer(&writer) {
         return Ok((id, writer));
     }
     let detail = format!(

@@ -1,6 +1,8 @@
 //! `/v1/tokens`: the access tokens, managed by admins. The first one can be created without a token.
 
 use axum::http::StatusCode;
+use grapevine_api::{NewToken, Nothing, Page, Ticket, TokenDraft, TokenInfo};
+use grapevine_model::{Collection, GrantId};
 use utoipa::IntoParams;
 
 use super::{
@@ -12,10 +14,6 @@ use super::{
         idempotency,
         query::PageQuery,
     },
-};
-use crate::{
-    api::{NewToken, Nothing, Page, Ticket, TokenDraft, TokenInfo},
-    model::{Collection, GrantId},
 };
 
 /// Create an access token

@@ -1,5 +1,8 @@
 //! `/v1/topics` and `/v1/topics/{topic}`: the list of topics, and how many messages each one keeps.
 
+use grapevine_api::{Page, RetentionBody, TopicSettings};
+use grapevine_model::Topic;
+
 use super::{
     openapi::describe::{Conditional, Seen, TopicPath},
     request::{
@@ -10,10 +13,6 @@ use super::{
         outcome::answer,
         query::PageQuery,
     },
-};
-use crate::{
-    api::{Page, RetentionBody, TopicSettings},
-    model::Topic,
 };
 
 /// List the topics

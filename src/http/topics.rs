@@ -1,7 +1,10 @@
 //! `/v1/topics/{topic}/messages`: messages, in the same order on every node.
 
 use axum::http::StatusCode;
+use grapevine_api::{Message, MessageBody, MessageOrder, Page};
 use grapevine_crdt::Timestamp;
+use grapevine_model::{Collection, MessageId, Topic, read_instant};
+use grapevine_service::{Command, Reply, TopicCommand, message_tag};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
@@ -19,11 +22,6 @@ use super::{
         outcome::answer,
         query::{Cursor, Limit},
     },
-};
-use crate::{
-    api::{Message, MessageBody, MessageOrder, Page},
-    model::{Collection, MessageId, Topic, read_instant},
-    service::{Command, Reply, TopicCommand, message_tag},
 };
 
 /// The characters that are escaped in a path.

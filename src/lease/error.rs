@@ -4,7 +4,6 @@ use super::{board::HeldLease, raft::LeaseFileError};
 
 /// Why a lease was not given, renewed or read.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum LeaseError {
     /// Nobody has named voters for this cluster.
     #[error(

@@ -9,6 +9,9 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use grapevine_cluster::{MemberList, transport::Link};
+use grapevine_telemetry::metrics::{Exposition, real};
+use grapevine_util::clock::WallClock;
 use tokio::{
     sync::mpsc,
     task::{JoinSet, spawn_blocking},
@@ -27,12 +30,6 @@ use super::{
     raft::{KnownGroup, LeaseFile},
     running_voter::{RunningVoter, Surroundings, Totals},
     serving,
-};
-use crate::{
-    clock::WallClock,
-    cluster::MemberList,
-    metrics::{Exposition, real},
-    sync::transport::Link,
 };
 
 /// How long a request waits for a leader. The voters need about 1.5 s to elect a new one.

@@ -13,6 +13,12 @@ use std::{
     time::Duration,
 };
 
+use grapevine_cluster::{
+    MemberList,
+    transport::{Frame, FrameError, Link, LinkReceiver, LinkSender},
+};
+use grapevine_sync::{Message, PeerInfo};
+use grapevine_util::codec::{self, CodecError};
 use tokio::{
     sync::{oneshot, watch},
     time::timeout,
@@ -22,14 +28,6 @@ use uuid::Uuid;
 use super::{
     group::Voter,
     messages::{Answer, Call, Envelope},
-};
-use crate::{
-    cluster::MemberList,
-    codec::{self, CodecError},
-    sync::{
-        Message, PeerInfo,
-        transport::{Frame, FrameError, Link, LinkReceiver, LinkSender},
-    },
 };
 
 /// Opens connections for leases.

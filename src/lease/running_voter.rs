@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use grapevine_util::{clock::WallClock, codec};
 use openraft::{
     Config, ServerState, Snapshot, SnapshotPolicy,
     error::{CheckIsLeaderError, ClientWriteError, RaftError},
@@ -32,7 +33,6 @@ use super::{
     raft::{KnownGroup, LeaseFile, LeaseFileError, Log, Machine, Network, Raft},
     turns::Turns,
 };
-use crate::{clock::WallClock, codec};
 
 /// How often the leader tells the other voters that it is there.
 const HEARTBEAT_PERIOD_MS: u64 = 100;

@@ -8,6 +8,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use grapevine_cluster::transport::{Link, Received};
+use grapevine_sync::Message;
+use grapevine_util::codec;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::AbortHandle,
@@ -17,13 +20,6 @@ use super::{
     Leasing,
     messages::{Answer, Envelope},
     peers::send,
-};
-use crate::{
-    codec,
-    sync::{
-        Message,
-        transport::{Link, Received},
-    },
 };
 
 /// The most nodes that are connected for leases.

@@ -4,90 +4,27 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Collection, Spread};
-
-/// The number of fixed slices of the key space.
-pub const PARTITIONS: usize = 256;
-
-/// The number of partitions that hold user data.
-const USER_PARTITIONS: u16 = 253;
+use super::{Collection, PartitionId, Spread};
 
 /// The greatest length of a key, in bytes.
 pub const MAX_KEY_BYTES: usize = 1_024;
 
-/// One of [`PARTITIONS`] fixed slices of the key space.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct PartitionId(u8);
-
-impl PartitionId {
-    /// Creates the id of the partition with this number.
-    #[must_use]
-    pub const fn new(number: u8) -> Self {
-        Self(number)
-    }
-
-    /// Returns the partition of an entity: the first two bytes of BLAKE3(key) as a number, modulo 253. For a collection
-    /// of groups, the name of the group takes the place of the key. So everything that a key names is in one partition,
-    /// and arrives on other nodes in order. The last three partitions belong to the system, one for each of its
-    /// collections.
-    #[must_use]
-    pub fn of(collection: Collection, key: &str) -> Self {
-        let rules = collection.rules();
-        let key = match rules.spread {
-            Spread::OnePartition(number) => return Self(number),
-            Spread::Groups { .. } | Spread::Keys => rules.spread.group_of(key).unwrap_or(key),
-        };
-        let hash = blake3::hash(key.as_bytes());
-        let number = u16::from_be_bytes([hash.as_bytes()[0], hash.as_bytes()[1]]);
-        Self(u8::try_from(number % USER_PARTITIONS).expect("a remainder of 253 fits a byte"))
-    }
-
-    /// Returns the partitions that hold user data, in order.
-    #[must_use]
-    pub fn of_users() -> impl DoubleEndedIterator<Item = Self> + ExactSizeIterator {
-        Self::all().take(usize::from(USER_PARTITIONS))
-    }
-
-    /// Returns the partition of the member list.
-    #[must_use]
-    pub fn of_member_list() -> Self {
-        Self::of(Collection::Members, "")
-    }
-
-    /// Returns the partition of the access tokens.
-    #[must_use]
-    pub fn of_tokens() -> Self {
-        Self::of(Collection::Tokens, "")
-    }
-
-    /// Returns the partition of the checkpoints.
-    #[must_use]
-    pub fn of_checkpoints() -> Self {
-        Self::of(Collection::Checkpoints, "")
-    }
-
-    /// Returns the number of the partition.
-    #[must_use]
-    pub const fn get(self) -> u8 {
-        self.0
-    }
-
-    /// Returns the index of the partition in an array of [`PARTITIONS`].
-    #[must_use]
-    pub const fn index(self) -> usize {
-        self.0 as usize
-    }
-
-    /// Returns all partitions, in order.
-    pub fn all() -> impl DoubleEndedIterator<Item = Self> + ExactSizeIterator {
-        (0..=u8::MAX).map(Self)
-    }
-}
-
-impl fmt::Display for PartitionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
+/// Returns the partition of an entity: the first two bytes of BLAKE3(key) as a number, modulo 253. For a collection
+/// of groups, the name of the group takes the place of the key. So everything that a key names is in one partition,
+/// and arrives on other nodes in order. The last three partitions belong to the system, one for each of its
+/// collections.
+fn partition_of(collection: Collection, key: &str) -> PartitionId {
+    let rules = collection.rules();
+    let key = match rules.spread {
+        Spread::OnePartition(partition) => return partition,
+        Spread::Groups { .. } | Spread::Keys => rules.spread.group_of(key).unwrap_or(key),
+    };
+    let hash = blake3::hash(key.as_bytes());
+    let number = u16::from_be_bytes([hash.as_bytes()[0], hash.as_bytes()[1]]);
+    PartitionId::new(
+        u8::try_from(usize::from(number) % PartitionId::of_users().len())
+            .expect("a remainder of 253 fits a byte"),
+    )
 }
 
 /// The reason why a text cannot be the key of an entity. No state changed.
@@ -123,7 +60,7 @@ struct EncodedId {
 impl From<EncodedId> for EntityId {
     fn from(EncodedId { collection, key }: EncodedId) -> Self {
         Self {
-            partition: PartitionId::of(collection, &key),
+            partition: partition_of(collection, &key),
             collection,
             key,
         }
@@ -139,7 +76,7 @@ impl EntityId {
     }
 
     /// Names an entity whose `partition` is known.
-    pub(crate) fn in_partition(
+    pub fn in_partition(
         partition: PartitionId,
         collection: Collection,
         key: impl Into<String>,

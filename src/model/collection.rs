@@ -6,16 +6,11 @@
 //! `docs/architecture.md` says how to add a collection.
 
 use core::fmt;
-use std::collections::BTreeSet;
 
-use bytes::Bytes;
-use grapevine_crdt::Entity;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-use uuid::Uuid;
 
-use super::{ReadOperation, counter, grant, kv, map, positions::checkpoint, set, topic};
-use crate::{codec::CodecError, contacts};
+use super::{counter, grant, kv, map, positions::checkpoint, set, topic};
+use crate::PartitionId;
 
 /// The character between the name of a topic and the rest of a key.
 pub const GROUP_SEPARATOR: char = '/';
@@ -67,7 +62,7 @@ impl Collection {
     #[must_use]
     pub const fn rules(self) -> &'static CollectionRules {
         match self {
-            Self::Contacts => &contacts::RULES,
+            Self::Contacts => &CONTACTS,
             Self::Counters => &counter::RULES,
             Self::Kv => &kv::RULES,
             Self::Topics => &topic::RULES,
@@ -131,13 +126,6 @@ impl fmt::Display for Collection {
     }
 }
 
-/// Encodes what a change from the first entity to the second replaced. The result is `None` if users see no difference.
-pub type EncodeReplaced = fn(&Entity, &Entity) -> Result<Option<Vec<u8>>, CodecError>;
-
-/// Reads the operation of an offline edit: gets its name, the JSON of the edit and the id of the edit. The result is
-/// `None` if the collection has no such operation.
-pub type ReadOffline = fn(&str, &Map<String, Value>, Uuid) -> Result<Option<ReadOperation>, String>;
-
 /// What is special about a collection.
 #[derive(Debug)]
 pub struct CollectionRules {
@@ -153,12 +141,6 @@ pub struct CollectionRules {
     pub keeps_conflicts: bool,
     /// What happens to deletions.
     pub deletions: Deletions,
-    /// The index by which entities are found without their keys; `None` for a collection without one.
-    pub index: Option<IndexRules>,
-    /// What the store keeps as the history of an entity; `None` for a collection without history.
-    pub history: Option<EncodeReplaced>,
-    /// Reads what clients can do offline.
-    pub offline: ReadOffline,
 }
 
 impl CollectionRules {
@@ -172,22 +154,19 @@ impl CollectionRules {
             has_fields: false,
             keeps_conflicts: false,
             deletions: Deletions::Remembered,
-            index: None,
-            history: None,
-            offline: |_op, _edit, _id| Ok(None),
         }
     }
 
-    /// Returns the rules of a plain collection of the system, which has the partition `number` for itself.
+    /// Returns the rules of a plain collection of the system, which has `partition` for itself.
     ///
     /// Every node receives the writes of a replica to one partition in their order. So no node sees a new
     /// incarnation on the member list before it sees the removal of the old one. One check of the partition of
     /// tokens also shows whether any token has changed.
     #[must_use]
-    pub const fn of_system(name: &'static str, number: u8) -> Self {
+    pub const fn of_system(name: &'static str, partition: PartitionId) -> Self {
         Self {
             is_of_users: false,
-            spread: Spread::OnePartition(number),
+            spread: Spread::OnePartition(partition),
             deletions: Deletions::Passing,
             ..Self::of_users(name)
         }
@@ -206,8 +185,8 @@ pub enum Spread {
         /// Whether the store counts the visible entities of each group.
         are_counted: bool,
     },
-    /// All entities are in the partition with this number.
-    OnePartition(u8),
+    /// All entities are in this partition.
+    OnePartition(PartitionId),
 }
 
 /// What happens to the deletions in a collection.
@@ -240,21 +219,6 @@ impl Deletions {
     }
 }
 
-/// The rules for the index rows of a collection.
-///
-/// A row has a key and no value. Its first byte names the index: 7 for key-values and maps, and 1 to 6, 8, 9
-/// and 12 for contacts.
-#[derive(Debug)]
-pub struct IndexRules {
-    /// Returns the version of these rules. After a change, the index is built again.
-    pub version: fn() -> Vec<u8>,
-    /// Returns the rows of the entity with this key. They depend only on what the entity shows, so a hidden entity has
-    /// none.
-    pub rows: fn(&str, &Entity) -> BTreeSet<Bytes>,
-    /// Returns the key of the entity that a row belongs to, or `None` for a row of another collection.
-    pub key: fn(&[u8]) -> Option<&str>,
-}
-
 /// The entity of a lease has the [`Fence`](grapevine_crdt::Fence) of its last known holder, and no other content.
 const FENCES: CollectionRules = CollectionRules {
     is_of_users: false,
@@ -262,8 +226,15 @@ const FENCES: CollectionRules = CollectionRules {
     ..CollectionRules::of_users("fences")
 };
 
+/// The address book is in a higher layer, so its rules are here. It adds its [`Hooks`](super::Hooks).
+const CONTACTS: CollectionRules = CollectionRules {
+    has_fields: true,
+    keeps_conflicts: true,
+    ..CollectionRules::of_users("contacts")
+};
+
 /// The member list is in a higher layer (`cluster::member_list`), so its rules are here.
 const MEMBERS: CollectionRules = CollectionRules {
     has_fields: true,
-    ..CollectionRules::of_system("members", 253)
+    ..CollectionRules::of_system("members", PartitionId::of_member_list())
 };

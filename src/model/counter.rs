@@ -1,6 +1,5 @@
 //! Counters: their values, and the cells of their edits.
 
-pub use grapevine_crdt::Direction;
 use grapevine_crdt::{
     CounterError, Dot, Entity, FieldCell, KeyedCount, LwwMap, MAX_WRITER_BYTES, OutsideEdit,
     PnCounter, RequestKey, TallyCount, Timestamp,
@@ -9,16 +8,22 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::{
-    CollectionRules, Deletions, Fate, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
+    CollectionRules, Deletions, Fate, Hooks, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
     offline_edit::text,
 };
-pub use crate::api::{Counter, Tally};
+
+pub use grapevine_api::{Counter, Tally};
+pub use grapevine_crdt::Direction;
 
 /// The rules of the collection.
 pub(super) const RULES: CollectionRules = CollectionRules {
     deletions: Deletions::KeptForEver,
-    offline: read_operation,
     ..CollectionRules::of_users("counters")
+};
+
+pub(super) const HOOKS: Hooks = Hooks {
+    offline: read_operation,
+    ..Hooks::NONE
 };
 
 /// The idempotency key of a request that counts.
@@ -30,104 +35,98 @@ pub struct CountKey {
     pub until: Timestamp,
 }
 
-impl Counter {
-    /// Returns the counter `name`. A counter that was never changed has the value 0.
-    #[must_use]
-    pub fn read(name: &str, entity: &Entity) -> Self {
-        Self {
-            name: name.to_owned(),
-            value: PnCounter::new(entity).value(),
-        }
-    }
-
-    /// Returns the counter `name` after `cells` are merged.
-    #[must_use]
-    pub fn after(name: &str, entity: &Entity, cells: &[FieldCell]) -> Self {
-        let mut entity = entity.clone();
-        for cell in cells {
-            entity.merge_cell(cell.clone());
-        }
-        Self::read(name, &entity)
-    }
-
-    /// Returns the cells that count `by` up or down.
-    pub fn count(
-        entity: &Entity,
-        direction: Direction,
-        by: u64,
-        dot: Dot,
-    ) -> Result<Vec<FieldCell>, CounterError> {
-        let cell = PnCounter::new(entity).count(direction, by, dot)?;
-        Ok(vec![cell])
-    }
-
-    /// Returns the cells that reset all counts that are stored here.
-    #[must_use]
-    pub fn reset(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
-        PnCounter::new(entity).reset(dot)
-    }
-
-    /// Returns the cells that reset and hide the counter; none if it is not visible.
-    #[must_use]
-    pub fn delete(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
-        if !entity.is_visible() {
-            return Vec::new();
-        }
-        let mut cells = Self::reset(entity, dot);
-        cells.extend(LwwMap::new(entity).remove(dot));
-        cells
+/// Returns the counter `name`. A counter that was never changed has the value 0.
+#[must_use]
+pub fn read(name: &str, entity: &Entity) -> Counter {
+    Counter {
+        name: name.to_owned(),
+        value: PnCounter::new(entity).value(),
     }
 }
 
-impl Tally {
-    /// Returns true if a writer may have this name: 1 to [`MAX_WRITER_BYTES`] bytes without control characters.
-    #[must_use]
-    pub fn is_writer(name: &str) -> bool {
-        (1..=MAX_WRITER_BYTES).contains(&name.len()) && !name.chars().any(char::is_control)
+/// Returns the counter `name` after `cells` are merged.
+#[must_use]
+pub fn after(name: &str, entity: &Entity, cells: &[FieldCell]) -> Counter {
+    let mut entity = entity.clone();
+    for cell in cells {
+        entity.merge_cell(cell.clone());
     }
-
-    /// Returns the external count of `writer`, if it has sent one.
-    #[must_use]
-    pub fn read(entity: &Entity, writer: &str) -> Option<Self> {
-        PnCounter::new(entity).tally(writer).map(Self::from)
-    }
-
-    /// Returns all external counts of a counter, in the order of their writers.
-    #[must_use]
-    pub fn read_all(entity: &Entity) -> Vec<Self> {
-        PnCounter::new(entity).tallies().map(Self::from).collect()
-    }
-
-    /// Returns the cells that raise the external count of `writer` to `value`, and the new count. Returns no cells if
-    /// the stored count is already as high, because the request is late or repeated.
-    pub fn raise(
-        entity: &Entity,
-        writer: &str,
-        value: u64,
-        dot: Dot,
-    ) -> Result<(Vec<FieldCell>, Self), CounterError> {
-        let counter = PnCounter::new(entity);
-        let cell = counter.raise_tally(writer, value, dot)?;
-        let held = counter.tally(writer).unwrap_or(TallyCount {
-            writer,
-            count: 0,
-            baseline: 0,
-        });
-        let after = TallyCount {
-            count: held.count.max(value),
-            ..held
-        };
-        Ok((cell.into_iter().collect(), Self::from(after)))
-    }
+    read(name, &entity)
 }
 
-impl From<TallyCount<'_>> for Tally {
-    fn from(tally: TallyCount<'_>) -> Self {
-        Self {
-            writer: tally.writer.to_owned(),
-            value: tally.count,
-            counted: tally.counted(),
-        }
+/// Returns the cells that count `by` up or down.
+pub fn count(
+    entity: &Entity,
+    direction: Direction,
+    by: u64,
+    dot: Dot,
+) -> Result<Vec<FieldCell>, CounterError> {
+    let cell = PnCounter::new(entity).count(direction, by, dot)?;
+    Ok(vec![cell])
+}
+
+/// Returns the cells that reset all counts that are stored here.
+#[must_use]
+pub fn reset(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
+    PnCounter::new(entity).reset(dot)
+}
+
+/// Returns the cells that reset and hide the counter; none if it is not visible.
+#[must_use]
+pub fn delete(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
+    if !entity.is_visible() {
+        return Vec::new();
+    }
+    let mut cells = reset(entity, dot);
+    cells.extend(LwwMap::new(entity).remove(dot));
+    cells
+}
+
+/// Returns true if a writer may have this name: 1 to [`MAX_WRITER_BYTES`] bytes without control characters.
+#[must_use]
+pub fn is_writer(name: &str) -> bool {
+    (1..=MAX_WRITER_BYTES).contains(&name.len()) && !name.chars().any(char::is_control)
+}
+
+/// Returns the external count of `writer`, if it has sent one.
+#[must_use]
+pub fn tally(entity: &Entity, writer: &str) -> Option<Tally> {
+    PnCounter::new(entity).tally(writer).map(to_tally)
+}
+
+/// Returns all external counts of a counter, in the order of their writers.
+#[must_use]
+pub fn tallies(entity: &Entity) -> Vec<Tally> {
+    PnCounter::new(entity).tallies().map(to_tally).collect()
+}
+
+/// Returns the cells that raise the external count of `writer` to `value`, and the new count. Returns no cells if
+/// the stored count is already as high, because the request is late or repeated.
+pub fn raise_tally(
+    entity: &Entity,
+    writer: &str,
+    value: u64,
+    dot: Dot,
+) -> Result<(Vec<FieldCell>, Tally), CounterError> {
+    let counter = PnCounter::new(entity);
+    let cell = counter.raise_tally(writer, value, dot)?;
+    let held = counter.tally(writer).unwrap_or(TallyCount {
+        writer,
+        count: 0,
+        baseline: 0,
+    });
+    let after = TallyCount {
+        count: held.count.max(value),
+        ..held
+    };
+    Ok((cell.into_iter().collect(), to_tally(after)))
+}
+
+fn to_tally(tally: TallyCount<'_>) -> Tally {
+    Tally {
+        writer: tally.writer.to_owned(),
+        value: tally.count,
+        counted: tally.counted(),
     }
 }
 

@@ -15,12 +15,14 @@ use super::{
     Bearer, Collection, CollectionRules, EntityId, GrantId, MAX_KEY_BYTES, Spread,
     register::Register,
 };
+use crate::PartitionId;
 
 /// The greatest length of the name of a grant, in characters.
 pub const MAX_GRANT_NAME_CHARS: usize = 128;
 
 /// The rules of the collection of access tokens.
-pub(super) const RULES: CollectionRules = CollectionRules::of_system("tokens", 254);
+pub(super) const RULES: CollectionRules =
+    CollectionRules::of_system("tokens", PartitionId::of_tokens());
 
 const GRANT: Register = Register {
     name: "grant",

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Timestamp};
 
 use super::{
-    CollectionRules, expiry_index,
+    CollectionRules, Hooks, expiry_index,
     number::{added, read_number},
 };
 
@@ -18,10 +18,12 @@ pub use super::number::AddError;
 pub use offline::kv_json;
 
 /// The rules of the collection. The index has the values that expire.
-pub(super) const RULES: CollectionRules = CollectionRules {
+pub(super) const RULES: CollectionRules = CollectionRules::of_users("kv");
+
+pub(super) const HOOKS: Hooks = Hooks {
     index: Some(expiry_index::rules::<{ super::Collection::Kv as u8 }>()),
     offline: offline::read_operation,
-    ..CollectionRules::of_users("kv")
+    ..Hooks::NONE
 };
 
 /// The greatest length of a value, in bytes.
@@ -38,7 +40,6 @@ const FIELD: &str = "";
 
 /// The reason why a value is refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidValue {
     /// The value has more than [`MAX_VALUE_BYTES`].
     #[error("the value must have at most {MAX_VALUE_BYTES} bytes")]
@@ -180,7 +181,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::model::merged;
+    use crate::merged;
 
     proptest! {
         #[test]

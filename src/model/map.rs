@@ -14,7 +14,7 @@ use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, OrMapWrite, Timestamp};
 use serde_json::{Map as Object, Value, json};
 
 use super::{
-    CollectionRules, expiry_index, merged,
+    CollectionRules, Hooks, expiry_index, merged,
     number::{AddError, added, read_number},
 };
 
@@ -22,9 +22,13 @@ use super::{
 pub(super) const RULES: CollectionRules = CollectionRules {
     has_fields: true,
     keeps_conflicts: true,
+    ..CollectionRules::of_users("maps")
+};
+
+pub(super) const HOOKS: Hooks = Hooks {
     index: Some(expiry_index::rules::<{ super::Collection::Maps as u8 }>()),
     offline: offline::read_operation,
-    ..CollectionRules::of_users("maps")
+    ..Hooks::NONE
 };
 
 /// The greatest length of the name of a field, in bytes.

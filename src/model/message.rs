@@ -6,7 +6,7 @@ use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{MessageId, Topic, instant::rfc3339, register::Register};
-pub use crate::api::Message;
+pub use grapevine_api::Message;
 
 /// The greatest length of an author's name, in bytes.
 pub const MAX_AUTHOR_BYTES: usize = 256;
@@ -24,7 +24,6 @@ const REQUEST: Register = Register {
 
 /// The reason why a message is refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidMessage {
     /// The author is empty, has more than [`MAX_AUTHOR_BYTES`], or has control characters.
     #[error("author must have 1 to {MAX_AUTHOR_BYTES} bytes and no control characters")]

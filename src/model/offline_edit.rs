@@ -21,9 +21,9 @@ use grapevine_crdt::{
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-pub use crate::api::Later;
+use super::{Collection, EntityId, EntityVersion, Frontier, Region, Schema, read_instant};
 
-use super::{Collection, EntityId, EntityVersion, Frontier, Region, read_instant};
+pub use grapevine_api::Later;
 
 /// The prefix of the name of a trace. The id of the edit follows.
 const TRACE_PREFIX: &str = "edit/";
@@ -52,7 +52,7 @@ pub struct ReadOperation {
 
 impl ReadOperation {
     /// An operation on the entity with this key. `members` are those of the JSON that belong to it.
-    pub(crate) fn new(
+    pub fn new(
         operation: impl OfflineOperation + 'static,
         key: impl Into<String>,
         members: &'static [&'static str],
@@ -138,7 +138,8 @@ pub struct Meeting<'a> {
 
 impl Fate {
     /// The result of a removal whose client does not say what it had read.
-    pub(crate) fn without_version() -> Self {
+    #[must_use]
+    pub fn without_version() -> Self {
         Self::Rejected("version is missing: send the version that was read".to_owned())
     }
 }
@@ -244,7 +245,7 @@ impl OfflineEdit {
     }
 
     /// Reads an edit from JSON. The error says what is wrong with it.
-    pub fn from_json(json: &Value) -> Result<Self, String> {
+    pub fn from_json(json: &Value, schema: &Schema) -> Result<Self, String> {
         let object = json.as_object().ok_or("an edit must be a JSON object")?;
         let id = text(object, "id")?;
         let id = Uuid::try_parse(id).map_err(|_| "id must be a UUID")?;
@@ -253,7 +254,7 @@ impl OfflineEdit {
         let (name, op) = (text(object, "collection")?, text(object, "op")?);
         let read = match Collection::of_users(name) {
             Some(collection) => {
-                let read = (collection.rules().offline)(op, object, id)?;
+                let read = (schema.hooks(collection).offline)(op, object, id)?;
                 read.map(|read| (collection, read))
             }
             None => None,
@@ -282,13 +283,14 @@ impl OfflineEdit {
     }
 
     /// Returns the name of the field that records that the edit was applied.
-    pub(crate) fn trace(&self) -> String {
+    #[must_use]
+    pub fn trace(&self) -> String {
         format!("{TRACE_PREFIX}{}", self.id.simple())
     }
 }
 
 /// Applies an edit that leaves a trace. Writes nothing if the trace exists already.
-pub(crate) fn traced(
+pub fn traced(
     outside: &OutsideEdit<'_>,
     trace: FieldKey,
     dot: Dot,
@@ -321,7 +323,7 @@ pub(crate) fn traced(
 /// Writes all fields of a hidden entity again, in addition to the `cells` of an edit that brings it back.
 /// This replica knows of the deletion, so others may have garbage-collected the hidden fields. The entity
 /// must look the same on every node, whether the node still has them or not.
-pub(crate) fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
+pub fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
     for (key, field) in entity.fields() {
         if key.attribute().is_none() || field.cells().all(|cell| cell.value == CellValue::Tombstone)
         {
@@ -348,7 +350,7 @@ pub(crate) fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) 
 
 /// Deletes a visible entity as the write `dot`, and returns the cells and the result. If there are edits
 /// that the client had not seen, the entity stays visible.
-pub(crate) fn remove(
+pub fn remove(
     outside: &OutsideEdit<'_>,
     dot: Dot,
     later: &dyn Fn(&str, &Cell) -> Later,
@@ -374,7 +376,7 @@ pub(crate) fn remove(
 }
 
 /// Returns a text of the JSON of an edit.
-pub(crate) fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Result<&'a str, String> {
+pub fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Result<&'a str, String> {
     let value = object.get(name).and_then(Value::as_str);
     value.ok_or_else(|| format!("{name} must be a string"))
 }

@@ -115,7 +115,7 @@ pub fn root_term(partition: PartitionId, summary: PartitionSummary) -> u128 {
 
 /// Returns the first 16 bytes of the BLAKE3 hash as a number.
 #[must_use]
-pub(crate) fn short_hash(bytes: &[u8]) -> u128 {
+pub fn short_hash(bytes: &[u8]) -> u128 {
     let hash = blake3::hash(bytes);
     let (head, _) = hash
         .as_bytes()

@@ -25,12 +25,14 @@ impl Region {
         self.0.as_ref()
     }
 
-    pub(crate) const fn id(self) -> country::Id {
+    /// Returns the id that the library for phone numbers uses.
+    #[must_use]
+    pub const fn id(self) -> country::Id {
         self.0
     }
 
     /// Returns the rules for its phone numbers.
-    pub(crate) fn metadata(self) -> Option<&'static Metadata> {
+    pub fn metadata(self) -> Option<&'static Metadata> {
         DATABASE.by_id(self.code())
     }
 }

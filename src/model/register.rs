@@ -3,9 +3,8 @@
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, Timestamp, Value,
 };
+use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
-
-use crate::codec;
 
 /// A register with values of one type. They are stored after a format byte.
 pub(super) struct Register {

@@ -1,10 +1,10 @@
 //! The data that replicas exchange and that the write-ahead log stores: cells of entities, and claims about
 //! the version vector that become true once the cells are stored.
 
-pub(in crate::model) mod compact_vector;
-pub(in crate::model) mod frontier;
-pub(in crate::model) mod pages;
-pub(in crate::model) mod rejoin;
+pub(crate) mod compact_vector;
+pub(crate) mod frontier;
+pub(crate) mod pages;
+pub(crate) mod rejoin;
 
 use core::fmt;
 
@@ -301,7 +301,7 @@ mod tests {
     use grapevine_crdt::{Dot, Value};
 
     use super::*;
-    use crate::model::{Collection, register_cell};
+    use crate::{Collection, register_cell};
 
     #[test]
     fn a_peer_cannot_make_a_counter_forget_future_requests() {

@@ -13,7 +13,7 @@ mod offline;
 use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp};
 use serde_json::{Value, json};
 
-use super::{Collection, CollectionRules, EntityId, MAX_KEY_BYTES, Spread, map::FieldValue};
+use super::{Collection, CollectionRules, EntityId, Hooks, MAX_KEY_BYTES, Spread, map::FieldValue};
 
 /// The character between the key of a set and the member.
 const SEPARATOR: char = '\0';
@@ -25,8 +25,12 @@ pub(super) const RULES: CollectionRules = CollectionRules {
         are_counted: true,
     },
     keeps_conflicts: true,
-    offline: offline::read_operation,
     ..CollectionRules::of_users("sets")
+};
+
+pub(super) const HOOKS: Hooks = Hooks {
+    offline: offline::read_operation,
+    ..Hooks::NONE
 };
 
 /// The greatest length of the key of a set, in bytes.
@@ -57,13 +61,13 @@ pub enum InvalidSet {
 /// The key of a set.
 ///
 /// ```
-/// use grapevine::model::set::SetKey;
+/// use grapevine_model::set::SetKey;
 ///
 /// let online = SetKey::new("users/online")?;
 /// let (ada, bytes) = (online.member_id(b"ada"), online.member_id(&[0xff]));
 /// assert_eq!(ada.partition(), bytes.partition());
 /// assert_eq!(ada.key(), "users/online\0=ada");
-/// # Ok::<(), grapevine::model::set::InvalidSet>(())
+/// # Ok::<(), grapevine_model::set::InvalidSet>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SetKey(String);

@@ -5,6 +5,7 @@
 //! idempotency key. Message ids begin with the hexadecimal digits of their time, so the keys have the order
 //! of the messages. `!` sorts before them and `~` after them.
 
+use grapevine_api::TopicSettings;
 use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +13,6 @@ use super::{
     Collection, CollectionRules, Deletions, EntityId, GROUP_SEPARATOR, MessageId, Spread,
     register::Register,
 };
-use crate::api::TopicSettings;
 
 /// The rules of the collection. Clients are told of messages only when they come, so a deletion need not be
 /// remembered.
@@ -45,12 +45,12 @@ pub struct InvalidTopic;
 /// The name of a topic: 1 to [`MAX_TOPIC_BYTES`] bytes without `/` and control characters.
 ///
 /// ```
-/// use grapevine::model::Topic;
+/// use grapevine_model::Topic;
 ///
 /// let topic = Topic::new("news")?;
 /// assert_eq!(topic.settings_id().partition(), topic.request_id(&[0; 16]).partition());
 /// assert!(Topic::new("a/b").is_err());
-/// # Ok::<(), grapevine::model::InvalidTopic>(())
+/// # Ok::<(), grapevine_model::InvalidTopic>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Topic(String);

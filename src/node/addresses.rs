@@ -5,10 +5,10 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+use grapevine_config::NodeConfig;
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
 use super::NodeError;
-use crate::config::NodeConfig;
 
 /// How many ports are tried to find one that is free for both TCP and UDP.
 const MAX_PORT_ATTEMPTS: usize = 32;
@@ -25,29 +25,58 @@ const ELSEWHERE_V6: SocketAddr = SocketAddr::new(
     9,
 );
 
-/// All sockets and addresses of a node.
+/// The sockets and addresses for other nodes.
 #[derive(Debug)]
-pub(super) struct Addresses {
-    /// The HTTP listener.
-    pub(super) http: TcpListener,
-    /// The listener for Redis clients, if the node serves them.
-    pub(super) redis: Option<TcpListener>,
+pub(super) struct PeerAddresses {
     /// The sync listener.
     pub(super) peer: TcpListener,
     /// The gossip socket, on the same port as `peer`.
     pub(super) gossip: UdpSocket,
-    /// The address on which HTTP listens.
-    pub(super) http_addr: SocketAddr,
-    /// The address on which the node listens for Redis clients.
-    pub(super) redis_addr: Option<SocketAddr>,
     /// The address on which sync and gossip listen.
     pub(super) peer_addr: SocketAddr,
-    /// The address at which other nodes reach HTTP.
-    pub(super) http_advertised: SocketAddr,
     /// The address at which other nodes reach sync and gossip.
     pub(super) peer_advertised: SocketAddr,
 }
 
+impl PeerAddresses {
+    pub(super) async fn bind(config: &NodeConfig) -> Result<Self, NodeError> {
+        let (peer, gossip) = bind_peer(config.peer)
+            .await
+            .map_err(|source| failed("peer", config.peer, source))?;
+        let peer_addr = peer
+            .local_addr()
+            .map_err(|source| failed("peer", config.peer, source))?;
+        let peer_advertised = match config.advertise_peer {
+            Some(wanted) => with_port(wanted, peer_addr),
+            None => advertised(peer_addr, &config.seeds).await?,
+        };
+        Ok(Self {
+            peer,
+            gossip,
+            peer_addr,
+            peer_advertised,
+        })
+    }
+}
+
+/// All sockets and addresses of a node.
+#[derive(Debug)]
+#[cfg(feature = "servers")]
+pub(super) struct Addresses {
+    pub(super) peers: PeerAddresses,
+    /// The HTTP listener.
+    pub(super) http: TcpListener,
+    /// The listener for Redis clients, if the node serves them.
+    pub(super) redis: Option<TcpListener>,
+    /// The address on which HTTP listens.
+    pub(super) http_addr: SocketAddr,
+    /// The address on which the node listens for Redis clients.
+    pub(super) redis_addr: Option<SocketAddr>,
+    /// The address at which other nodes reach HTTP.
+    pub(super) http_advertised: SocketAddr,
+}
+
+#[cfg(feature = "servers")]
 impl Addresses {
     /// Binds the addresses of `config`.
     pub(super) async fn bind(config: &NodeConfig) -> Result<Self, NodeError> {
@@ -57,26 +86,19 @@ impl Addresses {
             Ok::<_, NodeError>((listener, wanted))
         });
         let redis = redis.transpose()?;
-        let (peer, gossip) = bind_peer(config.peer)
-            .await
-            .map_err(|source| failed("peer", config.peer, source))?;
+        let peers = PeerAddresses::bind(config).await?;
         let local = |listener: &TcpListener, what, wanted| {
             let address = listener.local_addr();
             address.map_err(|source| failed(what, wanted, source))
         };
         let http_addr = local(&http, "http", config.http)?;
-        let peer_addr = local(&peer, "peer", config.peer)?;
         let redis_addr = redis
             .as_ref()
             .map(|(bound, wanted)| local(bound, "redis", *wanted));
-        let peer_advertised = match config.advertise_peer {
-            Some(wanted) => with_port(wanted, peer_addr),
-            None => advertised(peer_addr, &config.seeds).await?,
-        };
         let http_advertised = match config.advertise_http {
             Some(wanted) => with_port(wanted, http_addr),
             None if http_addr.ip().is_unspecified() => {
-                SocketAddr::new(peer_advertised.ip(), http_addr.port())
+                SocketAddr::new(peers.peer_advertised.ip(), http_addr.port())
             }
             None => http_addr,
         };
@@ -84,12 +106,9 @@ impl Addresses {
             http,
             redis_addr: redis_addr.transpose()?,
             redis: redis.map(|(listener, _)| listener),
-            peer,
-            gossip,
+            peers,
             http_addr,
-            peer_addr,
             http_advertised,
-            peer_advertised,
         })
     }
 }
@@ -176,6 +195,7 @@ async fn source_towards(bound: SocketAddr, target: SocketAddr) -> io::Result<IpA
     Ok(socket.local_addr()?.ip())
 }
 
+#[cfg(feature = "servers")]
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -192,10 +212,14 @@ mod tests {
     async fn tcp_and_udp_get_the_same_free_port() {
         let bound = Addresses::bind(&config(free(), free())).await;
         let bound = bound.expect("there are free ports");
-        let udp = bound.gossip.local_addr().expect("the socket is bound");
-        assert_eq!(udp, bound.peer_addr);
+        let udp = bound
+            .peers
+            .gossip
+            .local_addr()
+            .expect("the socket is bound");
+        assert_eq!(udp, bound.peers.peer_addr);
         assert_ne!(udp.port(), 0);
-        assert_eq!(bound.peer_advertised, bound.peer_addr);
+        assert_eq!(bound.peers.peer_advertised, bound.peers.peer_addr);
     }
 
     #[tokio::test]
@@ -205,7 +229,7 @@ mod tests {
         let count = 600.min(allowed.unwrap_or(usize::MAX));
         let bound = Addresses::bind(&config(free(), free())).await;
         let bound = bound.expect("there are free ports");
-        for address in [bound.http_addr, bound.peer_addr] {
+        for address in [bound.http_addr, bound.peers.peer_addr] {
             // The connections are never accepted, only queued. Without space in the queue, the system would
             // retry only after a second.
             let soon = std::time::Duration::from_millis(900);
@@ -258,7 +282,7 @@ mod tests {
         let bound = Addresses::bind(&config)
             .await
             .expect("there are free ports");
-        assert_eq!(Some(bound.peer_advertised), config.advertise_peer);
+        assert_eq!(Some(bound.peers.peer_advertised), config.advertise_peer);
         let http = SocketAddr::from(([192, 0, 2, 8], bound.http_addr.port()));
         assert_eq!(bound.http_advertised, http);
         config.advertise_http = None;

@@ -7,6 +7,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use grapevine_cluster::driver::{Driver, PeerReport};
+use grapevine_store::Store;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -14,10 +16,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::membership::Known;
-use crate::{
-    store::Store,
-    sync::driver::{Driver, PeerReport},
-};
 
 /// How often this is checked.
 const LOOK_PERIOD: Duration = Duration::from_millis(100);

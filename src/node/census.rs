@@ -12,14 +12,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use grapevine_model::{Collection, EntityId, PartitionId};
+use grapevine_store::{CensusPage, Held, Store, StoreError, Table, count_held, indexed};
+use grapevine_util::clock::WallClock;
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::rounds::Rounds;
-use crate::{
-    clock::WallClock,
-    model::{Collection, EntityId, PartitionId},
-    store::{CensusPage, Held, Store, StoreError, Table, count_held, indexed},
-};
 
 /// The pause before each round but the first.
 const ROUND_PERIOD: Duration = Duration::from_secs(20);

@@ -8,18 +8,15 @@ use std::{
     time::Duration,
 };
 
+use grapevine_cluster::{ClusterView, driver::Driver};
+use grapevine_config::NodeConfig;
+use grapevine_model::Keeping;
+use grapevine_service::{Checkpoints, Remembering};
+use grapevine_store::{Store, StoreError};
+use grapevine_util::clock::WallClock;
 use tokio::time::{sleep, timeout};
 
 use super::rounds::{Rounds, alive, is_chosen};
-use crate::{
-    clock::WallClock,
-    cluster::ClusterView,
-    config::NodeConfig,
-    model::Keeping,
-    service::{Checkpoints, Remembering},
-    store::{Store, StoreError},
-    sync::driver::Driver,
-};
 
 /// The least time between two checkpoints.
 const LEAST_REST: Duration = Duration::from_millis(100);

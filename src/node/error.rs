@@ -2,10 +2,10 @@
 
 use std::{io, net::SocketAddr, path::PathBuf};
 
-use crate::{
-    cluster::MemberListError, config::ConfigError, lease::LeaseFileError, server::TlsError,
-    store::StoreError,
-};
+use grapevine_cluster::MemberListError;
+use grapevine_config::ConfigError;
+use grapevine_lease::LeaseFileError;
+use grapevine_store::StoreError;
 
 /// The reason why a node did not start. Everything that it had opened is closed again.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +49,8 @@ pub enum NodeError {
     DataInUse(PathBuf),
     /// The certificate and key of the settings cannot be used.
     #[error("{0}")]
-    Tls(#[from] TlsError),
+    #[cfg(feature = "servers")]
+    Tls(#[from] grapevine_server::TlsError),
     /// There are access tokens, but any node may join without a secret.
     #[error(
         "this store has access tokens, but the node has no cluster secret: any process on this machine could join the cluster and read everything; \

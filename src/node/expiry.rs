@@ -18,18 +18,16 @@ use std::{
     time::Duration,
 };
 
+use grapevine_cluster::ClusterView;
+use grapevine_config::NodeConfig;
 use grapevine_crdt::{Dot, FieldCell, OrMap, VersionVector};
+use grapevine_model::{ExpiryRow, PartitionId};
+use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError};
+use grapevine_telemetry::metrics::{Exposition, real};
+use grapevine_util::clock::WallClock;
 use tokio::sync::{Mutex, watch};
 
 use super::rounds::{Rounds, alive, blocking, is_chosen};
-use crate::{
-    clock::WallClock,
-    cluster::ClusterView,
-    config::NodeConfig,
-    metrics::{Exposition, real},
-    model::{ExpiryRow, PartitionId},
-    store::{Edit, Rows as _, Store, StoreError, Table, WriteError},
-};
 
 /// The pause between two rounds. Data needs two of them: for its barrier, and for its removal.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(30);

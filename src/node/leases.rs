@@ -2,20 +2,17 @@
 
 use std::sync::Arc;
 
-use tokio::sync::mpsc;
-
-use crate::{
-    clock::WallClock,
-    cluster::MemberList,
-    config::NodeConfig,
-    lease::{Dialer, LeaseFileError, LeaseOptions, Leasing},
-    store::Store,
-    sync::{
-        PeerInfo,
-        driver::{Driver, LocalPeer},
-        transport::Link,
-    },
+use grapevine_cluster::{
+    MemberList,
+    driver::{Driver, LocalPeer},
+    transport::Link,
 };
+use grapevine_config::NodeConfig;
+use grapevine_lease::{Dialer, LeaseFileError, LeaseOptions, Leasing};
+use grapevine_store::Store;
+use grapevine_sync::PeerInfo;
+use grapevine_util::clock::WallClock;
+use tokio::sync::mpsc;
 
 /// The name of the lease file in the data directory.
 const FILE: &str = "lease.redb";

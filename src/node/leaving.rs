@@ -12,12 +12,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::time::sleep;
-
-use crate::{
-    cluster::{ClusterView, Gossip, LeaveError, MemberList, MemberStatus},
-    sync::driver::Driver,
+use grapevine_cluster::{
+    ClusterView, Gossip, LeaveError, MemberList, MemberStatus, driver::Driver,
 };
+use tokio::time::sleep;
 
 /// How often the peers are asked again during the wait.
 const ASK_PERIOD: Duration = Duration::from_millis(50);

@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{census::LastCount, view::View};
-use crate::{
-    cluster::{ClusterView as _, GossipTotals, Health, MemberStatus},
-    metrics::{Exposition, Labels, real},
-    store::Store,
-    sync::{driver::DriverTotals, transport::TrafficTotals},
+use grapevine_cluster::{
+    ClusterView as _, GossipTotals, Health, MemberStatus, driver::DriverTotals,
+    transport::TrafficTotals,
 };
+use grapevine_store::Store;
+use grapevine_telemetry::metrics::{Exposition, Labels, real};
+
+use super::{census::LastCount, view::View};
 
 /// The most peers that are listed by name.
 const MAX_NAMED_PEERS: usize = 256;
@@ -26,7 +27,7 @@ pub(super) async fn measure(view: &View, out: &mut Exposition) {
     of_members(view, out).await;
     of_gossip(view.gossip.totals(), out);
     if let Some(redis) = &view.redis {
-        redis.measure(out);
+        redis(out);
     }
     of_health(&view.health().await, out);
     let refused = view.refused();

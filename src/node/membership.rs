@@ -8,7 +8,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use grapevine_cluster::{
+    Eviction, Gossip, GossipPeer, Listed, MAX_EVICTIONS, Member, MemberList, MemberListError,
+    driver::{Driver, MemberListRead},
+};
 use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_model::{PartitionId, Root};
+use grapevine_store::{Store, StoreError};
+use grapevine_sync::engine::{Evicted, Evicting};
+use grapevine_util::warnings::Warnings;
 use tokio::{
     sync::watch,
     task::spawn_blocking,
@@ -17,18 +25,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{absence::Absence, leaving::Leaving};
-use crate::{
-    cluster::{
-        Eviction, Gossip, GossipPeer, Listed, MAX_EVICTIONS, Member, MemberList, MemberListError,
-    },
-    model::{PartitionId, Root},
-    store::{Store, StoreError},
-    sync::{
-        driver::{Driver, MemberListRead},
-        engine::{Evicted, Evicting},
-    },
-    warnings::Warnings,
-};
 
 /// The least time between two reads of the member list. It is read when the root digest has changed.
 const MEMBER_LIST_READ_PERIOD: Duration = Duration::from_millis(500);

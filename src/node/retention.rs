@@ -11,19 +11,17 @@ use std::{
     time::Duration,
 };
 
+use grapevine_cluster::ClusterView;
 use grapevine_crdt::{LwwMap, ReplicaId, Timestamp};
+use grapevine_model::{
+    Collection, EntityId, MessageId, PartitionId, PostedUnder, Retention, Topic, TopicEntity,
+    read_topic_key,
+};
+use grapevine_store::{HeldRow, Range, Snapshot, Store, StoreError, list_groups, list_within};
+use grapevine_util::clock::WallClock;
 use tokio::task::JoinSet;
 
 use super::rounds::{Rounds, alive, blocking, is_chosen, write};
-use crate::{
-    clock::WallClock,
-    cluster::ClusterView,
-    model::{
-        Collection, EntityId, MessageId, PartitionId, PostedUnder, Retention, Topic, TopicEntity,
-        read_topic_key,
-    },
-    store::{HeldRow, Range, Snapshot, Store, StoreError, list_groups, list_within},
-};
 
 /// The pause before each check of the topics.
 const RETENTION_PERIOD: Duration = Duration::from_secs(5);
@@ -234,10 +232,13 @@ pub(super) async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreE
 mod tests {
     use std::convert::Infallible;
 
+    use grapevine_contacts::SCHEMA;
+    use grapevine_model::MessageDraft;
+    use grapevine_store::StoreOptions;
+    use grapevine_util::clock::SystemClock;
+
     use super::*;
-    use crate::{
-        clock::SystemClock, model::MessageDraft, node::rounds::tests::Alive, store::StoreOptions,
-    };
+    use crate::rounds::tests::Alive;
 
     async fn post(store: &Store, topic: &Topic, ms: u64, request: Option<[u8; 16]>) {
         let id = MessageId::new(Timestamp::from_unix_ms(ms), 0);
@@ -284,7 +285,7 @@ mod tests {
     #[tokio::test]
     async fn topics_are_kept_within_their_limits() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path());
+        let options = StoreOptions::new(directory.path(), SCHEMA);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let now = SystemClock.unix_ms();
         let [by_count, by_age] =

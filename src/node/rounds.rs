@@ -2,15 +2,12 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use grapevine_cluster::ClusterView;
 use grapevine_crdt::{FieldCell, ReplicaId};
+use grapevine_model::{EntityId, short_hash};
+use grapevine_store::{Edit, Store, StoreError, WriteError};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::CancellationToken;
-
-use crate::{
-    cluster::ClusterView,
-    model::{EntityId, short_hash},
-    store::{Edit, Store, StoreError, WriteError},
-};
 
 /// A task that runs again and again, with a pause before each round.
 pub(super) trait Rounds: Send + Sync + 'static {
@@ -107,11 +104,10 @@ pub(super) fn is_chosen(ours: ReplicaId, alive: &[ReplicaId], key: &str) -> bool
 pub(super) mod tests {
     use std::sync::Mutex;
 
+    use grapevine_cluster::{ForgetError, Health, MemberStatus, NodeStatus};
+    use grapevine_model::Root;
+
     use super::*;
-    use crate::{
-        cluster::{ForgetError, Health, MemberStatus, NodeStatus},
-        model::Root,
-    };
 
     #[test]
     fn exactly_one_live_member_is_chosen_for_each_contact() {
@@ -130,10 +126,10 @@ pub(super) mod tests {
 
     /// A cluster with the given live members.
     #[derive(Default)]
-    pub(in crate::node) struct Alive(Mutex<Vec<ReplicaId>>);
+    pub(crate) struct Alive(Mutex<Vec<ReplicaId>>);
 
     impl Alive {
-        pub(in crate::node) fn set(&self, alive: Vec<ReplicaId>) {
+        pub(crate) fn set(&self, alive: Vec<ReplicaId>) {
             *self.0.lock().expect("no holder of the lock panics") = alive;
         }
     }

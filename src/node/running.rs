@@ -7,7 +7,23 @@ use std::{
     time::{Duration, Instant},
 };
 
+use grapevine_cluster::{
+    ClusterView, Gossip, GossipConfig, GossipTotals, Member, MemberList,
+    driver::{Driver, DriverConfig, DriverTotals, LocalPeer},
+    transport::{TcpConnector, TcpTransport},
+};
+use grapevine_config::NodeConfig;
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::ReplicaId;
+use grapevine_lease::Leasing;
+use grapevine_secret::Keyring;
+use grapevine_service::{Checkpoints, Service, ServiceOptions, access::Grants};
+use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
+use grapevine_sync::engine::EngineConfig;
+use grapevine_util::{
+    clock::{SystemClock, WallClock},
+    warnings::Warnings,
+};
 use tokio::{
     sync::watch,
     task::{JoinHandle, spawn_blocking},
@@ -17,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     NodeError,
     absence::Absence,
-    addresses::Addresses,
+    addresses::PeerAddresses,
     catching_up::CatchUp,
     census::{Census, LastCount},
     checkpoints::CheckpointLoop,
@@ -28,42 +44,21 @@ use super::{
     retention::TopicRetention,
     rounds::BackgroundLoop,
     secret_file::SecretFile,
-    servers::{self, Servers},
     tcp_fallback::tcp_fallback,
     trimming::Trimming,
-    view::View,
-};
-use crate::{
-    access::Grants,
-    clock::{SystemClock, WallClock},
-    cluster::{ClusterView, Gossip, GossipConfig, GossipTotals, Member, MemberList},
-    config::NodeConfig,
-    lease::Leasing,
-    redis::{Meter, command_names},
-    secret::Keyring,
-    server::Tls,
-    service::Checkpoints,
-    store::{HistoryLimits, Store, StoreError, StoreOptions},
-    sync::{
-        driver::{Driver, DriverConfig, DriverTotals, LocalPeer},
-        engine::EngineConfig,
-        transport::{TcpConnector, TcpTransport},
-    },
-    warnings::Warnings,
+    view::{ExportMetrics, View},
 };
 
-/// A running node. Stop it with [`Self::shutdown`].
-pub struct Node {
+/// The parts that every running node has, whether it serves clients or is embedded.
+pub struct NodeCore {
     name: String,
-    http_addr: SocketAddr,
-    redis_addr: Option<SocketAddr>,
     peer_addr: SocketAddr,
     store: Store,
     driver: Driver,
     gossip: Arc<Gossip>,
     cluster: Arc<dyn ClusterView>,
     leasing: Leasing,
-    servers: Servers,
+    pub(super) service: Arc<Service>,
     membership_stopping: CancellationToken,
     membership: JoinHandle<()>,
     /// Reads the file of cluster secrets again when it changes.
@@ -74,60 +69,36 @@ pub struct Node {
     loops: [BackgroundLoop; 5],
 }
 
-impl Node {
-    /// Starts a node: binds its addresses, opens its store and serves requests. Waits for no other node.
-    pub async fn start(config: NodeConfig) -> Result<Self, NodeError> {
-        Self::start_with_clock(config, Arc::new(SystemClock)).await
-    }
-
-    /// The same as [`Self::start`], with `clock` as the wall clock.
-    pub async fn start_with_clock(
-        config: NodeConfig,
+impl NodeCore {
+    /// Opens the store and starts everything above it. `http` is the advertised address, or empty.
+    pub(super) async fn start(
+        config: &NodeConfig,
+        addresses: PeerAddresses,
+        http: String,
+        redis: Option<ExportMetrics>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        config.validate()?;
-        let tls = servers::tls(&config)?;
-        let addresses = Addresses::bind(&config).await?;
-        let store = open_store(&config, Arc::clone(&clock)).await?;
-        let started = match check_guarded(&config, &store) {
-            Ok(()) => Self::run(config, addresses, tls, store.clone(), clock).await,
+        let store = open_store(config, Arc::clone(&clock)).await?;
+        let local = LocalPeer {
+            cluster: config.cluster.clone(),
+            name: config.name.clone(),
+            http,
+            peer: addresses.peer_advertised.to_string(),
+        };
+        let started = match check_guarded(config, &store) {
+            Ok(()) => Self::run(config, addresses, local, redis, store.clone(), clock).await,
             Err(error) => Err(error),
         };
-        match started {
-            Ok(node) => {
-                tracing::info!(
-                    name = node.name,
-                    http = %node.http_addr,
-                    redis = node.redis_addr.map(display),
-                    peer = %node.peer_addr,
-                    replica = node.store.replica().map(display),
-                    "the node is running"
-                );
-                Ok(node)
-            }
-            Err(error) => {
-                store.close().await;
-                Err(error)
-            }
+        if started.is_err() {
+            store.close().await;
         }
+        started
     }
 
     /// The name of the node.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
-    }
-
-    /// The address on which it serves HTTP.
-    #[must_use]
-    pub const fn http_addr(&self) -> SocketAddr {
-        self.http_addr
-    }
-
-    /// The address on which it serves Redis clients, if it does.
-    #[must_use]
-    pub const fn redis_addr(&self) -> Option<SocketAddr> {
-        self.redis_addr
     }
 
     /// The address on which it listens for peers.
@@ -166,10 +137,10 @@ impl Node {
         self.gossip.totals()
     }
 
-    /// Stops the node: the servers finish the accepted requests, sync sends the committed writes, and the store
+    /// Stops the node: listeners end, sync sends the committed writes, and the store
     /// closes its files.
-    pub async fn shutdown(self) {
-        self.servers.stop().await;
+    pub(super) async fn shutdown(self) {
+        self.service.close();
         self.membership_stopping.cancel();
         let _panicked = self.membership.await;
         let _panicked = self.secrets.await;
@@ -188,13 +159,13 @@ impl Node {
 
     /// Starts everything above the store.
     async fn run(
-        config: NodeConfig,
-        addresses: Addresses,
-        tls: Option<Arc<Tls>>,
+        config: &NodeConfig,
+        addresses: PeerAddresses,
+        local: LocalPeer,
+        redis: Option<ExportMetrics>,
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        let local = local_peer(&config, &addresses);
         let listener = TcpTransport::new(addresses.peer).map_err(|source| NodeError::Listen {
             what: "peer",
             address: addresses.peer_addr,
@@ -205,23 +176,23 @@ impl Node {
         let replica = enter(&member_list, &member).await?;
         let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
         let driver = Driver::start(
-            driver_config(&config, local.clone(), keyring.clone()),
+            driver_config(config, local.clone(), keyring.clone()),
             store.clone(),
             clock.clone(),
             listener,
             TcpConnector,
         );
-        let leasing = leases::start(&config, &local, &store, &driver, &clock).await?;
+        let leasing = leases::start(config, &local, &store, &driver, &clock).await?;
         let membership_stopping = CancellationToken::new();
         let period = Duration::from_millis(config.gossip_interval_ms);
         let gossip = Arc::new(Gossip::start(
-            gossip_config(&config, &store, addresses.peer_advertised, &local),
+            gossip_config(config, &store, addresses.peer_advertised, &local),
             clock.clone(),
             addresses.gossip,
             keyring.clone(),
             tcp_fallback(&driver),
         ));
-        let secrets = SecretFile::watch(&config, keys, &membership_stopping);
+        let secrets = SecretFile::watch(config, keys, &membership_stopping);
         let (known_sender, known) = watch::channel(Arc::new(Known::default()));
         let departure = Leaving::default();
         let membership = Membership {
@@ -247,45 +218,38 @@ impl Node {
             known,
             has_seeds: !config.seeds.is_empty(),
         };
-        let redis = addresses
-            .redis
-            .map(|listener| (listener, Arc::new(Meter::new(command_names()))));
-        let redis_meter = redis.as_ref().map(|(_, meter)| Arc::clone(meter));
         let view = view(
             local,
             member_list,
             Arc::clone(&gossip),
             catch_up,
-            redis_meter,
+            redis,
             (departure, membership_stopping.clone()),
         );
         let (count, metrics) = (Arc::clone(&view.count), Arc::clone(&view.expiry));
         let cluster: Arc<dyn ClusterView> = Arc::new(view);
-        let keeping = CheckpointLoop::new(&config, &clock, &store, &cluster, &driver);
+        let keeping = CheckpointLoop::new(config, &clock, &store, &cluster, &driver);
         let checkpoints = Arc::clone(&keeping.checkpoints);
-        let expiry = Expiry::new(&config, &clock, &store, &cluster, driver.stable(), metrics);
-        let loops = start_loops(&config, &store, &cluster, &clock, count, keeping, expiry);
+        let expiry = Expiry::new(config, &clock, &store, &cluster, driver.stable(), metrics);
+        let loops = start_loops(config, &store, &cluster, &clock, count, keeping, expiry);
         let name = config.name.clone();
-        let service = servers::service(
-            &config,
-            store.clone(),
-            Arc::clone(&cluster),
-            keyring,
+        let options = ServiceOptions {
             clock,
-            (Arc::clone(&checkpoints), leasing.clone()),
-        );
-        let servers = Servers::start(config, (addresses.http, redis), service, tls);
+            checkpoints: Some(Arc::clone(&checkpoints)),
+            leasing: Some(leasing.clone()),
+            peers: Some(keyring),
+            ..ServiceOptions::from(config)
+        };
+        let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
         Ok(Self {
             name,
-            http_addr: addresses.http_addr,
-            redis_addr: addresses.redis_addr,
             peer_addr: addresses.peer_addr,
             store,
             driver,
             gossip,
             cluster,
             leasing,
-            servers,
+            service,
             membership_stopping,
             membership,
             secrets,
@@ -295,21 +259,10 @@ impl Node {
     }
 }
 
-/// Returns how this node introduces itself to its peers.
-fn local_peer(config: &NodeConfig, addresses: &Addresses) -> LocalPeer {
-    LocalPeer {
-        cluster: config.cluster.clone(),
-        name: config.name.clone(),
-        http: addresses.http_advertised.to_string(),
-        peer: addresses.peer_advertised.to_string(),
-    }
-}
-
-impl std::fmt::Debug for Node {
+impl std::fmt::Debug for NodeCore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Node")
             .field("name", &self.name)
-            .field("http_addr", &self.http_addr)
             .field("peer_addr", &self.peer_addr)
             .finish_non_exhaustive()
     }
@@ -321,7 +274,7 @@ fn view(
     member_list: MemberList,
     gossip: Arc<Gossip>,
     catch_up: CatchUp,
-    redis: Option<Arc<Meter>>,
+    redis: Option<ExportMetrics>,
     (leaving, stopping): (Leaving, CancellationToken),
 ) -> View {
     View {
@@ -401,7 +354,7 @@ fn store_options(config: &NodeConfig) -> StoreOptions {
             versions: config.contact_history_versions,
             age_ms: config.contact_history_age_s.saturating_mul(1_000),
         },
-        ..StoreOptions::new(config.data.clone())
+        ..StoreOptions::new(config.data.clone(), SCHEMA)
     }
 }
 

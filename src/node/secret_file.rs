@@ -5,16 +5,13 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use grapevine_config::NodeConfig;
+use grapevine_secret::{KeyringWriter, Secrets, warn_if_shared};
 use tokio::{
     task::{JoinHandle, spawn_blocking},
     time::{MissedTickBehavior, interval},
 };
 use tokio_util::sync::CancellationToken;
-
-use crate::{
-    config::NodeConfig,
-    secret::{KeyringWriter, Secrets, warn_if_shared},
-};
 
 /// How often the file is read. It has only a few lines, and some file systems do not report changes.
 const READ_PERIOD: Duration = Duration::from_secs(1);

@@ -1,11 +1,25 @@
-//! The servers for clients: HTTP, and Redis if the settings ask for it.
+//! A node with its servers for clients: HTTP, and Redis if the settings ask for it.
 
 use std::{
     io,
+    net::SocketAddr,
+    ops::Deref,
     sync::{Arc, LazyLock},
     thread::available_parallelism,
 };
 
+use grapevine_cluster::ClusterView;
+use grapevine_config::NodeConfig;
+use grapevine_http as http;
+use grapevine_http::{HttpLimits, HttpState};
+use grapevine_lease::Leasing;
+use grapevine_redis as redis;
+use grapevine_redis::{RedisLimits, RedisState};
+use grapevine_secret::Keyring;
+use grapevine_server::{Tls, TlsError, max_connections};
+use grapevine_service::{Checkpoints, Service, ServiceOptions};
+use grapevine_store::Store;
+use grapevine_util::clock::{SystemClock, WallClock};
 use tokio::{
     net::TcpListener,
     runtime::{Builder, Handle, Runtime},
@@ -13,21 +27,94 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    clock::WallClock,
-    cluster::ClusterView,
-    config::NodeConfig,
-    http::{self, HttpLimits, HttpState},
-    lease::Leasing,
-    redis::{self, RedisLimits, RedisState},
-    secret::Keyring,
-    server::{Tls, TlsError, max_connections},
-    service::{Checkpoints, Service, ServiceOptions},
-    store::Store,
-};
+use super::{NodeCore, NodeError, addresses::Addresses, view::ExportMetrics};
+
+/// A running node that serves clients. Stop it with [`Self::shutdown`].
+#[derive(Debug)]
+pub struct Node {
+    core: NodeCore,
+    servers: Servers,
+    http_addr: SocketAddr,
+    redis_addr: Option<SocketAddr>,
+}
+
+impl Node {
+    /// Binds the addresses, opens the store and serves requests. Waits for no other node.
+    pub async fn start(config: NodeConfig) -> Result<Self, NodeError> {
+        Self::start_with_clock(config, Arc::new(SystemClock)).await
+    }
+
+    /// The same as [`Self::start`], with `clock` as the wall clock.
+    pub async fn start_with_clock(
+        mut config: NodeConfig,
+        clock: Arc<dyn WallClock>,
+    ) -> Result<Self, NodeError> {
+        config.validate()?;
+        // A listener is never idle, so listeners must not get all connections.
+        config.max_listeners = config.max_listeners.min(max_connections() * 15 / 16);
+        let tls = tls(&config)?;
+        let Addresses {
+            peers,
+            http,
+            redis,
+            http_addr,
+            redis_addr,
+            http_advertised,
+        } = Addresses::bind(&config).await?;
+        let redis = redis.map(|it| (it, Arc::new(redis::Meter::new(redis::command_names()))));
+        let metrics = redis.as_ref().map(|(_, meter)| -> ExportMetrics {
+            let meter = Arc::clone(meter);
+            Box::new(move |out| meter.measure(out))
+        });
+        let core =
+            NodeCore::start(&config, peers, http_advertised.to_string(), metrics, clock).await?;
+        let servers = Servers::start(config, (http, redis), Arc::clone(&core.service), tls);
+        tracing::info!(
+            name = core.name(),
+            http = %http_addr,
+            redis = redis_addr.map(display),
+            peer = %core.peer_addr(),
+            replica = core.store().replica().map(display),
+            "the node is running"
+        );
+        Ok(Self {
+            core,
+            servers,
+            http_addr,
+            redis_addr,
+        })
+    }
+
+    /// The address on which it serves HTTP.
+    #[must_use]
+    pub const fn http_addr(&self) -> SocketAddr {
+        self.http_addr
+    }
+
+    /// The address on which it serves Redis clients, if it does.
+    #[must_use]
+    pub const fn redis_addr(&self) -> Option<SocketAddr> {
+        self.redis_addr
+    }
+
+    /// Stops the node: the servers finish the accepted requests, sync sends the committed writes,
+    /// and the store closes its files.
+    pub async fn shutdown(self) {
+        self.servers.stop().await;
+        self.core.shutdown().await;
+    }
+}
+
+impl Deref for Node {
+    type Target = NodeCore;
+
+    fn deref(&self) -> &NodeCore {
+        &self.core
+    }
+}
 
 /// Opens the TLS certificate, if the settings name one.
-pub(super) fn tls(config: &NodeConfig) -> Result<Option<Arc<Tls>>, TlsError> {
+fn tls(config: &NodeConfig) -> Result<Option<Arc<Tls>>, TlsError> {
     let (Some(cert), Some(key)) = (&config.tls_cert, &config.tls_key) else {
         return Ok(None);
     };
@@ -35,24 +122,24 @@ pub(super) fn tls(config: &NodeConfig) -> Result<Option<Arc<Tls>>, TlsError> {
 }
 
 /// The running servers.
-pub(super) struct Servers {
+#[derive(Debug)]
+struct Servers {
     stopping: CancellationToken,
     running: Vec<JoinHandle<()>>,
 }
 
 /// The listener for Redis clients, and the metrics of its server.
-pub(super) type RedisListener = (TcpListener, Arc<redis::Meter>);
+type RedisListener = (TcpListener, Arc<redis::Meter>);
 
 impl Servers {
     /// Starts the servers on their listeners.
-    pub(super) fn start(
+    fn start(
         config: NodeConfig,
         (http, redis): (TcpListener, Option<RedisListener>),
-        service: Service,
+        service: Arc<Service>,
         tls: Option<Arc<Tls>>,
     ) -> Self {
         let stopping = CancellationToken::new();
-        let service = Arc::new(service);
         let mut running = Vec::new();
         if let Some((listener, meter)) = redis {
             let state = RedisState {
@@ -78,7 +165,7 @@ impl Servers {
     }
 
     /// Stops the servers. They finish the requests that they have accepted.
-    pub(super) async fn stop(self) {
+    async fn stop(self) {
         self.stopping.cancel();
         for running in self.running {
             let _panicked = running.await;
@@ -102,25 +189,4 @@ fn redis_runtime() -> Handle {
             Handle::current()
         }
     }
-}
-
-/// Makes the service of a node.
-pub(super) fn service(
-    config: &NodeConfig,
-    store: Store,
-    cluster: Arc<dyn ClusterView>,
-    keyring: Keyring,
-    clock: Arc<dyn WallClock>,
-    (checkpoints, leasing): (Arc<Checkpoints>, Leasing),
-) -> Service {
-    let options = ServiceOptions {
-        clock,
-        checkpoints: Some(checkpoints),
-        leasing: Some(leasing),
-        peers: Some(keyring),
-        // A listener is never idle, so listeners must not get all connections.
-        max_listeners: config.max_listeners.min(max_connections() * 15 / 16),
-        ..ServiceOptions::from(config)
-    };
-    Service::new(store, cluster, options)
 }

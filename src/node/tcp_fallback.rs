@@ -3,11 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
-
-use crate::{
-    cluster::{Carrier, TcpFallback},
-    sync::driver::Driver,
-};
+use grapevine_cluster::{Carrier, TcpFallback, driver::Driver};
 
 struct OverLinks(Driver);
 

@@ -1,4 +1,4 @@
-//! Trims the conflicts of contacts and maps regularly. [`trim`](crate::contacts::trim) explains which ones are deleted,
+//! Trims the conflicts of contacts and maps regularly. [`trim`](grapevine_contacts::trim) explains which ones are deleted,
 //! and why two nodes cannot undo each other's work.
 //!
 //! One live member is chosen for each contact, so that not every node writes the same. If the nodes disagree
@@ -7,16 +7,14 @@
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
+use grapevine_cluster::ClusterView;
+use grapevine_contacts as contacts;
 use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, ReplicaId, Seq, Timestamp};
+use grapevine_model::{Collection, EntityId};
+use grapevine_store::{Store, StoreError};
+use grapevine_util::clock::WallClock;
 
 use super::rounds::{Rounds, alive, blocking, is_chosen, write};
-use crate::{
-    clock::WallClock,
-    cluster::ClusterView,
-    contacts,
-    model::{Collection, EntityId},
-    store::{Store, StoreError},
-};
 
 /// The pause before each search for conflicts to trim.
 const TRIM_PERIOD: Duration = Duration::from_secs(60 * 60);
@@ -125,19 +123,17 @@ impl Trimming {
 
 #[cfg(test)]
 mod tests {
+    use grapevine_contacts::{
+        ContactDraft, MAX_CONFLICTS_PER_FIELD, SCHEMA, WriteStamp, conflicts::conflicts, edits,
+    };
     use grapevine_crdt::{CausalContext, FieldCell};
+    use grapevine_model::{Claim, EntityCells, Op};
+    use grapevine_store::StoreOptions;
+    use grapevine_util::clock::SystemClock;
     use serde_json::json;
 
     use super::*;
-    use crate::{
-        clock::SystemClock,
-        contacts::{
-            ContactDraft, MAX_CONFLICTS_PER_FIELD, WriteStamp, conflicts::conflicts, edits,
-        },
-        model::{Claim, EntityCells, Op},
-        node::rounds::tests::Alive,
-        store::StoreOptions,
-    };
+    use crate::rounds::tests::Alive;
 
     fn replica(number: u8) -> ReplicaId {
         ReplicaId::from_bytes([number; 16])
@@ -190,7 +186,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_chosen_member_trims_the_conflicts() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path());
+        let options = StoreOptions::new(directory.path(), SCHEMA);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let id = torn(&store, "ada").await;
         let count = || {

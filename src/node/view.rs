@@ -6,7 +6,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use grapevine_cluster::{
+    Alarms, BlockedWhy, Blocker, ClusterView, Collection, Divergence, ForgetError, Gossip,
+    GossipPeer, Health, LeaveError, MemberList, MemberListError, MemberStatus, NodeStatus,
+    RefusedStatus,
+    driver::{Driver, LocalPeer, PeerReport, Probed},
+};
 use grapevine_crdt::ReplicaId;
+use grapevine_model::Root;
+use grapevine_store::Store;
+use grapevine_sync::engine::Blocked;
+use grapevine_telemetry::metrics::Exposition;
 use tokio::{
     sync::watch,
     time::{sleep, sleep_until},
@@ -20,24 +30,12 @@ use super::{
     measures,
     membership::{Known, read_member_list},
 };
-use crate::{
-    cluster::{
-        Alarms, BlockedWhy, Blocker, ClusterView, Collection, Divergence, ForgetError, Gossip,
-        GossipPeer, Health, LeaveError, MemberList, MemberListError, MemberStatus, NodeStatus,
-        RefusedStatus,
-    },
-    metrics::Exposition,
-    model::Root,
-    redis::Meter,
-    store::Store,
-    sync::{
-        driver::{Driver, LocalPeer, PeerReport, Probed},
-        engine::Blocked,
-    },
-};
 
 /// How often the peers are asked again while a request waits for them to agree.
 const REPROBE_PERIOD: Duration = Duration::from_millis(50);
+
+/// Adds the metrics of a server.
+pub(super) type ExportMetrics = Box<dyn Fn(&mut Exposition) + Send + Sync>;
 
 /// The view of the cluster from this node.
 pub(super) struct View {
@@ -52,7 +50,7 @@ pub(super) struct View {
     pub(super) count: LastCount,
     pub(super) expiry: Arc<ExpiryMetrics>,
     /// The metrics of the server for Redis clients, if there is one.
-    pub(super) redis: Option<Arc<Meter>>,
+    pub(super) redis: Option<ExportMetrics>,
     pub(super) catching_up: CatchingUp,
 }
 

@@ -3,8 +3,7 @@
 use std::{borrow::Cow, io::Write as _};
 
 use bytes::Bytes;
-
-use crate::service::ServiceError;
+use grapevine_service::ServiceError;
 
 /// The version of the protocol that a client speaks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,6 +5,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use grapevine_api::MessageBody;
+use grapevine_model::{Collection, Topic};
+use grapevine_service::{Filter, ServiceError};
 
 use super::{
     answer::{Answer, RedisError},
@@ -13,11 +16,6 @@ use super::{
     group::Plan,
     scan::checked_pattern,
     subscriptions::Subject,
-};
-use crate::{
-    api::MessageBody,
-    model::{Collection, Topic},
-    service::{Filter, ServiceError},
 };
 
 /// The maximum number of channels and patterns of one client.
@@ -45,7 +43,7 @@ pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, Redi
         body: body.to_owned(),
     };
     let write = client.service.post_message(&topic, message, None)?;
-    let receivers = client.service.feed.listeners_of(&topic);
+    let receivers = client.service.feed().listeners_of(&topic);
     Ok(Plan::of_write(write, Answer::count(receivers)))
 }
 

@@ -3,6 +3,10 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
+use grapevine_service::{
+    Caller, ClientAddress, RequestId, RequestSource, Service, ServiceError,
+    access::{Admitted, Refusal},
+};
 
 use super::{
     answer::{Answer, Protocol, RedisError},
@@ -10,10 +14,6 @@ use super::{
     shared::Shared,
     subscriptions::Subscriptions,
     transaction::Transaction,
-};
-use crate::{
-    access::{Admitted, Refusal},
-    service::{Caller, ClientAddress, RequestId, RequestSource, Service, ServiceError},
 };
 
 /// The version of Redis whose commands and answers these are.
@@ -94,7 +94,7 @@ impl Client {
 
     /// Returns the time in milliseconds since 1970.
     pub(super) fn now_ms(&self) -> u64 {
-        self.service.clock.unix_ms()
+        self.service.now_ms()
     }
 
     /// Returns what the client may send now.
@@ -136,7 +136,7 @@ impl Client {
         self.admit(Some(str::from_utf8(token).unwrap_or_default()));
         match self.caller()?.admitted() {
             Admitted::Open if !has_user => Err(NO_PASSWORD),
-            Admitted::Open | Admitted::By(_) => Ok(Answer::OK),
+            Admitted::Open | Admitted::Owner | Admitted::By(_) => Ok(Answer::OK),
         }
     }
 

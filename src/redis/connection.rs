@@ -3,6 +3,8 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
+use grapevine_model::Role;
+use grapevine_server::{Place as Slot, Reservation};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink},
     time::{Duration, Instant, sleep_until, timeout},
@@ -15,10 +17,6 @@ use super::{
     decoder::Decoder,
     group::{Answered, CommandIndex, Group},
     table::{Access, Alone, COMMANDS, Command, Run, find},
-};
-use crate::{
-    model::Role,
-    server::{Place as Slot, Reservation},
 };
 
 /// The maximum number of commands that share a read or a commit.

@@ -2,14 +2,13 @@
 
 use std::{collections::VecDeque, vec};
 
-use super::answer::{Answer, RedisError};
-use crate::{
-    model::EntityId,
-    service::{
-        Caller, Command, KeyOperation, KeyReply, KeysCommand, Preconditions, Reply, Service,
-        ServiceError, Session, Write,
-    },
+use grapevine_model::EntityId;
+use grapevine_service::{
+    Caller, Command, KeyOperation, KeyReply, KeysCommand, Preconditions, Reply, Service,
+    ServiceError, Session, Write,
 };
+
+use super::answer::{Answer, RedisError};
 
 /// Once the data and the answers of a read have this size, the answers are sent, and other clients get their turn.
 const MAX_READ_BYTES: usize = 1_024 * 1_024;

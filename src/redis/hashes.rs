@@ -3,6 +3,8 @@
 use std::vec;
 
 use bytes::Bytes;
+use grapevine_model::kv::AddError;
+use grapevine_service::{KeyOperation, KeyQuery, KeyReply};
 
 use super::{
     answer::{Answer, RedisError},
@@ -10,10 +12,6 @@ use super::{
     decoder::integer,
     group::Plan,
     keys::{Planned, count_of, first, one, shown},
-};
-use crate::{
-    model::kv::AddError,
-    service::{KeyOperation, KeyQuery, KeyReply},
 };
 
 const NO_INTEGER: RedisError = RedisError::new("ERR hash value is not an integer");

@@ -5,18 +5,16 @@
 use std::vec;
 
 use bytes::Bytes;
+use grapevine_model::{Collection, EntityId, kv::AddError};
+use grapevine_service::{
+    ExpiryCondition, KeyOperation, KeyQuery, KeyReply, KeyType, MAX_TTL_S, ServiceError,
+};
 
 use super::{
     answer::{Answer, RedisError},
     client::{Client, wrong_arguments},
     decoder::integer,
     group::Plan,
-};
-use crate::{
-    model::{Collection, EntityId, kv::AddError},
-    service::{
-        ExpiryCondition, KeyOperation, KeyQuery, KeyReply, KeyType, MAX_TTL_S, ServiceError,
-    },
 };
 
 /// `SET` with `NX` and a time limit is how locks are made.

@@ -10,13 +10,13 @@ use std::{
     time::Duration,
 };
 
+use grapevine_telemetry::metrics::Exposition;
 use prometheus_client::metrics::{
     gauge::Gauge,
     histogram::{Histogram, exponential_buckets},
 };
 
 use super::group::CommandIndex;
-use crate::metrics::Exposition;
 
 /// The results of a command.
 const OUTCOMES: [&str; 2] = ["ok", "error"];

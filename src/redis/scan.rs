@@ -4,6 +4,8 @@
 //! of the last cursors. A connection can go on with the cursor of another one, but not on another node.
 
 use bytes::Bytes;
+use grapevine_model::{Collection, MAX_KEY_BYTES};
+use grapevine_service::{KEY_COLLECTIONS, MAX_PAGE_LIMIT, Page, PageRequest, Session};
 
 use super::{
     answer::{Answer, RedisError},
@@ -15,10 +17,6 @@ use super::{
     hashes,
     keys::WRONG_TYPE,
     sets::set_key,
-};
-use crate::{
-    model::{Collection, MAX_KEY_BYTES},
-    service::{KEY_COLLECTIONS, MAX_PAGE_LIMIT, Page, PageRequest, Session},
 };
 
 /// The number of keys in a page, if the client gives none.

@@ -2,6 +2,8 @@
 
 use std::{future::Future, sync::Arc};
 
+use grapevine_server::{Accepted, Answers, Opened, RequestMemory, Server, Tls};
+use grapevine_service::Service;
 use tokio::{io::AsyncWriteExt as _, net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -11,10 +13,6 @@ use super::{
     cursors::Cursors,
     meter::Meter,
     shared::{RedisLimits, Shared},
-};
-use crate::{
-    server::{Accepted, Answers, Opened, RequestMemory, Server, Tls},
-    service::Service,
 };
 
 /// The maximum number of long answers, such as that of `KEYS`, that are made at a time.
@@ -45,7 +43,7 @@ pub async fn serve(listener: TcpListener, state: RedisState, shutdown: impl Futu
         tls,
         times: limits.drain,
         draining: CancellationToken::new(),
-        closing: service.closing.clone(),
+        closing: service.closing(),
     };
     let shared = Arc::new(Shared {
         limits,

@@ -57,7 +57,7 @@ pub(super) fn time(client: &mut Client, _: &[Bytes]) -> Result<Answer, RedisErro
 }
 
 pub(super) fn info(client: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
-    let node = client.service.cluster.node();
+    let node = client.service.node();
     let uptime = node.uptime.as_secs();
     let own = env!("CARGO_PKG_VERSION");
     let sections = [

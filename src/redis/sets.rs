@@ -1,15 +1,13 @@
 //! Commands on sets.
 
 use bytes::Bytes;
+use grapevine_model::set::SetKey;
+use grapevine_service::{KeyOperation, KeyQuery, ServiceError};
 
 use super::{
     answer::{Answer, RedisError},
     client::Client,
     keys::{Planned, first, one, text},
-};
-use crate::{
-    model::set::SetKey,
-    service::{KeyOperation, KeyQuery, ServiceError},
 };
 
 pub(super) fn set_key(key: &[u8]) -> Result<SetKey, RedisError> {

@@ -2,13 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use grapevine_config::NodeConfig;
+use grapevine_server::{Answers, DrainTimes, RequestMemory};
 use tokio::sync::Semaphore;
 
 use super::{cursors::Cursors, decoder::CommandLimits, meter::Meter};
-use crate::{
-    config::NodeConfig,
-    server::{Answers, DrainTimes, RequestMemory},
-};
 
 /// The maximum number of arguments of a command.
 const MAX_ARGUMENTS: usize = 65_536;
@@ -35,7 +33,7 @@ impl From<&NodeConfig> for RedisLimits {
                 command_bytes: config.max_body_bytes + MORE_BYTES,
             },
             command_timeout: Duration::from_millis(config.request_timeout_ms),
-            drain: DrainTimes::from(config),
+            drain: DrainTimes::from_ms(config.drain_notice_ms, config.drain_timeout_ms),
         }
     }
 }

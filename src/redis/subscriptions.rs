@@ -3,14 +3,12 @@
 use std::{collections::BTreeMap, future::pending};
 
 use bytes::Bytes;
+use grapevine_api::{Change, Message};
+use grapevine_service::{ChangeItem, Event, Listener};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{answer::Answer, glob::matches};
-use crate::{
-    api::{Change, Message},
-    service::{ChangeItem, Event, Listener},
-};
 
 /// How many messages wait for one client. The others wait in the feed of the node, which all clients share.
 const MAX_WAITING: usize = 1;

@@ -1,12 +1,12 @@
 //! `MULTI` and `EXEC`: commands that take effect together, in one durable commit.
 
 use bytes::Bytes;
+use grapevine_server::{OutOfRequestMemory, Reservation};
 
 use super::{
     answer::{Answer, RedisError},
     group::CommandIndex,
 };
-use crate::server::{OutOfRequestMemory, Reservation};
 
 /// The maximum number of commands in a transaction.
 const MAX_COMMANDS: usize = 10_000;

@@ -25,7 +25,6 @@ use super::{
     socket,
     tls::{Tls, is_http2},
 };
-use crate::config::NodeConfig;
 
 /// The maximum number of open connections of clients. To accept one more, the connection that has been idle longest is
 /// closed.
@@ -55,36 +54,40 @@ pub struct DrainTimes {
     pub timeout: Duration,
 }
 
-impl From<&NodeConfig> for DrainTimes {
-    fn from(config: &NodeConfig) -> Self {
+impl DrainTimes {
+    /// Creates the times from the two settings.
+    #[must_use]
+    pub const fn from_ms(notice_ms: u64, timeout_ms: u64) -> Self {
         Self {
-            notice: Duration::from_millis(config.drain_notice_ms),
+            notice: Duration::from_millis(notice_ms),
             linger: LINGER,
-            timeout: Duration::from_millis(config.drain_timeout_ms),
+            timeout: Duration::from_millis(timeout_ms),
         }
     }
 }
 
 /// A server on one listener.
-pub(crate) struct Server {
-    pub(crate) listener: TcpListener,
+pub struct Server {
+    /// The socket, already bound.
+    pub listener: TcpListener,
     /// TLS, if the server uses it.
-    pub(crate) tls: Option<Arc<Tls>>,
-    pub(crate) times: DrainTimes,
+    pub tls: Option<Arc<Tls>>,
+    /// How the server shuts down.
+    pub times: DrainTimes,
     /// Cancelled when the shutdown begins.
-    pub(crate) draining: CancellationToken,
+    pub draining: CancellationToken,
     /// Cancelled when connections must end after their current request.
-    pub(crate) closing: CancellationToken,
+    pub closing: CancellationToken,
 }
 
 /// A connection that was accepted.
-pub(crate) struct Accepted {
+pub struct Accepted {
     /// The address of the client.
-    pub(crate) client: SocketAddr,
+    pub client: SocketAddr,
     /// The place among the open connections.
-    pub(crate) place: Arc<Place>,
+    pub place: Arc<Place>,
     /// Cancelled when the connection must end after its current request.
-    pub(crate) closing: CancellationToken,
+    pub closing: CancellationToken,
     stream: TcpStream,
     tls: Option<Arc<Tls>>,
 }
@@ -93,7 +96,7 @@ pub(crate) struct Accepted {
 pub(crate) type Stream = ReadDeadline<Either<Box<TlsStream<TcpStream>>, TcpStream>>;
 
 /// A connection that is ready for requests.
-pub(crate) enum Opened {
+pub enum Opened {
     /// The client speaks TLS if the server does.
     AsExpected(Stream),
     /// The same, and the client chose HTTP/2 in the TLS handshake.
@@ -111,7 +114,7 @@ impl Server {
     ///    connection while its client sends would leave a request without an answer.
     /// 3. It calls `close`, which ends idle connections and requests that wait, and finishes the requests in progress.
     ///    After [`DrainTimes::timeout`] it cuts off those that are left.
-    pub(crate) async fn run<F>(
+    pub async fn run<F>(
         self,
         shutdown: impl Future<Output = ()>,
         close: impl FnOnce(),
@@ -197,7 +200,7 @@ impl Server {
 
 /// Raises the limit on open files as far as the system allows, and returns how many connections clients may have. They
 /// leave a fifth of the files, and at least [`MIN_OWN_FILES`], to the store and the peers.
-pub(crate) fn max_connections() -> usize {
+pub fn max_connections() -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
@@ -213,7 +216,7 @@ pub(crate) fn max_connections() -> usize {
 
 impl Accepted {
     /// Does the TLS handshake, if the server uses TLS. Returns `None` if the handshake fails.
-    pub(crate) async fn open(self) -> Option<Opened> {
+    pub async fn open(self) -> Option<Opened> {
         let Self {
             client,
             closing,

@@ -37,7 +37,7 @@ struct Idle {
 }
 
 /// The slot of one connection.
-pub(crate) struct Place {
+pub struct Place {
     connections: Connections,
     number: u64,
     idle: Arc<Idle>,
@@ -101,17 +101,18 @@ impl Connections {
 
 impl Place {
     /// Returns the token that closes the connection at once.
-    pub(crate) fn cut_off(&self) -> &CancellationToken {
+    #[must_use]
+    pub fn cut_off(&self) -> &CancellationToken {
         &self.idle.cut_off
     }
 
     /// Notes that the client has sent a request and waits for the answer.
-    pub(crate) fn asked(&self) {
+    pub fn asked(&self) {
         self.idle.since_ms.store(0, Ordering::Relaxed);
     }
 
     /// Notes that the connection waits for its client: for a request, or for the rest of one.
-    pub(crate) fn waits(&self) {
+    pub fn waits(&self) {
         let now_ms = self.connections.now_ms();
         self.idle.since_ms.store(now_ms, Ordering::Relaxed);
     }

@@ -21,7 +21,7 @@ use tokio::{
 pub(crate) const LEAST_TAKEN_BYTES: usize = 64 * 1_024;
 
 /// A connection that fails when the other side reads too slowly.
-pub(crate) struct ReadDeadline<S> {
+pub struct ReadDeadline<S> {
     inner: S,
     period: Duration,
     /// Set while the other side is slow: the deadline, and the bytes that it has taken so far.
@@ -29,7 +29,8 @@ pub(crate) struct ReadDeadline<S> {
 }
 
 impl<S> ReadDeadline<S> {
-    pub(crate) const fn new(inner: S, period: Duration) -> Self {
+    /// Wraps a stream whose client must read enough in each `period`.
+    pub const fn new(inner: S, period: Duration) -> Self {
         Self {
             inner,
             period,

@@ -27,15 +27,15 @@ const MEMORY_WAIT: Duration = Duration::from_secs(1);
 /// Too many requests are in memory.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("this node holds too many requests at the moment; try again")]
-pub(crate) struct OutOfRequestMemory;
+pub struct OutOfRequestMemory;
 
 /// More memory, once there is some.
-pub(crate) type Waiting =
+pub type Waiting =
     Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, OutOfRequestMemory>> + Send>>;
 
 /// The memory budget. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestMemory {
+pub struct RequestMemory {
     private: Arc<Semaphore>,
     public: Arc<Semaphore>,
 }
@@ -47,7 +47,9 @@ impl Default for RequestMemory {
 }
 
 impl RequestMemory {
-    pub(crate) fn new(bytes: usize) -> Self {
+    /// Creates a budget of `bytes` for all requests together.
+    #[must_use]
+    pub fn new(bytes: usize) -> Self {
         Self {
             private: Arc::new(Semaphore::new(bytes)),
             public: Arc::new(Semaphore::new(MAX_PUBLIC_BYTES)),
@@ -55,7 +57,8 @@ impl RequestMemory {
     }
 
     /// Returns the reservation of a new request. It holds nothing yet.
-    pub(crate) fn reservation(&self, is_public: bool) -> Reservation {
+    #[must_use]
+    pub fn reservation(&self, is_public: bool) -> Reservation {
         let budget = if is_public {
             &self.public
         } else {
@@ -70,14 +73,14 @@ impl RequestMemory {
 
 /// The memory that one request has reserved. It is free again when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Reservation {
+pub struct Reservation {
     budget: Arc<Semaphore>,
     held: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
 impl Reservation {
     /// Adds memory that this waited for.
-    pub(crate) fn keep(&self, more: OwnedSemaphorePermit) {
+    pub fn keep(&self, more: OwnedSemaphorePermit) {
         match &mut *self.held() {
             Some(held) => held.merge(more),
             none => *none = Some(more),
@@ -85,13 +88,13 @@ impl Reservation {
     }
 
     /// Takes memory if there is enough. Returns whether there is.
-    pub(crate) fn try_take(&self, bytes: u32) -> bool {
+    pub fn try_take(&self, bytes: u32) -> bool {
         let taken = self.budget.clone().try_acquire_many_owned(bytes);
         taken.map(|more| self.keep(more)).is_ok()
     }
 
     /// Waits for memory, for a limited time.
-    pub(crate) fn wait(&self, bytes: u32) -> Waiting {
+    pub fn wait(&self, bytes: u32) -> Waiting {
         let more = self.budget.clone().acquire_many_owned(bytes);
         Box::pin(async move {
             match timeout(MEMORY_WAIT, more).await {

@@ -27,11 +27,11 @@ const RETRY_PERIOD: Duration = Duration::from_millis(20);
 /// Too many responses wait for their clients.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("too many responses of this node wait for slow clients; try again")]
-pub(crate) struct OutOfResponseMemory;
+pub struct OutOfResponseMemory;
 
 /// The responses that wait for their clients. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Answers(Arc<Mutex<Held>>);
+pub struct Answers(Arc<Mutex<Held>>);
 
 #[derive(Debug, Default)]
 struct Held {
@@ -69,13 +69,14 @@ impl Answers {
     }
 
     /// Returns the memory for clients without an access token. A new response does not wait: it replaces the oldest.
-    pub(crate) fn for_strangers() -> Self {
+    #[must_use]
+    pub fn for_strangers() -> Self {
         Self::new(MAX_STRANGERS_BYTES, Duration::ZERO)
     }
 
     /// Reserves memory for a response of `bytes` bytes. `connection` is cancelled if the client is too slow and others
     /// need the memory.
-    pub(crate) async fn reserve(
+    pub async fn reserve(
         &self,
         bytes: usize,
         connection: &CancellationToken,
@@ -162,21 +163,22 @@ impl Drop for Waiting {
 
 /// A response that waits for its client, with the memory that it holds.
 #[derive(Debug)]
-pub(crate) struct PendingResponse {
+pub struct PendingResponse {
     answers: Answers,
     number: u64,
 }
 
 impl PendingResponse {
     /// Notes that the client has read something.
-    pub(crate) fn note_read(&self) {
+    pub fn note_read(&self) {
         if let Some(one) = self.answers.held().by_number.get_mut(&self.number) {
             one.last_read = Instant::now();
         }
     }
 
     /// Sets the size of the response. Returns false if there is no memory for that.
-    pub(crate) fn resize(&self, bytes: usize) -> bool {
+    #[must_use]
+    pub fn resize(&self, bytes: usize) -> bool {
         let mut held = self.answers.held();
         let before = held.by_number.get(&self.number).map_or(0, |one| one.bytes);
         let fits = held.free_memory(bytes.saturating_sub(before), Some(self.number));

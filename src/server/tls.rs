@@ -16,6 +16,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use grapevine_secret::warn_if_shared;
 use rustls::{
     ServerConfig,
     crypto::{CryptoProvider, ring},
@@ -30,8 +31,6 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::either::Either;
-
-use crate::secret::warn_if_shared;
 
 /// How often the files are read.
 const LOOK_PERIOD: Duration = Duration::from_secs(2);
@@ -131,7 +130,7 @@ impl Tls {
 
     /// Does the TLS handshake, within its time limit. If the client does not speak TLS, returns the
     /// connection unchanged on the right.
-    pub(crate) async fn accept(
+    pub async fn accept(
         &self,
         stream: TcpStream,
     ) -> io::Result<Either<TlsStream<TcpStream>, TcpStream>> {
@@ -149,7 +148,7 @@ impl Tls {
     }
 
     /// Reads the files again every few seconds, for ever.
-    pub(crate) async fn reload_when_changed(self: Arc<Self>) {
+    pub async fn reload_when_changed(self: Arc<Self>) {
         loop {
             sleep(LOOK_PERIOD).await;
             let tls = self.clone();

@@ -3,8 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::ReplicaId;
-
-use crate::store::State;
+use grapevine_store::State;
 
 /// The incarnations whose writes arrived recently.
 #[derive(Clone, Debug, Default)]

@@ -6,12 +6,11 @@
 //!
 //! A refused request has an entry with the operation `access`, because it is refused before its operation begins.
 
+use grapevine_config::AuditLog;
+use grapevine_model::{EntityId, Role};
+
 use super::{Caller, RequestSource, ServiceError};
-use crate::{
-    access::Admitted,
-    config::AuditLog,
-    model::{EntityId, Role},
-};
+use crate::access::Admitted;
 
 /// An operation of a client, with its entry in the log. The entry is written when this value is dropped, so a cancelled
 /// request has one too.
@@ -101,6 +100,7 @@ fn write(
 ) {
     let (token, role) = match by {
         None => ("-".to_owned(), "none"),
+        Some(Admitted::Owner) => ("-".to_owned(), "owner"),
         Some(Admitted::Open) => ("-".to_owned(), "open"),
         Some(Admitted::By(grant)) => (grant.id().to_string(), grant.role().name()),
     };

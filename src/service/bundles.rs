@@ -2,15 +2,13 @@
 
 use std::{fs::File, io::BufReader};
 
+use grapevine_api::{BundleImported, BundleToken};
+use grapevine_cluster::MemberList;
+use grapevine_model::{Cut, Role};
+use grapevine_store::bundle::{BundleError, BundleHeader, Export, Importer};
 use tokio::{sync::SemaphorePermit, task::spawn_blocking};
 
 use super::{Caller, Service, ServiceError, audit::Audited};
-use crate::{
-    api::{BundleImported, BundleToken},
-    bundle::{BundleError, BundleHeader, Export, Importer},
-    cluster::MemberList,
-    model::{Cut, Role},
-};
 
 /// The permission to import a bundle. Until it is dropped, other imports are refused.
 pub struct BundleImport<'a> {

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use grapevine_config::AuditLog;
+use grapevine_model::{Collection, EntityId, Limit, Role};
+use grapevine_util::clock::WallClock;
+
 use super::{RequestSource, ServiceError, audit};
-use crate::{
-    access::{Admitted, Guard},
-    clock::WallClock,
-    config::AuditLog,
-    model::{Collection, EntityId, Limit, Role},
-};
+use crate::access::{Admitted, Guard};
 
 /// A client that was admitted, with its rights. Every operation of the service checks them.
 #[derive(Clone)]
@@ -50,7 +49,7 @@ impl Caller {
                 );
                 Err(self.refuse(None, detail))
             }
-            Admitted::By(_) | Admitted::Open => Ok(()),
+            Admitted::By(_) | Admitted::Open | Admitted::Owner => Ok(()),
         }
     }
 
@@ -133,7 +132,7 @@ impl Caller {
     pub fn limit(&self) -> Option<&Limit> {
         match &self.admitted {
             Admitted::By(grant) => grant.limit(),
-            Admitted::Open => None,
+            Admitted::Open | Admitted::Owner => None,
         }
     }
 
@@ -143,7 +142,7 @@ impl Caller {
     pub fn writer(&self) -> [u8; 2] {
         match &self.admitted {
             Admitted::By(grant) => grant.id().digest(),
-            Admitted::Open => [0; 2],
+            Admitted::Open | Admitted::Owner => [0; 2],
         }
     }
 

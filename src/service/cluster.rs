@@ -2,21 +2,20 @@
 
 use std::time::Duration;
 
+use grapevine_api::{
+    Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LogLevel, Member, Namesakes,
+    NodeStatus, RefusedPeer,
+};
+use grapevine_cluster as cluster;
+use grapevine_cluster::{ForgetError, LeaveError, MemberStatus};
+use grapevine_config::logging::{self, LogLevelError};
 use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{Collection, EntityId, Role, rfc3339};
+use grapevine_store::StoreError;
+use grapevine_telemetry::metrics::Exposition;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Caller, Service, ServiceError};
-use crate::{
-    api::{
-        Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LogLevel, Member, Namesakes,
-        NodeStatus, RefusedPeer,
-    },
-    cluster::{self, ForgetError, LeaveError, MemberStatus},
-    logging::{self, LogLevelError},
-    metrics::Exposition,
-    model::{Collection, EntityId, Role, rfc3339},
-    store::StoreError,
-};
 
 /// The key that is read to test the store. It need not exist.
 const PROBE_KEY: &str = "readiness";

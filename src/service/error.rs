@@ -3,26 +3,23 @@
 
 use std::{convert::Infallible, io};
 
+use grapevine_api::{InvalidField, Lease};
 use grapevine_crdt::CounterError;
+use grapevine_model::{
+    InvalidKey, InvalidMessage, InvalidTopic,
+    kv::{AddError, InvalidValue},
+    map::InvalidMap,
+    set::InvalidSet,
+};
+use grapevine_store::{StoreError, WriteError, is_no_space};
 
 use super::{AccessEnded, PositionError, preconditions::Tag};
-use crate::{
-    api::{InvalidField, Lease},
-    model::{
-        InvalidKey, InvalidMessage, InvalidTopic,
-        kv::{AddError, InvalidValue},
-        map::InvalidMap,
-        set::InvalidSet,
-    },
-    store::{StoreError, WriteError, is_no_space},
-};
 
 /// The name of the idempotency key in errors.
 pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Why an operation failed. Unless a variant says otherwise, nothing was changed.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ServiceError {
     /// A part of the request cannot be read, such as a cursor or a key.
     #[error("{detail}")]

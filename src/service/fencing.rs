@@ -5,9 +5,9 @@
 //! early that its write would be lost.
 
 use grapevine_crdt::{Entity, Fence};
+use grapevine_model::{Collection, EntityId, Role};
 
 use super::{Caller, ServiceError, leases::check_lease};
-use crate::model::{Collection, EntityId, Role};
 
 /// Refuses a lease that cannot guard a write to `id`, or that the access token does not allow.
 pub(super) fn authorize(caller: &Caller, id: &EntityId, fence: &Fence) -> Result<(), ServiceError> {

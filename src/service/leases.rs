@@ -4,14 +4,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use grapevine_api::{AcquireBody, Lease, LeaseState, Voter, Voters, VotersBody};
 use grapevine_crdt::{MAX_LEASE_BYTES, Timestamp};
+use grapevine_lease::{HeldLease, LeaseError, Leasing, Token, Wanted};
+use grapevine_model::{Role, rfc3339};
 
 use super::{Caller, Page, PageRequest, Service, ServiceError, live::feed::Place};
-use crate::{
-    api::{AcquireBody, Lease, LeaseState, Voter, Voters, VotersBody},
-    lease::{HeldLease, LeaseError, Leasing, Token, Wanted},
-    model::{Role, rfc3339},
-};
 
 /// The longest name of a lease or a holder, in bytes.
 const MAX_NAME_BYTES: usize = MAX_LEASE_BYTES;

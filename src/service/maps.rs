@@ -1,12 +1,10 @@
 //! Reads of maps.
 
+use grapevine_api::{LostField, MapEntry};
 use grapevine_crdt::{Entity, Timestamp};
+use grapevine_model::{Collection, EntityId, EntityVersion, map::Map, rfc3339};
 
 use super::{Page, PageRequest, Reader, ServiceError};
-use crate::{
-    api::{LostField, MapEntry},
-    model::{Collection, EntityId, EntityVersion, map::Map, rfc3339},
-};
 
 impl Reader {
     /// Reads a map. `use_map` gets it.

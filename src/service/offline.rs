@@ -8,17 +8,16 @@ use std::{
     sync::Arc,
 };
 
+use grapevine_api::{MergeResult, MergeResults};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Rank, Timestamp};
+use grapevine_model::{EntityVersion, Fate, OfflineEdit, PartitionId, Role, rfc3339};
+use grapevine_store::Snapshot;
 use serde_json::Value;
 
 use super::{
     Caller, Command, OfflineCommand, Preconditions, Reply, Service, ServiceError, Session, Write,
     Writes,
-};
-use crate::{
-    api::{MergeResult, MergeResults},
-    model::{EntityVersion, Fate, OfflineEdit, PartitionId, Role, rfc3339},
-    store::Snapshot,
 };
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in milliseconds.
@@ -116,7 +115,7 @@ fn read_edits(caller: &Caller, given: &[Value]) -> (Vec<MergeResult>, Vec<(usize
     let mut results = vec![MergeResult::default(); given.len()];
     let (mut edits, mut ids) = (Vec::new(), BTreeSet::new());
     for (place, (json, result)) in given.iter().zip(&mut results).enumerate() {
-        let refused = match OfflineEdit::from_json(json) {
+        let refused = match OfflineEdit::from_json(json, SCHEMA) {
             Ok(edit) if caller.check(&edit.target).is_err() => {
                 "the token does not allow this edit".to_owned()
             }

@@ -122,9 +122,9 @@ impl PageBuilder {
 #[cfg(test)]
 mod tests {
     use grapevine_crdt::{Dot, ReplicaId, Seq, Timestamp};
+    use grapevine_model::kv;
 
     use super::*;
-    use crate::model::kv;
 
     #[test]
     fn a_list_of_large_values_stops_at_its_read_limit() {

@@ -7,8 +7,10 @@ use std::{
     time::Duration,
 };
 
+use grapevine_model::GrantId;
+
 use super::Caller;
-use crate::{access::Admitted, model::GrantId};
+use crate::access::Admitted;
 
 const NOT_POISONED: &str = "no holder of the lock panics";
 
@@ -47,7 +49,7 @@ impl Places {
     pub(super) fn take(&self, caller: &Caller) -> Option<Place> {
         self.take_for(match &caller.admitted {
             Admitted::By(grant) => Client::Token(grant.id()),
-            Admitted::Open => Client::Address(caller.source.client.ip()),
+            Admitted::Open | Admitted::Owner => Client::Address(caller.source.client.ip()),
         })
     }
 

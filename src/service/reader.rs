@@ -7,6 +7,8 @@ use std::{
 };
 
 use grapevine_crdt::Entity;
+use grapevine_model::{Collection, Counter, EntityId, Role, Tally, counter, kv::KeyValue};
+use grapevine_store::{Listing, Snapshot};
 use tokio::{
     sync::Semaphore,
     task::spawn_blocking,
@@ -14,10 +16,6 @@ use tokio::{
 };
 
 use super::{Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session};
-use crate::{
-    model::{Collection, Counter, EntityId, Role, Tally, kv::KeyValue},
-    store::{Listing, Snapshot},
-};
 
 /// Long reads run a few at a time. One processor stays free for writes, peers and short requests, however many lists
 /// are requested at once.
@@ -27,7 +25,7 @@ static LONG_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
 });
 
 /// Runs `read`, which may block, when it is its turn, and returns its result.
-pub(crate) async fn long_read<T: Send + 'static>(
+pub async fn long_read<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
     let turn = Arc::clone(&LONG_READS).acquire_owned().await;
@@ -161,7 +159,7 @@ impl Reader {
 
     /// Returns a counter. One that was never changed stands at 0.
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
-        Ok(Counter::read(id.key(), &self.entity(id)?))
+        Ok(counter::read(id.key(), &self.entity(id)?))
     }
 
     /// Lists counters.
@@ -171,7 +169,7 @@ impl Reader {
         render: impl Fn(&Counter) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         self.list(Collection::Counters, request, move |_, id, entity| {
-            let counter = entity.is_visible().then(|| Counter::read(id.key(), entity));
+            let counter = entity.is_visible().then(|| counter::read(id.key(), entity));
             counter.as_ref().map(&render).transpose()
         })
         .await
@@ -179,11 +177,11 @@ impl Reader {
 
     /// Returns the external counts of a counter, in the order of their writers.
     pub fn tallies(&self, id: &EntityId) -> Result<Vec<Tally>, ServiceError> {
-        Ok(Tally::read_all(&self.entity(id)?))
+        Ok(counter::tallies(&self.entity(id)?))
     }
 
     /// Returns the external count of a writer, if it has sent one.
     pub fn tally(&self, id: &EntityId, writer: &str) -> Result<Option<Tally>, ServiceError> {
-        Ok(Tally::read(&self.entity(id)?, writer))
+        Ok(counter::tally(&self.entity(id)?, writer))
     }
 }

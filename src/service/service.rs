@@ -8,7 +8,15 @@ use std::{
     time::Duration,
 };
 
+use grapevine_cluster::{ClusterView, NodeStatus};
+use grapevine_config::{AuditLog, NodeConfig};
+use grapevine_contacts::{Region, SortLocale};
 use grapevine_crdt::HybridClock;
+use grapevine_lease::Leasing;
+use grapevine_model::Retention;
+use grapevine_secret::Keyring;
+use grapevine_store::Store;
+use grapevine_util::clock::{SystemClock, WallClock};
 use tokio::sync::{RwLock, RwLockReadGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -17,17 +25,7 @@ use super::{
     address_book::import::MAX_IMPORTS, audit, commands::SharedCommits, places::Places,
     session::Waiting,
 };
-use crate::{
-    access::{Admitted, Grants, Guard, Refusal},
-    clock::{SystemClock, WallClock},
-    cluster::ClusterView,
-    config::{AuditLog, NodeConfig},
-    contacts::{Region, SortLocale},
-    lease::Leasing,
-    model::Retention,
-    secret::Keyring,
-    store::Store,
-};
+use crate::access::{Admitted, Grants, Guard, Refusal};
 
 /// The maximum number of reads that wait for counters at once.
 const MAX_WAITING_FOR_COUNTERS: usize = 2_048;
@@ -181,6 +179,37 @@ impl Service {
         }
     }
 
+    /// Returns the time on the clock of the node, in milliseconds since 1970.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        self.clock.unix_ms()
+    }
+
+    /// Returns the name, the addresses and the uptime of the node.
+    #[must_use]
+    pub fn node(&self) -> NodeStatus {
+        self.cluster.node()
+    }
+
+    /// Returns the feed, which counts the listeners.
+    #[must_use]
+    pub const fn feed(&self) -> &Feed {
+        &self.feed
+    }
+
+    /// Returns a token that [`Self::close`] cancels.
+    #[must_use]
+    pub fn closing(&self) -> CancellationToken {
+        self.closing.clone()
+    }
+
+    /// Admits the program that embeds the node. It owns the files, so it needs no access token.
+    #[must_use]
+    pub fn admit_owner(&self) -> Caller {
+        self.caller(Ok(Admitted::Owner), RequestSource::local())
+            .expect("only a refusal is an error")
+    }
+
     /// Admits a client with the token `token`, or with none.
     pub fn admit(&self, token: Option<&str>, source: RequestSource) -> Result<Caller, Refusal> {
         let now_ms = self.clock.unix_ms();
@@ -233,13 +262,13 @@ impl Service {
     }
 
     /// Ends everything that may take long: listeners, and requests that wait.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.feed.close();
         self.closing.cancel();
     }
 
     /// Waits for `waiting`. If this node shuts down first, the error tells the client to ask another node.
-    pub(crate) async fn unless_closing<T>(
+    pub async fn unless_closing<T>(
         &self,
         waiting: impl Future<Output = T>,
     ) -> Result<T, ServiceError> {

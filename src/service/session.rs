@@ -15,14 +15,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use grapevine_cluster::ClusterView;
+use grapevine_model::{Moment, PartitionId, SessionToken};
+use grapevine_store::Snapshot;
 use tokio::time::sleep_until;
 
 use super::{Caller, Service, ServiceError, Writes, places::Places};
-use crate::{
-    cluster::ClusterView,
-    model::{Moment, PartitionId, SessionToken},
-    store::Snapshot,
-};
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";

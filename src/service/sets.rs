@@ -2,17 +2,16 @@
 
 use std::ops::ControlFlow;
 
+use grapevine_api::{MAX_MEMBERS_PER_WRITE, SetEntry};
+use grapevine_model::{
+    Collection, EntityId,
+    set::{Member, SetKey},
+};
+use grapevine_store::{HeldRow, Range, Rows, StoreError, group_size, list_groups, list_within};
+
 use super::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
     SetCommand, Write, long_read,
-};
-use crate::{
-    api::{MAX_MEMBERS_PER_WRITE, SetEntry},
-    model::{
-        Collection, EntityId,
-        set::{Member, SetKey},
-    },
-    store::{HeldRow, Range, Rows, StoreError, group_size, list_groups, list_within},
 };
 
 impl Reader {

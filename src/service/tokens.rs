@@ -1,13 +1,11 @@
 //! Access tokens, managed by admins.
 
+use grapevine_api::{NewToken, Ticket, TokenDraft, TokenInfo};
 use grapevine_crdt::Timestamp;
+use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role, rfc3339};
 
 use super::{Caller, Page, PageRequest, Service, ServiceError};
-use crate::{
-    access::{Admitted, GrantError},
-    api::{NewToken, Ticket, TokenDraft, TokenInfo},
-    model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role, rfc3339},
-};
+use crate::access::{Admitted, GrantError};
 
 /// The longest lifetime of a token, in seconds: a hundred years.
 const MAX_EXPIRES_IN_S: u64 = 3_153_600_000;
@@ -87,7 +85,7 @@ impl Caller {
     pub fn token(&self) -> Result<TokenInfo, ServiceError> {
         match &self.admitted {
             Admitted::By(grant) => Ok(info(grant)),
-            Admitted::Open => {
+            Admitted::Open | Admitted::Owner => {
                 let detail = "this request has no token, and needs none";
                 Err(ServiceError::NotFound(detail.to_owned()))
             }

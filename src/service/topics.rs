@@ -2,19 +2,19 @@
 
 use std::ops::ControlFlow;
 
+use grapevine_api::{Message, MessageOrder, TopicSettings};
 use grapevine_crdt::{Entity, Timestamp};
+use grapevine_model::{
+    Collection, EntityId, MessageDraft, MessageId, PartitionId, PostedUnder, Retention, Topic,
+    TopicEntity, read_topic_key,
+};
+use grapevine_store::{
+    HeldRow, Range, Snapshot, StoreError, list_groups, list_within, list_within_back,
+};
 
 use super::{
     MAX_SCANNED_PER_PAGE, Page, PageBuilder, PageRequest, Reader, ServiceError,
     commands::no_message, long_read,
-};
-use crate::{
-    api::{Message, MessageOrder, TopicSettings},
-    model::{
-        Collection, EntityId, MessageDraft, MessageId, PartitionId, PostedUnder, Retention, Topic,
-        TopicEntity, read_topic_key,
-    },
-    store::{HeldRow, Range, Snapshot, StoreError, list_groups, list_within, list_within_back},
 };
 
 /// Bounds for message ids: one before the first and one after the last.

@@ -3,11 +3,8 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq};
-
-use crate::{
-    model::{EntityId, PartitionId},
-    store::Edit,
-};
+use grapevine_model::{EntityId, PartitionId};
+use grapevine_store::Edit;
 
 /// The same as [`Written`], added up for many writes. The memory is bounded, however many writes there are.
 #[derive(Debug, Default)]

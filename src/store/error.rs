@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, path::PathBuf};
 
-use crate::codec::CodecError;
+use grapevine_util::codec::CodecError;
 
 /// The reason why the store could not do what was asked. Unless a variant says otherwise, no state changed.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub enum StoreError {
     )]
     EntityTooLarge {
         /// The entity.
-        entity: Box<crate::model::EntityId>,
+        entity: Box<grapevine_model::EntityId>,
         /// The number of bytes that its row would have.
         bytes: usize,
         /// The greatest number of bytes that a row may have.
@@ -141,7 +141,7 @@ pub enum StoreError {
         /// The dot.
         dot: grapevine_crdt::Dot,
         /// The entity that the stored data gives for the dot, and the one that the peer gives.
-        entities: Box<[crate::model::EntityId; 2]>,
+        entities: Box<[grapevine_model::EntityId; 2]>,
     },
     /// A rejoin came without dots and times for the cells that must be rewritten.
     #[error("the rejoin has no dots for the cells that it rewrites")]

@@ -3,6 +3,9 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use grapevine_crdt::{FieldCell, ReplicaId, Timestamp};
+use grapevine_model::{CommitRecord, EntityId, Op};
+use grapevine_telemetry::traces::WriteSpans;
+use grapevine_util::clock::WallClock;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::timeout,
@@ -24,11 +27,6 @@ use super::{
         writer::{OpenStorage, Storage, Writer},
         writer_thread::{Job, WriterThread},
     },
-};
-use crate::{
-    clock::WallClock,
-    model::{CommitRecord, EntityId, Op},
-    traces::WriteSpans,
 };
 
 /// The reason why a local write did not happen. No state changed, except as [`StoreError::Closed`] and

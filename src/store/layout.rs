@@ -2,13 +2,11 @@
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
+use grapevine_model::{Collection, EntityId, PartitionId, Spread, short_hash};
+use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
 use super::{Rows, StoreError, Table};
-use crate::{
-    codec,
-    model::{Collection, EntityId, PartitionId, Spread, short_hash},
-};
 
 const ENTITY_FORMAT: u8 = 1;
 const LOG_FORMAT: u8 = 1;

@@ -2,15 +2,18 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use grapevine_model::Schema;
 use uuid::Uuid;
 
 use super::HistoryLimits;
 
-/// The options of a store. All of them have a default, except the directory.
+/// The options of a store. All of them have a default, except the directory and the schema.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
     /// The data directory. It is created if it does not exist.
     pub directory: PathBuf,
+    /// The hooks of the collections.
+    pub schema: &'static Schema,
     /// The cache of `data.redb` in bytes. Default 64 MiB.
     pub cache_bytes: usize,
     /// The number of rows that one transaction writes to `data.redb`. The memtable holds about twice as many.
@@ -39,9 +42,10 @@ pub struct StoreOptions {
 impl StoreOptions {
     /// Returns the default options for a store in `directory`.
     #[must_use]
-    pub fn new(directory: impl Into<PathBuf>) -> Self {
+    pub fn new(directory: impl Into<PathBuf>, schema: &'static Schema) -> Self {
         Self {
             directory: directory.into(),
+            schema,
             cache_bytes: 64 * 1024 * 1024,
             batch_rows: 192_000,
             batch_bytes: 64 * 1024 * 1024,

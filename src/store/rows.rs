@@ -21,13 +21,13 @@ pub enum Table {
     /// every node knows of the deletion.
     Garbage,
     /// (partition, collection, key) -> number of bytes: the entities with a deletion that must be remembered
-    /// ([`Deleted`](crate::model::Deleted)).
+    /// ([`Deleted`](grapevine_model::Deleted)).
     Remembered,
     /// (partition, collection, key): the entities with an attribute that stores a conflict.
     Conflicts,
     /// The search index: for each visible entity the rows that [`index_rows`] returns.
     ///
-    /// [`index_rows`]: crate::model::index_rows
+    /// [`index_rows`]: grapevine_model::Schema::index_rows
     Search,
     /// (partition, collection, key, 0, number) -> what a change of the entity replaced.
     History,

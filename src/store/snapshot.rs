@@ -13,6 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{Entity, Timestamp, VersionVector};
+use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -25,7 +26,6 @@ use super::{
     rows::Order,
     writing::publication::Frozen,
 };
-use crate::model::{Collection, Cursor, DeltaPage, EntityId, PartitionId};
 
 /// Everything that the node stores at one moment. Reads of a snapshot never wait for writes.
 ///

@@ -7,8 +7,7 @@ use std::{
 };
 
 use grapevine_crdt::Timestamp;
-
-use crate::model::{Cut, PARTITIONS, PartitionId, PartitionState, Root, root_term};
+use grapevine_model::{Cut, PARTITIONS, PartitionId, PartitionState, Root, root_term};
 
 /// The number of partitions in a block. A change of one partition copies only its block and the list of blocks.
 const BLOCK: usize = 16;

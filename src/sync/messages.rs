@@ -1,24 +1,23 @@
 //! All messages between peers.
 //!
 //! On the wire, a frame is a length (4 bytes, big-endian, at most [`MAX_FRAME_BYTES`]) and a [`Message`]
-//! encoded with [`codec`](crate::codec). The first message in each direction is [`Message::Hello`]. It is not
+//! encoded with [`codec`](grapevine_util::codec). The first message in each direction is [`Message::Hello`]. It is not
 //! sent again.
 
 use bytes::Bytes;
 use grapevine_crdt::{Rank, ReplicaId, Timestamp};
-use serde::{Deserialize, Serialize};
-use uuid::Uuid;
-
-use crate::model::{
+use grapevine_model::{
     CommitRecord, CompactVector, Cursor, EntityCells, EntityId, EntityState, ListingPage,
     PartitionId, PartitionSummary, Root, Table,
 };
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 /// The version of this protocol. Peers with another version are refused.
 pub const PROTOCOL_VERSION: u16 = 6;
 
 /// The most bytes of a frame after its length: 112 MiB. Every entity must fit into one frame, because an
-/// entity is never split. Its size is limited by [`MAX_MERGED_BYTES`](crate::store::MAX_MERGED_BYTES).
+/// entity is never split. Its size is limited by [`MAX_MERGED_BYTES`](grapevine_store::MAX_MERGED_BYTES).
 pub const MAX_FRAME_BYTES: usize = 112 * 1024 * 1024;
 
 /// Frames longer than this, 1 MiB, share [`MAX_LARGE_FRAMES_BYTES`] while they are received.
@@ -62,7 +61,7 @@ pub struct Terms {
     pub whole: bool,
 }
 
-/// The sender's GC frontier ([`Frontier`](crate::model::Frontier)), with a compact vector.
+/// The sender's GC frontier ([`Frontier`](grapevine_model::Frontier)), with a compact vector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ToldFrontier {
     /// Covers the writes whose cells were collected, and those before them.
@@ -71,7 +70,7 @@ pub struct ToldFrontier {
     pub rank: Rank,
 }
 
-/// A page of a delta ([`DeltaPage`](crate::model::DeltaPage)), with compact vectors.
+/// A page of a delta ([`DeltaPage`](grapevine_model::DeltaPage)), with compact vectors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ToldDelta {
     /// The entities, each with every cell that the base does not cover.
@@ -86,7 +85,7 @@ pub struct ToldDelta {
     pub frontier: Option<ToldFrontier>,
 }
 
-/// A page of the whole state of a partition ([`StatePage`](crate::model::StatePage)), with compact vectors.
+/// A page of the whole state of a partition ([`StatePage`](grapevine_model::StatePage)), with compact vectors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ToldState {
     /// Ordered by their keys in the store.

@@ -10,11 +10,10 @@ use std::{
     time::Duration,
 };
 
-use grapevine::{
-    clock::SystemClock,
-    model::{Collection, EntityId},
-    store::{Store, StoreOptions},
-};
+use grapevine_contacts::SCHEMA;
+use grapevine_model::{Collection, EntityId};
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::SystemClock;
 use tokio::task::JoinSet;
 
 use crate::support::{
@@ -82,7 +81,7 @@ async fn a_burst_on_a_slow_disk_is_refused_in_time_and_loses_no_acknowledged_wri
     drop(release);
     let acknowledged: Vec<String> = writers.join_all().await.into_iter().flatten().collect();
     assert_eq!(acknowledged.len(), QUEUE);
-    let options = StoreOptions::new(server.directory());
+    let options = StoreOptions::new(server.directory(), SCHEMA);
     server.store.close().await;
     let again = Store::open(options, Arc::new(SystemClock)).expect("the store was closed");
     for key in acknowledged {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use grapevine::client::{Client, ClientError, ClientOptions, Condition, ContactBody, ProblemKind};
+use grapevine_client::{Client, ClientError, ClientOptions, Condition, ContactBody, ProblemKind};
 use serde_json::json;
 
 use crate::support::{

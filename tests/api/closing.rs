@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine::model::{Collection, EntityId, SessionToken};
 use grapevine_crdt::{Dot, ReplicaId, Seq};
+use grapevine_model::{Collection, EntityId, SessionToken};
 
 use crate::{
     sessions::HEADER,

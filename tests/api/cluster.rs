@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use grapevine::cluster::{
+use grapevine_cluster::{
     Alarms, BlockedWhy, Blocker, Collection, Divergence, Health, MemberStatus,
 };
 use grapevine_crdt::ReplicaId;

@@ -1,10 +1,10 @@
 use std::collections::BTreeMap;
 
-use grapevine::model::{Collection, Counter, Direction, EntityId};
 use grapevine_crdt::{
     CounterError, Dot, Entity, KeyedCount, MAX_REQUESTS, PnCounter, ReplicaId, RequestKey, Seq,
     Timestamp,
 };
+use grapevine_model::{Collection, Direction, EntityId, counter};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -320,7 +320,7 @@ async fn a_sum_beyond_its_range_is_shown_exactly_and_can_only_move_back() {
         let id = EntityId::new(Collection::Counters, "sum").expect("a valid key");
         let dot = Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(1));
         let empty = Entity::default();
-        let cells = Counter::count(&empty, Direction::Increment, u64::MAX, dot);
+        let cells = counter::count(&empty, Direction::Increment, u64::MAX, dot);
         let cells = cells.expect("an empty slot has room");
         server.arrives(id, cells, Timestamp::default()).await;
     }

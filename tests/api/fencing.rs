@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use grapevine::client::{Client, ClientError, ClientOptions, ProblemKind};
+use grapevine_client::{Client, ClientError, ClientOptions, ProblemKind};
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Raw bytes to a real node: ambiguous lengths do not smuggle a request, a compressed body is not unpacked,
 //! endless headers and silence are bounded, and every client gets its own answers.
 
-use grapevine::node::Node;
+use grapevine_node::Node;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,

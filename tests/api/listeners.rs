@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use grapevine::service::{Event, Filter, RequestSource, Service, ServiceOptions};
+use grapevine_service::{Event, Filter, RequestSource, Service, ServiceOptions};
 use reqwest::Response;
 use serde_json::json;
 use tokio::time::timeout;

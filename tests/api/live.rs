@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::{SinkExt, StreamExt};
-use grapevine::service::ServiceOptions;
+use grapevine_service::ServiceOptions;
 use reqwest::Response;
 use serde_json::{Value, json};
 use tokio::{

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use grapevine::{
-    clock::{SystemClock, WallClock as _},
-    service::{Checkpoints, Remembering, RequestSource, Service, ServiceOptions, Session},
-    store::{Store, StoreOptions},
+use grapevine_contacts::SCHEMA;
+use grapevine_service::{
+    Checkpoints, Remembering, RequestSource, Service, ServiceOptions, Session,
 };
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::json;
 
 use crate::support::server::FakeCluster;
@@ -15,7 +16,7 @@ use crate::support::server::FakeCluster;
 async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let clock = Arc::new(SystemClock);
-    let store = Store::open(StoreOptions::new(directory.path()), clock.clone());
+    let store = Store::open(StoreOptions::new(directory.path(), SCHEMA), clock.clone());
     let store = store.expect("the directory is not in use");
     let no_space = Remembering {
         max_bytes: 0,

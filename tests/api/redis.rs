@@ -516,7 +516,7 @@ async fn the_rest_of_a_command_must_arrive_in_time() {
 #[tokio::test]
 async fn a_message_reaches_the_subscribers_on_every_node() {
     let site = Site::new();
-    let start = async |name: &str, seeds: &[&grapevine::node::Node]| {
+    let start = async |name: &str, seeds: &[&grapevine_node::Node]| {
         let mut config = site.config(name, seeds);
         config.redis = Some(FREE);
         nodes::start(config).await
@@ -524,7 +524,7 @@ async fn a_message_reaches_the_subscribers_on_every_node() {
     let ann = start("ann", &[]).await;
     let bob = start("bob", &[&ann]).await;
     sees_alive(&ann, &["ann", "bob"]).await;
-    let connect = async |node: &grapevine::node::Node| {
+    let connect = async |node: &grapevine_node::Node| {
         RedisClient::connect(node.redis_addr().expect("it serves Redis clients")).await
     };
     let (mut publisher, mut near, mut far) = (

@@ -1,7 +1,7 @@
 use std::{sync::atomic::Ordering, time::Instant};
 
-use grapevine::model::{Collection, EntityId, Moment, Origin, PartitionId, SessionToken};
 use grapevine_crdt::{Dot, ReplicaId, Seq};
+use grapevine_model::{Collection, EntityId, Moment, Origin, PartitionId, SessionToken};
 use reqwest::Response;
 use serde_json::json;
 

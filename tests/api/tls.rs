@@ -9,10 +9,8 @@ use std::{
     time::Duration,
 };
 
-use grapevine::{
-    client::{ClientError, ClientOptions},
-    node::Node,
-};
+use grapevine_client::{ClientError, ClientOptions};
+use grapevine_node::Node;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, IsCa, KeyPair};

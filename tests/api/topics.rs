@@ -320,8 +320,8 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
     let record = "news/~";
     let snapshot = server.store.snapshot();
     let mut found = None;
-    let listing = grapevine::store::Listing {
-        collection: grapevine::model::Collection::Topics,
+    let listing = grapevine_store::Listing {
+        collection: grapevine_model::Collection::Topics,
         prefix: record,
         after: None,
     };
@@ -338,8 +338,8 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
     removed.await.expect("the removal is written");
     // Without a record both messages would be listed. With a record, only the message that it names.
     assert_eq!(bodies(&server, "/v1/topics/news/messages").await, ["one"]);
-    let other = grapevine::model::PostedUnder {
-        id: grapevine::model::MessageId::new(grapevine_crdt::Timestamp::from_unix_ms(1), 1),
+    let other = grapevine_model::PostedUnder {
+        id: grapevine_model::MessageId::new(grapevine_crdt::Timestamp::from_unix_ms(1), 1),
         digest: [0; 16],
     };
     let renamed = server.store.write(record, move |edit| {

@@ -2,10 +2,8 @@
 
 use std::{ffi::OsString, fs, path::Path};
 
-use grapevine::{
-    config::{ConfigError, Layers, MAX_LIST_VALUES, NodeConfig, SETTINGS, Setting},
-    secret::Secret,
-};
+use grapevine_config::{ConfigError, Layers, MAX_LIST_VALUES, NodeConfig, SETTINGS, Setting};
+use grapevine_secret::Secret;
 
 use crate::support::program::{complaint, grapevine, run};
 

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Output};
 
-use grapevine::client::{ClientOptions, Condition};
+use grapevine_client::{ClientOptions, Condition};
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 

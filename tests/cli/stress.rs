@@ -1,6 +1,6 @@
 //! Tests of `grapevine stress`: it reports every acknowledged write that is missing.
 
-use grapevine::client::{Client, ClientOptions, Condition};
+use grapevine_client::{Client, ClientOptions, Condition};
 use serde_json::Value;
 
 use crate::support::{

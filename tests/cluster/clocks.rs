@@ -9,11 +9,9 @@ use std::{
     time::Duration,
 };
 
-use grapevine::{
-    clock::{SystemClock, WallClock},
-    config::NodeConfig,
-    node::Node,
-};
+use grapevine_config::NodeConfig;
+use grapevine_node::Node;
+use grapevine_util::clock::{SystemClock, WallClock};
 use reqwest::StatusCode;
 use serde_json::Value;
 

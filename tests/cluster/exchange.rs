@@ -9,15 +9,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine::{
-    clock::SystemClock,
-    cluster::{Member, MemberList},
-    store::{Store, StoreOptions},
-    sync::{
-        driver::{Driver, DriverConfig, LocalPeer},
-        transport::MemoryNetwork,
-    },
+use grapevine_cluster::{
+    Member, MemberList,
+    driver::{Driver, DriverConfig, LocalPeer},
+    transport::MemoryNetwork,
 };
+use grapevine_contacts::SCHEMA;
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::SystemClock;
 
 use crate::support::nodes::{Site, put, put_many};
 
@@ -29,7 +28,7 @@ fn number(name: &str, default: u64) -> u64 {
 }
 
 async fn open(site: &Site, name: &str) -> Store {
-    let options = StoreOptions::new(site.data(name));
+    let options = StoreOptions::new(site.data(name), SCHEMA);
     let store =
         Store::open(options, Arc::new(SystemClock)).expect("no other process uses the directory");
     let member = Member {

@@ -1,6 +1,6 @@
 //! A value that expires disappears on every node at the same time.
 
-use grapevine::node::Node;
+use grapevine_node::Node;
 
 use crate::support::{
     nodes::{Site, sees_alive},

@@ -4,12 +4,10 @@
 use std::net::SocketAddr;
 
 use chitchat::{ChitchatId, Serializable};
-use grapevine::{
-    cluster::MAX_DATAGRAM_BYTES,
-    node::Node,
-    secret::{Keyring, Secret, Secrets},
-    sync::{Message, driver::MAX_CARRIED_BYTES},
-};
+use grapevine_cluster::{MAX_DATAGRAM_BYTES, driver::MAX_CARRIED_BYTES};
+use grapevine_node::Node;
+use grapevine_secret::{Keyring, Secret, Secrets};
+use grapevine_sync::Message;
 
 use crate::support::{
     nodes::{Site, cluster_of, sees_alive, start},

@@ -2,15 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine::{
-    model::{CommitRecord, PARTITIONS, PartitionId, PartitionSummary, Root},
-    secret::Keyring,
-    sync::{
-        MAX_FRAME_BYTES, Message, PROTOCOL_VERSION, PeerInfo,
-        transport::{Frame, Link, LinkConfig},
-    },
-};
+use grapevine_cluster::transport::{Frame, Link, LinkConfig};
 use grapevine_crdt::{CausalContext, Seq, Timestamp};
+use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSummary, Root};
+use grapevine_secret::Keyring;
+use grapevine_sync::{MAX_FRAME_BYTES, Message, PROTOCOL_VERSION, PeerInfo};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpStream, UdpSocket},

@@ -8,12 +8,11 @@ mod exchange;
 use std::{sync::Arc, time::Instant};
 
 use exchange::{Side, Traffic, exchange_until_equal};
-use grapevine::{
-    clock::SystemClock,
-    model::{Claim, Collection, EntityId, Frontier, Op, PartitionId, PartitionState},
-    store::{Edit, MemoryRows, State, Store, StoreOptions, WriteBatch},
-};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{FieldCell, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_model::{Claim, Collection, EntityId, Frontier, Op, PartitionId, PartitionState};
+use grapevine_store::{Edit, MemoryRows, State, Store, StoreOptions, WriteBatch};
+use grapevine_util::clock::SystemClock;
 
 type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -71,7 +70,7 @@ fn kernel(incarnations: u64) -> TestResult {
     let writer = incarnation(incarnations + 1);
     let started = Instant::now();
     for number in 0..WRITES {
-        let mut write_batch = WriteBatch::new(&rows, state.clone());
+        let mut write_batch = WriteBatch::new(&rows, state.clone(), SCHEMA);
         write_batch.write(&id(number), writer, UNIX_MS, |edit| {
             Ok::<_, core::convert::Infallible>(name(&edit))
         })??;
@@ -192,7 +191,12 @@ fn earlier_incarnations_do_not_make_an_exchange_larger() -> TestResult {
 
 async fn store(incarnations: u64) -> TestResult {
     let directory = tempfile::tempdir()?;
-    let open = || Store::open(StoreOptions::new(directory.path()), Arc::new(SystemClock));
+    let open = || {
+        Store::open(
+            StoreOptions::new(directory.path(), SCHEMA),
+            Arc::new(SystemClock),
+        )
+    };
     let held = open()?;
     let mut answers = Vec::new();
     for partition in PartitionId::all() {
@@ -218,7 +222,7 @@ async fn store(incarnations: u64) -> TestResult {
     drop(held);
     let size = || std::fs::metadata(directory.path().join("data.redb"));
     let file = size()?.len();
-    grapevine::store::compact(directory.path())?;
+    grapevine_store::compact(directory.path(), SCHEMA)?;
     println!("  data.redb: {file} bytes, {} compacted", size()?.len());
     let before = resident_mib();
     let started = Instant::now();

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-use grapevine::{
-    client::{Client, ClientError, ClientOptions},
-    cluster::LeaveError,
-    node::Node,
-};
+use grapevine_client::{Client, ClientError, ClientOptions};
+use grapevine_cluster::LeaveError;
+use grapevine_node::Node;
 use serde_json::Value;
 
 use crate::support::{

@@ -1,20 +1,19 @@
 //! A peer that sends valid frames with impossible contents, or the same frames again, late and out of order.
 //! An impossible frame is dropped and counted, and its link is closed. Neither kind changes the data.
 
-use grapevine::{
-    model::{
-        Collection, CommitRecord, CompactVector, EntityCells, EntityId, MAX_KEY_BYTES, PARTITIONS,
-        PartitionSummary, Root,
-    },
-    node::Node,
-    sync::{
-        MAX_FRAME_BYTES, Message, PROTOCOL_VERSION, Terms, ToldDelta, ToldFrontier,
-        engine::MAX_CLOCK_AHEAD_MS, transport::PREFACE_BYTES,
-    },
-};
+use grapevine_cluster::transport::PREFACE_BYTES;
 use grapevine_crdt::{
     CausalContext, Cell, Dot, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
+};
+use grapevine_model::{
+    Collection, CommitRecord, CompactVector, EntityCells, EntityId, MAX_KEY_BYTES, PARTITIONS,
+    PartitionSummary, Root,
+};
+use grapevine_node::Node;
+use grapevine_sync::{
+    MAX_FRAME_BYTES, Message, PROTOCOL_VERSION, Terms, ToldDelta, ToldFrontier,
+    engine::MAX_CLOCK_AHEAD_MS,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -190,7 +189,7 @@ fn lies(eve: ReplicaId, ours: ReplicaId, now: Timestamp) -> Vec<(&'static str, M
     ]
 }
 
-fn other_partition() -> grapevine::model::PartitionId {
+fn other_partition() -> grapevine_model::PartitionId {
     let others = (0..MAX_KEY_BYTES).map(|number| {
         let other = EntityId::new(Collection::Kv, format!("other-{number}"));
         other.expect("a valid key").partition()
@@ -267,12 +266,12 @@ async fn a_frame_over_the_limit_ends_the_link_of_a_known_peer() {
     let length = hello.read_u32().await.expect("a hello");
     let mut body = vec![0; length as usize];
     hello.read_exact(&mut body).await.expect("a hello");
-    let Ok(Message::Hello(mut info)) = grapevine::codec::decode(&body) else {
+    let Ok(Message::Hello(mut info)) = grapevine_util::codec::decode(&body) else {
         panic!("a node sends a hello first");
     };
     info.replica = replica(7);
     info.name = "eve".to_owned();
-    let greeting = grapevine::sync::transport::Frame::encode(&Message::Hello(info));
+    let greeting = grapevine_cluster::transport::Frame::encode(&Message::Hello(info));
     let greeting = greeting.expect("the message is small");
     hello
         .write_all(greeting.bytes())

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use grapevine::sync::transport::{Connection, Connector, MemoryConnector, MemoryNetwork};
+use grapevine_cluster::transport::{Connection, Connector, MemoryConnector, MemoryNetwork};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{

@@ -6,6 +6,7 @@ mod support;
 
 mod clocks;
 mod cut;
+mod embedded;
 mod exchange;
 mod expiry;
 mod fencing;

@@ -5,14 +5,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine::{
-    config::NodeConfig,
-    model::{Collection, EntityId},
-    node::{Node, NodeError},
-    secret::{Secret, Secrets},
-    store::Edit,
-};
+use grapevine_config::NodeConfig;
 use grapevine_crdt::LwwMap;
+use grapevine_model::{Collection, EntityId};
+use grapevine_node::{Node, NodeError};
+use grapevine_secret::{Secret, Secrets};
+use grapevine_store::Edit;
 
 use crate::support::{
     nodes::{Site, all_equal, close, get, put, put_many, root, sees_alive, start},

@@ -2,11 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use grapevine::{
-    clock::WallClock as _,
-    model::{Collection, EntityId},
-    node::Node,
-};
+use grapevine_model::{Collection, EntityId};
+use grapevine_node::Node;
+use grapevine_util::clock::WallClock as _;
 use serde_json::{Value, json};
 
 use crate::support::{

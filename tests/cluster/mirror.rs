@@ -5,12 +5,10 @@ mod client;
 
 use std::{convert::Infallible, time::Duration};
 
-use grapevine::{
-    clock::WallClock,
-    model::{Claim, Collection, EntityId, Op, PartitionId},
-    store::DeltaBudget,
-};
 use grapevine_crdt::VersionVector;
+use grapevine_model::{Claim, Collection, EntityId, Op, PartitionId};
+use grapevine_store::DeltaBudget;
+use grapevine_util::clock::WallClock;
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use grapevine::client::{Client, ClientError, ClientOptions, ProblemKind};
+use grapevine_client::{Client, ClientError, ClientOptions, ProblemKind};
 use grapevine_crdt::MAX_REQUESTS;
 use uuid::{NoContext, Timestamp, Uuid};
 

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::Path};
 
-use grapevine::node::Node;
+use grapevine_node::Node;
 use redb::{Database, ReadableTable, TableDefinition};
 use serde_json::Value;
 use tokio::{

@@ -7,20 +7,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine::{
-    cluster::RefusedStatus,
-    config::{ConfigError, NodeConfig},
-    node::{Node, NodeError},
-    secret::{Keyring, Secret, Secrets},
-    sync::{
-        PROTOCOL_VERSION,
-        driver::MAX_HANDSHAKES_OF_ONE,
-        transport::{
-            AdmissionError, Connection, Connector, HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES, Role,
-            TcpConnector, admit,
-        },
+use grapevine_cluster::{
+    RefusedStatus,
+    driver::MAX_HANDSHAKES_OF_ONE,
+    transport::{
+        AdmissionError, Connection, Connector, HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES, Role,
+        TcpConnector, admit,
     },
 };
+use grapevine_config::{ConfigError, NodeConfig};
+use grapevine_node::{Node, NodeError};
+use grapevine_secret::{Keyring, Secret, Secrets};
+use grapevine_sync::PROTOCOL_VERSION;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},

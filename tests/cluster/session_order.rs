@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use grapevine::client::{ClientOptions, ProblemKind};
+use grapevine_client::{ClientOptions, ProblemKind};
 use serde_json::{Value, json};
 
 use crate::support::{

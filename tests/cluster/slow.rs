@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use grapevine::sync::{
+use grapevine_cluster::{
     driver::DriverConfig,
     transport::{Connection, Connector, LinkConfig, MemoryConnector, MemoryNetwork},
 };

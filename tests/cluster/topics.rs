@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine::node::Node;
+use grapevine_node::Node;
 use serde_json::{Value, json};
 
 use crate::support::{

@@ -2,17 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use grapevine::{
-    model::{PARTITIONS, PartitionSummary, Root},
-    secret::{Keyring, Secret, Secrets},
-    sync::{
-        MAX_FRAME_BYTES, Message,
-        transport::{
-            Connection, Connector, Frame, FrameError, HELLO_MAX_BYTES, Link, LinkConfig, Listener,
-            MemoryNetwork, Role, TcpConnector, TcpTransport, Traffic, admit,
-        },
-    },
+use grapevine_cluster::transport::{
+    Connection, Connector, Frame, FrameError, HELLO_MAX_BYTES, Link, LinkConfig, Listener,
+    MemoryNetwork, Role, TcpConnector, TcpTransport, Traffic, admit,
 };
+use grapevine_model::{PARTITIONS, PartitionSummary, Root};
+use grapevine_secret::{Keyring, Secret, Secrets};
+use grapevine_sync::{MAX_FRAME_BYTES, Message};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,

@@ -6,27 +6,25 @@ mod targets;
 
 use std::{fs, net::SocketAddr, path::PathBuf};
 
-use grapevine::{
-    cluster::{MAX_DATAGRAM_BYTES, is_sealed_datagram},
-    codec,
-    config::{Layers, NodeConfig},
-    contacts::CardFile,
-    model::{
-        Claim, Collection, CommitRecord, CompactVector, EntityCells, EntityId, Frontier,
-        HashedVector, Op, PARTITIONS, PartitionSummary, Root, Table,
-    },
-    node::Node,
-    secret::{Keyring, Secret, Secrets},
-    store::Group,
-    sync::{
-        Message, PROTOCOL_VERSION, PeerInfo, Terms, ToldDelta, ToldFrontier,
-        transport::{Connection, Frame, HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES, Role, admit},
-    },
+use grapevine_cluster::{
+    MAX_DATAGRAM_BYTES, is_sealed_datagram,
+    transport::{Connection, Frame, HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES, Role, admit},
 };
+use grapevine_config::{Layers, NodeConfig};
+use grapevine_contacts::CardFile;
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };
+use grapevine_model::{
+    Claim, Collection, CommitRecord, CompactVector, EntityCells, EntityId, Frontier, HashedVector,
+    Op, PARTITIONS, PartitionSummary, Root, Table,
+};
+use grapevine_node::Node;
+use grapevine_secret::{Keyring, Secret, Secrets};
+use grapevine_store::Group;
+use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo, Terms, ToldDelta, ToldFrontier};
+use grapevine_util::codec;
 use tokio::{
     io::AsyncReadExt as _,
     net::{TcpListener, UdpSocket},
@@ -289,7 +287,7 @@ async fn write_the_seeds() {
 async fn the_seeds_are_valid_input() {
     let seed = |name: &str| fs::read(seeds().join(name)).expect("the seed can be read");
     for name in ["bad-cluster", "syn", "syn-ack"] {
-        let read = grapevine::cluster::decode_datagram(&seed(&format!("datagram/{name}")));
+        let read = grapevine_cluster::decode_datagram(&seed(&format!("datagram/{name}")));
         read.unwrap_or_else(|error| panic!("{name}: {error}"));
     }
     let keys = secrets().keys("grapevine");

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use grapevine::{config::LogConfig, logging::Logging, node::Node};
+use grapevine_config::{LogConfig, logging::Logging};
+use grapevine_node::Node;
 use reqwest::{Client, Method, Response, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 

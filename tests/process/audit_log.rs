@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path};
 
-use grapevine::secret::Secret;
+use grapevine_secret::Secret;
 use reqwest::{Client, Response};
 use serde_json::{Value, json};
 

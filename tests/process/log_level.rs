@@ -37,7 +37,7 @@ async fn the_log_level_changes_while_a_node_runs() {
     assert_eq!(level["level"], "warn");
     assert_eq!(set(&client, json!("error")).await, "error");
     assert!(!log_contains("the log level was changed"));
-    let detailed = "info,grapevine::http=debug";
+    let detailed = "info,grapevine_http=debug";
     let answer = set(&client, json!(detailed)).await;
     assert!(answer.as_str().is_some_and(|level| level.contains("info")));
     assert!(log_contains("the log level was changed"));

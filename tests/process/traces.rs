@@ -9,8 +9,9 @@ use std::{
 
 use axum::{Router, body::Bytes, extract::State, routing::post};
 use opentelemetry_proto::tonic::{
-    collector::trace::v1::ExportTraceServiceRequest, common::v1::KeyValue,
-    common::v1::any_value::Value as AnyValue, trace::v1::Span,
+    collector::trace::v1::ExportTraceServiceRequest,
+    common::v1::{KeyValue, any_value::Value as AnyValue},
+    trace::v1::Span,
 };
 use prost::Message as _;
 use reqwest::{Client, Response};

@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use grapevine::{
-    bundle::PartitionHead,
-    model::{Claim, Cut, EntityCells, Op, PartitionId},
-    store::read_delta,
-};
+use grapevine_model::{Claim, Cut, EntityCells, Op, PartitionId};
+use grapevine_store::{bundle::PartitionHead, read_delta};
 use rand::RngExt;
 
 use crate::{

@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use grapevine::{
-    contacts::{MAX_CONFLICT_AGE_MS, Settlement, conflicts, trim},
-    model::{
-        Checkpoint, Collection, Counter, Direction, EntityId, Horizon, Tally, remove_checkpoint,
-    },
-    store::Edit,
-};
+use grapevine_contacts::{MAX_CONFLICT_AGE_MS, Settlement, conflicts, trim};
 use grapevine_crdt::{
     CausalContext, Cell, CounterError, Dot, Fence, FieldCell, FieldKey, KeyedCount, LwwMap,
     PnCounter, Rank, RequestKey, Seq, Timestamp, Value,
 };
+use grapevine_model::{
+    Checkpoint, Collection, Direction, EntityId, Horizon, counter, remove_checkpoint,
+};
+use grapevine_store::Edit;
 use rand::{Rng, RngExt};
 use uuid::Uuid;
 
@@ -213,7 +211,7 @@ impl Change {
             Self::CountOnce(number) => {
                 let (key, count) = request(*number);
                 if fault == Some(Fault::CountsRetries) {
-                    Counter::count(edit.entity, count.direction, count.by, edit.dot)?
+                    counter::count(edit.entity, count.direction, count.by, edit.dot)?
                 } else {
                     counter.count_once(key, count, edit.dot, edit.time)?
                 }
@@ -224,10 +222,10 @@ impl Change {
             }
             Self::Tally(writer, count) => {
                 let writer = format!("writer-{writer}");
-                Tally::raise(edit.entity, &writer, *count, edit.dot)?.0
+                counter::raise_tally(edit.entity, &writer, *count, edit.dot)?.0
             }
             Self::Reset => counter.reset(edit.dot),
-            Self::DeleteCounter => Counter::delete(edit.entity, edit.dot),
+            Self::DeleteCounter => counter::delete(edit.entity, edit.dot),
             Self::Settle(place, settlement) => settled(edit, *place, *settlement),
             Self::Trim => {
                 let long_after = edit.time.unix_ms() + 2 * MAX_CONFLICT_AGE_MS;

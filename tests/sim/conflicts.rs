@@ -1,12 +1,10 @@
 //! No edit vanishes unseen: each is shown, or listed as a conflict, or a writer who knew of it replaced it.
 //! This check uses the simulation's own record of what each writer knew, not what the cells say.
 
-use grapevine::{
-    contacts::{Conflict, conflicts::conflicts},
-    model::{Collection, EntityId},
-    store::read_entity,
-};
+use grapevine_contacts::{Conflict, conflicts::conflicts};
 use grapevine_crdt::{Dot, Entity, FieldKey, Value};
+use grapevine_model::{Collection, EntityId};
+use grapevine_store::read_entity;
 
 use crate::world::World;
 

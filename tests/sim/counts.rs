@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine::model::{Direction, EntityId};
 use grapevine_crdt::{Dot, FieldKey};
+use grapevine_model::{Direction, EntityId};
 use uuid::Uuid;
 
 use crate::seen::Seen;

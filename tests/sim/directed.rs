@@ -1,14 +1,12 @@
 //! Directed schedules: dangerous situations that random runs may miss, played message by message.
 
-use grapevine::{
-    model::{Claim, Collection, EntityCells, EntityId, Op, PartitionId},
-    store::read_entity,
-    sync::engine::{Event, Ticket},
-};
 use grapevine_crdt::{
     CausalContext, Cell, Dot, FieldCell, FieldKey, PnCounter, Rank, ReplicaId, Seq, Timestamp,
     Value,
 };
+use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op, PartitionId};
+use grapevine_store::read_entity;
+use grapevine_sync::engine::{Event, Ticket};
 
 use crate::{
     client::Change,

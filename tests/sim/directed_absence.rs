@@ -1,9 +1,7 @@
 //! Directed schedules of members that were absent for longer than deletions are remembered.
 
-use grapevine::{
-    model::{Collection, EntityId},
-    sync::Message,
-};
+use grapevine_model::{Collection, EntityId};
+use grapevine_sync::Message;
 
 use crate::{
     client::Change,

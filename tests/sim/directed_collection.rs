@@ -1,7 +1,7 @@
 //! Directed schedules of garbage collection, with other writes to the collected entities, before, during and
 //! after it.
 
-use grapevine::model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId};
 
 use crate::{
     client::Change,

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use grapevine::{
-    model::{Collection, EntityId, OfflineEdit},
-    store::read_entity,
-};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, OfflineEdit};
+use grapevine_store::read_entity;
 use serde_json::{Value, json};
 
 use crate::{
@@ -35,7 +34,7 @@ impl World {
         json["version"] = read.version.to_text().into();
         json["collection"] = id.collection().name().into();
         json["key"] = id.key().into();
-        let edit = OfflineEdit::from_json(&json).expect("the edit is valid");
+        let edit = OfflineEdit::from_json(&json, SCHEMA).expect("the edit is valid");
         let wanted = edit.made_at(0, self.wall_ms(number));
         let incoming = IncomingEdit {
             client: 0,

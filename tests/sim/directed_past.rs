@@ -1,7 +1,7 @@
 //! Directed schedules of stores that lack a part of their own past: old copies, copies of another node, and
 //! machines that go back to a snapshot.
 
-use grapevine::model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId};
 
 use crate::{
     client::Change,

@@ -1,6 +1,6 @@
 //! Deliberate faults. They prove that the checks find them.
 
-use grapevine::sync::engine::Rules;
+use grapevine_sync::engine::Rules;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {

@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use grapevine::{
-    model::{Collection, Deleted, EntityId, PartitionId, PartitionState},
-    store::{MemoryRows, Rows, Table, entity_hash, read_entity},
-};
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, VersionVector};
+use grapevine_model::{Collection, Deleted, EntityId, PartitionId, PartitionState};
+use grapevine_store::{MemoryRows, Rows, Table, entity_hash, read_entity};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Held {

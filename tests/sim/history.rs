@@ -2,11 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine::{
-    model::{Claim, EntityId, Op, PartitionId},
-    store::State,
-};
 use grapevine_crdt::{Dot, Fence, FieldCell, ReplicaId, Timestamp, VersionVector};
+use grapevine_model::{Claim, EntityId, Op, PartitionId};
+use grapevine_store::State;
 use uuid::Uuid;
 
 use crate::{client::Made, counts::Counts, seen::Seen};

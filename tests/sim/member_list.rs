@@ -2,12 +2,10 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
-use grapevine::{
-    model::{Collection, EntityId, PartitionId},
-    store::{Listing, list_entities},
-    sync::engine::{Event, Evicted, Evicting},
-};
 use grapevine_crdt::{Dot, Entity, FieldKey, ReplicaId, Value};
+use grapevine_model::{Collection, EntityId, PartitionId};
+use grapevine_store::{Listing, list_entities};
+use grapevine_sync::engine::{Event, Evicted, Evicting};
 use rand::RngExt;
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 //! Nodes also go back to an old copy of their disk, start from a copy of another node's disk, or are evicted
 //! while they are away.
 
-use grapevine::store::CLOCK_LEAP_MS;
+use grapevine_store::CLOCK_LEAP_MS;
 use rand::RngExt;
 
 use crate::{

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use grapevine::sync::{
+use grapevine_crdt::ReplicaId;
+use grapevine_sync::{
     Message, PROTOCOL_VERSION, PeerInfo,
     engine::{Event, check_hello},
 };
-use grapevine_crdt::ReplicaId;
 use rand::RngExt;
 
 use crate::{

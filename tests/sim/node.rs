@@ -6,17 +6,16 @@ use std::{
     convert::Infallible,
 };
 
-use grapevine::{
-    model::{
-        Claim, CommitRecord, Cut, EntityId, Fate, Issue, Op, Outcome, PartitionId, PartitionState,
-        PartitionSummary, Rejoin, Root,
-    },
-    store::{
-        Changes, ClockWatch, Group, MemoryRows, State, StoreError, Table, WriteBatch, indexed,
-    },
-    sync::engine::{Engine, Evicting, Ticket, View},
-};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, ReplicaId, Timestamp, VersionVector};
+use grapevine_model::{
+    Claim, CommitRecord, Cut, EntityId, Fate, Issue, Op, Outcome, PartitionId, PartitionState,
+    PartitionSummary, Rejoin, Root,
+};
+use grapevine_store::{
+    Changes, ClockWatch, Group, MemoryRows, State, StoreError, Table, WriteBatch, indexed,
+};
+use grapevine_sync::engine::{Engine, Evicting, Ticket, View};
 use uuid::Uuid;
 
 use crate::{
@@ -90,7 +89,7 @@ impl Disk {
 
     /// Returns the rows and the state after replaying the write-ahead log.
     pub(crate) fn replay(&self) -> (MemoryRows, State) {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone());
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
         for group in &self.wal {
             let group = group.clone();
             write_batch
@@ -228,7 +227,7 @@ impl Node {
     /// Decides the next group on top of the published state. If the group needs a sync, it is staged. Returns
     /// the answers that need no sync.
     pub(crate) fn stage(&mut self, size: usize, wall_ms: u64, fault: Option<Fault>) -> Vec<Answer> {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone());
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
         let mut answers = Vec::new();
         let mut edits = Vec::new();
         let size = size.min(self.jobs.len());

@@ -6,15 +6,14 @@ use std::{
     sync::Arc,
 };
 
-use grapevine::{
-    model::{
-        Collection, Direction, EntityId, EntityVersion, Fate, Meeting, Moment, OfflineEdit, Origin,
-        Since,
-    },
-    service::{PositionError, Positions, read_since},
-    store::DeltaBudget,
-};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, Entity, FieldCell, Rank, Timestamp, VersionVector};
+use grapevine_model::{
+    Collection, Direction, EntityId, EntityVersion, Fate, Meeting, Moment, OfflineEdit, Origin,
+    Since,
+};
+use grapevine_service::{PositionError, Positions, read_since};
+use grapevine_store::DeltaBudget;
 use rand::RngExt;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -110,7 +109,7 @@ pub(crate) struct DecidedEdit {
 impl IncomingEdit {
     pub(crate) fn bring(
         self,
-        edit: &grapevine::store::Edit<'_>,
+        edit: &grapevine_store::Edit<'_>,
         vector: VersionVector,
         forgotten: Timestamp,
         fault: Option<Fault>,
@@ -248,7 +247,7 @@ impl World {
         if !member.is_empty() {
             edit[member] = content;
         }
-        let edit = OfflineEdit::from_json(&edit).expect("the edit is valid");
+        let edit = OfflineEdit::from_json(&edit, SCHEMA).expect("the edit is valid");
         let offline_client = &mut self.offline_clients[client];
         offline_client.pending.push(Pending {
             edit: Arc::new(edit),

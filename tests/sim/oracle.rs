@@ -6,11 +6,9 @@ use std::{
     fmt::Write as _,
 };
 
-use grapevine::{
-    model::{Collection, EntityId, PartitionId},
-    store::read_entity,
-};
 use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter, Value};
+use grapevine_model::{Collection, EntityId, PartitionId};
+use grapevine_store::read_entity;
 
 use crate::{
     counts::Shown,

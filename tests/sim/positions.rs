@@ -2,15 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine::{
-    model::{
-        Checkpoint, Cut, EntityId, Horizon, Keeping, Kept, Moment, Origin, PartitionId, Position,
-    },
-    service::{Activity, PositionError, Tidying, cut_at, horizon},
-    store::read_entity,
-    sync::engine::Event,
-};
 use grapevine_crdt::ReplicaId;
+use grapevine_model::{
+    Checkpoint, Cut, EntityId, Horizon, Keeping, Kept, Moment, Origin, PartitionId, Position,
+};
+use grapevine_service::{Activity, PositionError, Tidying, cut_at, horizon};
+use grapevine_store::read_entity;
+use grapevine_sync::engine::Event;
 use rand::RngExt;
 
 use crate::{

@@ -11,7 +11,7 @@ use std::{
     time::Instant,
 };
 
-use grapevine::sync::engine::Event;
+use grapevine_sync::engine::Event;
 
 use crate::{fault::Fault, invariants::Observed, world::World};
 

@@ -1,10 +1,8 @@
 //! The rules of garbage collection and rejoin. For each rule there is a schedule that ends well with it and
 //! does harm without it. In the last test, random runs find such harm.
 
-use grapevine::{
-    model::{Collection, Cut, EntityId},
-    sync::Message,
-};
+use grapevine_model::{Collection, Cut, EntityId};
+use grapevine_sync::Message;
 
 use crate::{
     client::Change,

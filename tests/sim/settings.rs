@@ -1,9 +1,7 @@
 //! The settings of a run, drawn from its seed.
 
-use grapevine::{
-    store::DeltaBudget,
-    sync::engine::{EngineConfig, Rules},
-};
+use grapevine_store::DeltaBudget;
+use grapevine_sync::engine::{EngineConfig, Rules};
 use rand::{Rng, RngExt};
 use uuid::Uuid;
 

@@ -1,12 +1,10 @@
 //! Steps for directed schedules of members, absence and garbage collection. No node collects garbage, reads
 //! the member list or connects unless a schedule says so.
 
-use grapevine::{
-    model::{EntityId, PartitionId},
-    store::read_entity,
-    sync::engine::Event,
-};
 use grapevine_crdt::FieldKey;
+use grapevine_model::{EntityId, PartitionId};
+use grapevine_store::read_entity;
+use grapevine_sync::engine::Event;
 
 use crate::{
     invariants::Observed,

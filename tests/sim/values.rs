@@ -1,14 +1,12 @@
 //! Edits of numbers, maps and sets, made by the functions that the service uses.
 
-use grapevine::{
-    model::{
-        Collection, EntityId, kv,
-        map::{FieldValue, MapEdit},
-        set::{self, SetKey},
-    },
-    store::Edit,
-};
 use grapevine_crdt::{Fence, FieldCell, OrMap};
+use grapevine_model::{
+    Collection, EntityId, kv,
+    map::{FieldValue, MapEdit},
+    set::{self, SetKey},
+};
+use grapevine_store::Edit;
 use rand::{Rng, RngExt};
 
 const KEYS: u32 = 4;

@@ -2,13 +2,11 @@
 
 use std::fmt::Write as _;
 
-use grapevine::{
-    model::{Claim, EntityCells, Frontier},
-    store::{Group, read_entity},
-};
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, ReplicaId, Value, VersionVector,
 };
+use grapevine_model::{Claim, EntityCells, Frontier};
+use grapevine_store::{Group, read_entity};
 
 use crate::world::World;
 

@@ -5,15 +5,13 @@ use std::{
     sync::Arc,
 };
 
-use grapevine::{
-    model::{CellName, Claim, Collection, EntityId, Frontier, Op, Rejoin},
-    store::{compare_listing, read_delta, read_entities, read_listing, read_state},
-    sync::{
-        Message,
-        engine::{Command, Comparison, Engine, EngineConfig, Event, Now, PullRequest, Request},
-    },
-};
 use grapevine_crdt::{CausalContext, ReplicaId};
+use grapevine_model::{CellName, Claim, Collection, EntityId, Frontier, Op, Rejoin};
+use grapevine_store::{compare_listing, read_delta, read_entities, read_listing, read_state};
+use grapevine_sync::{
+    Message,
+    engine::{Command, Comparison, Engine, EngineConfig, Event, Now, PullRequest, Request},
+};
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use crate::{

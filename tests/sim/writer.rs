@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine::{
-    model::{Claim, EntityId, Op, Outcome, PartitionId},
-    store::{Changes, Group, MemoryRows, State, Table, WriteBatch, read_entity},
-    sync::engine::Event,
-};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Entity, FieldCell, Timestamp};
+use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId};
+use grapevine_store::{Changes, Group, MemoryRows, State, Table, WriteBatch, read_entity};
+use grapevine_sync::engine::Event;
 use rand::RngExt;
 
 use crate::{
@@ -250,7 +249,7 @@ impl World {
             return;
         }
         let node = &self.nodes[number];
-        let mut write_batch = WriteBatch::new(&node.rows, node.state.clone());
+        let mut write_batch = WriteBatch::new(&node.rows, node.state.clone(), SCHEMA);
         let replayed = write_batch.replay(group.clone());
         replayed.expect("rows in memory can be read");
         let (_, changes) = write_batch.finish(0);
@@ -320,7 +319,7 @@ impl World {
             let incarnation = self.nodes[number].incarnation;
             for op in group.ops.iter().filter(|op| !is_local(op, incarnation)) {
                 let alone = MemoryRows::default();
-                let mut write_batch = WriteBatch::new(&alone, State::default());
+                let mut write_batch = WriteBatch::new(&alone, State::default(), SCHEMA);
                 let op = Op {
                     claim: Claim::Nothing,
                     ..op.clone()

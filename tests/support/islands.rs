@@ -7,13 +7,11 @@ use std::{
     time::Duration,
 };
 
-use grapevine::{
-    http::{HttpLimits, HttpState},
-    model::Root,
-    service::{Service, ServiceOptions},
-    store::Store,
-    sync::transport::{Connection, Connector, MemoryConnector, MemoryNetwork},
-};
+use grapevine_cluster::transport::{Connection, Connector, MemoryConnector, MemoryNetwork};
+use grapevine_http::{HttpLimits, HttpState};
+use grapevine_model::Root;
+use grapevine_service::{Service, ServiceOptions};
+use grapevine_store::Store;
 use reqwest::RequestBuilder;
 use tokio_util::sync::CancellationToken;
 

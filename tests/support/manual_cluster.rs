@@ -3,15 +3,14 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use grapevine::{
-    cluster::{Member, MemberList, MemberStatus},
-    codec,
-    http::{HttpLimits, HttpState},
-    model::{Claim, Op, PartitionId},
-    service::{Checkpoints, Remembering, Service, ServiceOptions},
-    store::{DeltaBudget, Store, StoreOptions, Table, indexed},
-};
+use grapevine_cluster::{Member, MemberList, MemberStatus};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::Timestamp;
+use grapevine_http::{HttpLimits, HttpState};
+use grapevine_model::{Claim, Op, PartitionId};
+use grapevine_service::{Checkpoints, Remembering, Service, ServiceOptions};
+use grapevine_store::{DeltaBudget, Store, StoreOptions, Table, indexed};
+use grapevine_util::codec;
 
 use super::{
     answers::{send, token},
@@ -197,7 +196,7 @@ fn open_store(directory: &Path, is_ahead: bool) -> Store {
         clock.advance(CLOCK_SKEW);
     }
     std::fs::create_dir_all(directory).expect("the directory can be made");
-    Store::open(StoreOptions::new(directory), Arc::new(clock)).expect("the store opens")
+    Store::open(StoreOptions::new(directory, SCHEMA), Arc::new(clock)).expect("the store opens")
 }
 
 /// Copies what `store` lacks of some partitions. Returns the size of the deltas in bytes.

@@ -6,15 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use grapevine::{
-    cluster::MemberStatus,
-    config::NodeConfig,
-    model::{Collection, EntityId, Root},
-    node::Node,
-    secret::{Secret, Secrets},
-    store::Store,
-};
+use grapevine_cluster::MemberStatus;
+use grapevine_config::NodeConfig;
 use grapevine_crdt::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
+use grapevine_model::{Collection, EntityId, Root};
+use grapevine_node::Node;
+use grapevine_secret::{Secret, Secrets};
+use grapevine_store::Store;
 use tempfile::TempDir;
 use tokio::{
     io::AsyncReadExt as _,

@@ -2,16 +2,15 @@
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
-use grapevine::{
-    clock::SystemClock,
-    cluster::{Member, MemberList},
-    model::Root,
-    store::{Store, StoreOptions},
-    sync::{
-        driver::{Driver, DriverConfig, LocalPeer},
-        transport::{Connection, Connector, MemoryNetwork},
-    },
+use grapevine_cluster::{
+    Member, MemberList,
+    driver::{Driver, DriverConfig, LocalPeer},
+    transport::{Connection, Connector, MemoryNetwork},
 };
+use grapevine_contacts::SCHEMA;
+use grapevine_model::Root;
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::SystemClock;
 use tokio::io::{copy_bidirectional, duplex, join, split};
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +32,7 @@ impl Peer {
         connector: impl Connector,
         tune: impl FnOnce(&mut DriverConfig),
     ) -> Self {
-        let options = StoreOptions::new(data);
+        let options = StoreOptions::new(data, SCHEMA);
         let store = Store::open(options, Arc::new(SystemClock))
             .expect("no other process uses the directory");
         let member = Member {

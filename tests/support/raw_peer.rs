@@ -2,18 +2,14 @@
 
 use std::sync::Arc;
 
-use grapevine::{
-    node::Node,
-    secret::Keyring,
-    sync::{
-        Message, PROTOCOL_VERSION, PeerInfo,
-        transport::{
-            Connection, Connector, Frame, Link, LinkConfig, LinkReceiver, LinkSender, Role,
-            TcpConnector, Traffic, admit,
-        },
-    },
+use grapevine_cluster::transport::{
+    Connection, Connector, Frame, Link, LinkConfig, LinkReceiver, LinkSender, Role, TcpConnector,
+    Traffic, admit,
 };
 use grapevine_crdt::ReplicaId;
+use grapevine_node::Node;
+use grapevine_secret::Keyring;
+use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo};
 use tokio::time::timeout;
 
 use super::{nodes::cluster_of, wait::DEADLINE};

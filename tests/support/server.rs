@@ -10,17 +10,16 @@ use std::{
     time::Duration,
 };
 
-use grapevine::{
-    clock::{SystemClock, WallClock},
-    cluster::{ClusterView, ForgetError, Health, MemberStatus, NodeStatus},
-    contacts::Region,
-    http::{HttpLimits, HttpState, serve},
-    model::{Claim, EntityCells, EntityId, Op, Root},
-    service::{Service, ServiceOptions},
-    store::{Store, StoreOptions},
-    sync::driver::Driver,
+use grapevine_cluster::{
+    ClusterView, ForgetError, Health, MemberStatus, NodeStatus, driver::Driver,
 };
+use grapevine_contacts::{Region, SCHEMA};
 use grapevine_crdt::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_http::{HttpLimits, HttpState, serve};
+use grapevine_model::{Claim, EntityCells, EntityId, Op, Root};
+use grapevine_service::{Service, ServiceOptions};
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::{SystemClock, WallClock};
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::Value;
 use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle, time::timeout};
@@ -125,7 +124,7 @@ impl TestServer {
         set: impl FnOnce(&mut ServiceOptions),
     ) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        let mut options = StoreOptions::new(directory.path());
+        let mut options = StoreOptions::new(directory.path(), SCHEMA);
         tune(&mut options);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let cluster = Arc::new(FakeCluster::default());

@@ -10,13 +10,13 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
+use grapevine_client::{Client, ClientError, ExportFormat};
 use tokio::{fs::File, io::AsyncWrite};
 
-use crate::cli::terminal::{output::output_error, partial::beside, progress};
-use crate::client::{Client, ClientError, ExportFormat};
+use crate::terminal::{output::output_error, partial::beside, progress};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Export {
+pub(crate) struct Export {
     /// File to write; `-` is standard output
     #[arg(default_value = "-", value_name = "FILE")]
     file: PathBuf,
@@ -40,7 +40,7 @@ enum Format {
 
 impl Export {
     /// Writes the export. A file appears under its name only when it is complete.
-    pub(in crate::cli) async fn run(self, client: &Client) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client) -> anyhow::Result<()> {
         let format = match self.format {
             Some(Format::Vcard3) => ExportFormat::VCard3,
             Some(Format::Vcard4) => ExportFormat::VCard4,

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use serde_json::{Map, Value, json};
-
-use super::named::id_of;
-use crate::cli::kv;
-use crate::client::{
+use grapevine_client::{
     AddressBody, Client, Condition, Contact, ContactBody, EmailBody, NameParts, PhoneBody,
     ProblemKind, UrlBody,
 };
+use serde_json::{Map, Value, json};
+
+use super::named::id_of;
+use crate::kv;
 
 /// How often an edit is tried again after somebody else has changed the contact.
 const MAX_EDIT_ATTEMPTS: usize = 5;
@@ -78,7 +78,7 @@ struct Parts {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Add {
+pub(crate) struct Add {
     /// Full name [default: made from --given, --family and the other parts]
     #[arg(required_unless_present_any = ["from", "family", "given", "additional", "prefix", "suffix"], conflicts_with = "from")]
     name: Option<String>,
@@ -95,7 +95,7 @@ pub(in crate::cli) struct Add {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Edit {
+pub(crate) struct Edit {
     /// Id of the contact, or its name if the name is unique
     id: String,
     /// Full name
@@ -123,7 +123,7 @@ pub(in crate::cli) struct Edit {
 }
 
 impl Add {
-    pub(in crate::cli) async fn run(self, client: &Client) -> anyhow::Result<Contact> {
+    pub(crate) async fn run(self, client: &Client) -> anyhow::Result<Contact> {
         let mut draft = match &self.from {
             Some(file) => {
                 let bytes = kv::read(file).await?;
@@ -146,7 +146,7 @@ impl Add {
 impl Edit {
     /// Reads the contact, changes it and writes it back. If somebody else has changed it in between, tries
     /// again.
-    pub(in crate::cli) async fn run(self, client: &Client) -> anyhow::Result<Contact> {
+    pub(crate) async fn run(self, client: &Client) -> anyhow::Result<Contact> {
         let id = id_of(client, &self.id).await?;
         let contacts = client.contacts();
         for _ in 0..MAX_EDIT_ATTEMPTS {

@@ -1,16 +1,16 @@
 //! `grapevine contacts history` and `undo`: lists the changes of a contact, and undoes the last one.
 
+use grapevine_client::{Client, Condition};
 use serde_json::{Value, json};
 
 use super::{described, photo};
-use crate::cli::terminal::{
+use crate::terminal::{
     listed::{self, ListLimit},
     output::{Output, shown},
 };
-use crate::client::{Client, Condition};
 
 /// Prints one line for each change, with the old and new values of its fields.
-pub(in crate::cli) async fn list(
+pub(crate) async fn list(
     client: &Client,
     output: &mut Output,
     id: &str,
@@ -39,7 +39,7 @@ pub(in crate::cli) async fn list(
 }
 
 /// Returns the value of a field as one line.
-pub(in crate::cli) fn text(value: &Value) -> String {
+pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) => shown(text),
@@ -48,11 +48,7 @@ pub(in crate::cli) fn text(value: &Value) -> String {
 }
 
 /// Undoes the last change and prints the contact.
-pub(in crate::cli) async fn undo(
-    client: &Client,
-    output: &mut Output,
-    id: &str,
-) -> anyhow::Result<()> {
+pub(crate) async fn undo(client: &Client, output: &mut Output, id: &str) -> anyhow::Result<()> {
     match client.contacts().undo(id, &Condition::None).await? {
         Some(contact) => output.answer(&contact.value, described),
         None => output.answer(&json!({ "id": id, "deleted": true }), |_| {

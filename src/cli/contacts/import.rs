@@ -4,21 +4,21 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
+use grapevine_client::{CardReport, CardStatus, Client, ContactsFile, ImportReport};
 
-use crate::cli::{
+use crate::{
     kv,
     terminal::{
         output::{Output, counted, shown},
         progress,
     },
 };
-use crate::client::{CardReport, CardStatus, Client, ContactsFile, ImportReport};
 
 /// The most rejected cards that are printed.
 const MAX_NAMED: usize = 1_000;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Import {
+pub(crate) struct Import {
     /// File to import; `-` is standard input
     file: PathBuf,
     /// File format [default: from the file extension, else vcard]
@@ -41,11 +41,7 @@ enum Format {
 }
 
 impl Import {
-    pub(in crate::cli) async fn run(
-        self,
-        client: &Client,
-        output: &mut Output,
-    ) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let format = self.format.unwrap_or_else(|| by_extension(&self.file));
         let mut content_type = match format {
             Format::Vcard => "text/vcard".to_owned(),

@@ -1,12 +1,10 @@
 //! Finds the id of a contact by its name.
 
 use anyhow::bail;
+use grapevine_client::Client;
+use grapevine_contacts::{contact_key, is_same_text};
 
-use crate::cli::terminal::output::shown;
-use crate::{
-    client::Client,
-    contacts::{contact_key, is_same_text},
-};
+use crate::terminal::output::shown;
 
 /// The most search results that are compared with a name. Contacts with all of its words in their names come
 /// first.
@@ -16,12 +14,12 @@ const MAX_LISTED: usize = 20;
 
 /// Returns the id of the contact `named`, which is an id or a unique name. Case and accents do not matter. If
 /// no contact matches, returns `named` as id, because it may be the id of a removed contact.
-pub(in crate::cli) async fn id_of(client: &Client, named: &str) -> anyhow::Result<String> {
+pub(crate) async fn id_of(client: &Client, named: &str) -> anyhow::Result<String> {
     find(client, named, &is_same_text).await
 }
 
 /// Like [`id_of`], but the name must match exactly: removing `ada` twice must not remove Ada.
-pub(in crate::cli) async fn exact_id_of(client: &Client, named: &str) -> anyhow::Result<String> {
+pub(crate) async fn exact_id_of(client: &Client, named: &str) -> anyhow::Result<String> {
     find(client, named, &|one, other| one == other).await
 }
 

@@ -8,23 +8,21 @@ use std::{
 use anyhow::{Context as _, bail};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
+use grapevine_client::{Client, Condition, Photo, Tagged};
+use grapevine_contacts::sniffed_image;
 use serde_json::{Value, json};
 
 use super::named::id_of;
-use crate::cli::{
+use crate::{
     kv::read,
     terminal::{
         output::{Output, counted, shown},
         partial::beside,
     },
 };
-use crate::{
-    client::{Client, Condition, Photo, Tagged},
-    contacts::sniffed_image,
-};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct PhotoOf {
+pub(crate) struct PhotoOf {
     #[command(subcommand)]
     action: Action,
 }
@@ -75,11 +73,7 @@ struct Put {
 }
 
 impl PhotoOf {
-    pub(in crate::cli) async fn run(
-        self,
-        client: &Client,
-        output: &mut Output,
-    ) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         match self.action {
             Action::Get { id, file } => get(client, output, &id, &file).await,
             Action::Put(put) => put.run(client, output).await,
@@ -165,7 +159,7 @@ fn media_type_of(file: &Path, bytes: &[u8]) -> anyhow::Result<&'static str> {
 }
 
 /// Describes a photo for people: its type and size, or its address.
-pub(in crate::cli) fn described(photo: &Photo, id: &str) -> String {
+pub(crate) fn described(photo: &Photo, id: &str) -> String {
     match photo {
         Photo::Unreadable { problem } => format!("cannot be read: {}", shown(problem)),
         Photo::Elsewhere { uri } => format!("at {}", shown(uri)),
@@ -180,7 +174,7 @@ pub(in crate::cli) fn described(photo: &Photo, id: &str) -> String {
 
 /// Describes the photo in a conflict or a history, without its bytes. Returns `None` if `value` is not a
 /// photo.
-pub(in crate::cli) fn summary(value: &Value) -> Option<String> {
+pub(crate) fn summary(value: &Value) -> Option<String> {
     let media_type = value.get("media_type")?.as_str()?;
     Some(sized(media_type, value.get("bytes")?.as_u64()?))
 }

@@ -7,14 +7,14 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
 
 /// The version of the format. Dumps of other versions are refused.
-pub(in crate::cli) const DUMP_VERSION: u64 = 1;
+pub(crate) const DUMP_VERSION: u64 = 1;
 
 /// The most bytes of a line. A value of 64 MiB in base64 fits, together with its key.
 const MAX_LINE_BYTES: u64 = 96 * 1024 * 1024;
 
 /// The kind of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::cli) enum Kind {
+pub(crate) enum Kind {
     Contact,
     Counter,
     KeyValue,
@@ -37,7 +37,7 @@ impl Kind {
     ];
 
     /// The JSON field that holds the item.
-    pub(in crate::cli) const fn field(self) -> &'static str {
+    pub(crate) const fn field(self) -> &'static str {
         match self {
             Self::Contact => "contact",
             Self::Counter => "counter",
@@ -52,14 +52,14 @@ impl Kind {
 
 /// The number of items of each kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::cli) struct Counts([u64; Kind::ALL.len()]);
+pub(crate) struct Counts([u64; Kind::ALL.len()]);
 
 impl Counts {
-    pub(in crate::cli) const fn add(&mut self, kind: Kind) {
+    pub(crate) const fn add(&mut self, kind: Kind) {
         self.0[kind as usize] += 1;
     }
 
-    pub(in crate::cli) fn all(&self) -> u64 {
+    pub(crate) fn all(&self) -> u64 {
         self.0.iter().sum()
     }
 
@@ -72,7 +72,7 @@ impl Counts {
             && counts.all(|(kind, count)| told[kind.field()].as_u64().unwrap_or(0) == count)
     }
 
-    pub(in crate::cli) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let counts = Kind::ALL.iter().zip(self.0);
         let counts = counts.map(|(kind, count)| (kind.field().to_owned(), json!(count)));
         Value::Object(counts.collect())
@@ -81,13 +81,13 @@ impl Counts {
 
 /// The first line of a dump.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Head {
+pub(crate) struct Head {
     /// The id of the dump. It makes a second load of the same dump add nothing to the counters.
-    pub(in crate::cli) id: String,
+    pub(crate) id: String,
 }
 
 /// Reads a whole dump and calls `take` for each item.
-pub(in crate::cli) fn read(
+pub(crate) fn read(
     mut input: impl BufRead,
     take: &mut dyn FnMut(Kind, Value) -> anyhow::Result<()>,
 ) -> anyhow::Result<(Head, Counts)> {

@@ -11,6 +11,9 @@ use anyhow::{Context as _, bail};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clap::Args;
+use grapevine_client::{Client, ClientError, Condition};
+use grapevine_model::read_instant;
+use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Map, Number, Value};
 use tokio::{
     sync::{Semaphore, mpsc},
@@ -18,17 +21,12 @@ use tokio::{
 };
 
 use super::lines::{Counts, Head, Kind, read};
-use crate::cli::{
+use crate::{
     bundle::Node,
     terminal::{
         output::{Summary, counted, shown},
         progress,
     },
-};
-use crate::{
-    client::{Client, ClientError, Condition},
-    clock::{SystemClock, WallClock as _},
-    model::read_instant,
 };
 
 /// The most concurrent writes.
@@ -46,7 +44,7 @@ const MAX_NAMED: usize = 20;
 /// counts and messages are added only once.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine load everything.jsonl --node http://home:7801")]
-pub(in crate::cli) struct Load {
+pub(crate) struct Load {
     #[command(flatten)]
     node: Node,
     /// Dump to import
@@ -58,7 +56,7 @@ pub(in crate::cli) struct Load {
 
 impl Load {
     /// Runs the command. Prints refused items and returns an error if there are any.
-    pub(in crate::cli) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
         let (head, counts) = checked(&self.file).await?;
         let bar = progress::items("loading", counts.all());

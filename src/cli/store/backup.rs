@@ -4,18 +4,17 @@ use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context as _;
 use clap::Args;
+use grapevine_contacts::SCHEMA;
+use grapevine_model::rfc3339;
+use grapevine_store::bundle::{Restored, restore};
+use grapevine_util::clock::SystemClock;
 use indicatif::ProgressBar;
 use serde_json::json;
 use tokio::{fs::File, task::spawn_blocking};
 
-use crate::cli::{
+use crate::{
     bundle::{Node, save_verified},
     terminal::output::Summary,
-};
-use crate::{
-    bundle::{Restored, restore},
-    clock::SystemClock,
-    model::rfc3339,
 };
 
 /// Write a consistent backup of all data of a node to a file
@@ -25,7 +24,7 @@ use crate::{
 /// makes a data directory from it; `bundle import` adds its data to a running node.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine backup --node http://home:7801 -o monday.backup")]
-pub(in crate::cli) struct Backup {
+pub(crate) struct Backup {
     #[command(flatten)]
     node: Node,
     /// File to write
@@ -37,7 +36,7 @@ pub(in crate::cli) struct Backup {
 
 impl Backup {
     /// Runs the command.
-    pub(in crate::cli) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let node = self.node.client()?;
         let written = async |file: &mut File, bar: &ProgressBar| {
             let progress = |bytes| bar.set_position(bytes);
@@ -56,7 +55,7 @@ impl Backup {
 /// is written.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine restore monday.backup --data /var/lib/grapevine")]
-pub(in crate::cli) struct Restore {
+pub(crate) struct Restore {
     /// Backup, or a bundle that was exported without --since
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -69,14 +68,14 @@ pub(in crate::cli) struct Restore {
 
 impl Restore {
     /// Runs the command.
-    pub(in crate::cli) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let Self {
             file,
             data,
             summary,
         } = self;
         let restoring = move || {
-            restore(&file, &data, Arc::new(SystemClock))
+            restore(&file, &data, Arc::new(SystemClock), SCHEMA)
                 .with_context(|| format!("cannot restore {}", file.display()))
         };
         let Restored { header, contents } = spawn_blocking(restoring).await??;

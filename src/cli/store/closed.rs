@@ -4,22 +4,21 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
-
-use crate::store::StoreError;
+use grapevine_store::StoreError;
 
 /// The exit code if the store cannot be opened: it does not exist, or a node is using it.
 const CANNOT_OPEN: u8 = 2;
 
 /// The flag that names the store.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ClosedStore {
+pub(crate) struct ClosedStore {
     /// Data directory. No node may be using it
     #[arg(long, value_name = "DIR")]
-    pub(in crate::cli) data: PathBuf,
+    pub(crate) data: PathBuf,
 }
 
 /// Prints why the store could not be opened. Returns all other errors unchanged.
-pub(in crate::cli) fn cannot_open(error: StoreError) -> anyhow::Result<ExitCode> {
+pub(crate) fn cannot_open(error: StoreError) -> anyhow::Result<ExitCode> {
     match error {
         StoreError::InUse { .. }
         | StoreError::Directory { .. }

@@ -3,9 +3,10 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use grapevine_contacts::SCHEMA;
+use grapevine_store as store;
 
 use super::closed::{ClosedStore, cannot_open};
-use crate::store;
 
 /// Shrink the files of a stopped node
 ///
@@ -15,15 +16,15 @@ use crate::store;
 #[command(
     after_help = "Example:\n  grapevine compact --data /var/lib/grapevine\n\nExit codes: 0 success, 1 failure, 2 the store cannot be opened."
 )]
-pub(in crate::cli) struct Compact {
+pub(crate) struct Compact {
     #[command(flatten)]
     store: ClosedStore,
 }
 
 impl Compact {
     /// Compacts both files and prints their total size before and after.
-    pub(in crate::cli) fn run(&self) -> anyhow::Result<ExitCode> {
-        match store::compact(&self.store.data) {
+    pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
+        match store::compact(&self.store.data, SCHEMA) {
             Ok(compacted) => {
                 println!(
                     "{} bytes before, {} bytes after",

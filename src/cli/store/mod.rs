@@ -1,7 +1,7 @@
 //! Commands on a data directory: backups, checks and repairs.
 
-pub(in crate::cli) mod backup;
-pub(in crate::cli) mod closed;
-pub(in crate::cli) mod compact;
-pub(in crate::cli) mod repair_clock;
-pub(in crate::cli) mod verify;
+pub(crate) mod backup;
+pub(crate) mod closed;
+pub(crate) mod compact;
+pub(crate) mod repair_clock;
+pub(crate) mod verify;

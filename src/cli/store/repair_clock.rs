@@ -3,14 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::Timestamp;
+use grapevine_store as store;
+use grapevine_util::clock::{SystemClock, WallClock};
 
 use super::closed::{ClosedStore, cannot_open};
-use crate::{
-    cli::terminal::output::counted,
-    clock::{SystemClock, WallClock},
-    store,
-};
+use crate::terminal::output::counted;
 
 /// 2020-01-01T00:00:00Z.
 const EARLIEST_UNIX_MS: u64 = 1_577_836_800_000;
@@ -28,7 +27,7 @@ const LATEST_AHEAD_MS: u64 = 10 * 60 * 1_000;
 #[command(
     after_help = "Example:\n  grapevine repair-clock --data /var/lib/grapevine\n\nExit codes: 0 success, 1 failure, 2 the store cannot be opened."
 )]
-pub(in crate::cli) struct RepairClock {
+pub(crate) struct RepairClock {
     #[command(flatten)]
     store: ClosedStore,
     /// Earliest valid time, in milliseconds since 1970-01-01T00:00:00Z
@@ -41,7 +40,7 @@ pub(in crate::cli) struct RepairClock {
 
 impl RepairClock {
     /// Repairs the store and prints the number of changed entities.
-    pub(in crate::cli) fn run(&self) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
         let now = SystemClock.unix_ms();
         let latest = self.latest_unix_ms.unwrap_or(now + LATEST_AHEAD_MS);
         let (earliest, latest) = (
@@ -53,7 +52,7 @@ impl RepairClock {
             now_is_sane,
             "the clock of this machine is outside the valid range; set the clock first"
         );
-        match store::repair_clock(&self.store.data, earliest, latest, now) {
+        match store::repair_clock(&self.store.data, earliest, latest, now, SCHEMA) {
             Ok(repair) => {
                 println!(
                     "{} repaired; the stored clock was {} ms and is now {} ms",

@@ -6,9 +6,12 @@ use std::{
 };
 
 use clap::Args;
+use grapevine_contacts::SCHEMA;
+use grapevine_model::PARTITIONS;
+use grapevine_store as store;
 
 use super::closed::{ClosedStore, cannot_open};
-use crate::{cli::terminal::output::counted, model::PARTITIONS, store};
+use crate::terminal::output::counted;
 
 /// Check the data of a stopped node for damage, without changing it
 ///
@@ -18,14 +21,14 @@ use crate::{cli::terminal::output::counted, model::PARTITIONS, store};
 #[command(
     after_help = "Example:\n  grapevine verify --data /var/lib/grapevine\n\nExit codes: 0 no errors, 1 errors were found, 2 the store cannot be opened."
 )]
-pub(in crate::cli) struct Verify {
+pub(crate) struct Verify {
     #[command(flatten)]
     store: ClosedStore,
 }
 
 impl Verify {
     /// Checks the store and prints the errors.
-    pub(in crate::cli) fn run(&self) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(&self) -> anyhow::Result<ExitCode> {
         let on_terminal = io::stderr().is_terminal();
         let mut wrong: u64 = 0;
         let checked = store::verify(
@@ -43,6 +46,7 @@ impl Verify {
                     let _unseen = io::stderr().flush();
                 }
             },
+            SCHEMA,
         );
         if on_terminal {
             eprintln!();

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::bail;
 use clap::Args;
+use grapevine_client::Client;
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 use uuid::Uuid;
 
@@ -14,11 +15,10 @@ use super::{
     report::Report,
     verify::{self, Verdict},
 };
-use crate::cli::{
+use crate::{
     nodes::NodeArgs,
     terminal::{progress, stop::Stop},
 };
-use crate::client::Client;
 
 /// How often the progress bar is updated.
 const DRAW_PERIOD: Duration = Duration::from_millis(200);

@@ -5,10 +5,10 @@ use std::{
     time::Duration,
 };
 
+use grapevine_client::ClientError;
 use hdrhistogram::Histogram;
 
 use super::kind::Kind;
-use crate::client::ClientError;
 
 /// The longest latency that the histogram can record, in microseconds. Longer ones are recorded as this.
 const MAX_LATENCY_US: u64 = 600_000_000;

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use grapevine_client::{Client, ClientError, Condition, ContactBody};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -11,7 +12,6 @@ use super::{
     kind::Kind,
     ledger::{Ledger, Place},
 };
-use crate::client::{Client, ClientError, Condition, ContactBody};
 
 /// The number of counters that the increments are spread over.
 const COUNTERS: u32 = 16;

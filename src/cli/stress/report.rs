@@ -9,7 +9,7 @@ use std::{
 use serde::Serialize;
 
 use super::{kind::Kind, ledger::Ledger, verify::Verdict};
-use crate::cli::terminal::output::{counted, shown};
+use crate::terminal::output::{counted, shown};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {

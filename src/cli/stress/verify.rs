@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use grapevine_client::{Client, ClientError};
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use super::{
@@ -12,8 +13,7 @@ use super::{
     ledger::{Counted, Held, Ledger, Place, Posted},
     load::Names,
 };
-use crate::cli::terminal::progress;
-use crate::client::{Client, ClientError};
+use crate::terminal::progress;
 
 /// The most errors that the report names.
 const MAX_EXAMPLES: usize = 10;

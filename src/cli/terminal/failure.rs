@@ -2,14 +2,13 @@
 
 use std::process::ExitCode;
 
+use grapevine_client::{ClientError, ProblemKind};
+use grapevine_config::ConfigError;
+
 use super::output::{ReaderGone, shown};
-use crate::{
-    client::{ClientError, ProblemKind},
-    config::ConfigError,
-};
 
 /// The exit codes, for the help text.
-pub(in crate::cli) const EXIT_CODES: &str = "Exit codes: 0 success, or stopped by the user; 1 the command failed, or a node answered with an error \
+pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success, or stopped by the user; 1 the command failed, or a node answered with an error \
     (also \"not found\"); 2 wrong command line or setting; 3 no node could be reached, or no node answered a read; 4 no answer to \
     a write, so it may or may not have happened.";
 
@@ -20,13 +19,13 @@ const FAILED: u8 = 1;
 const WRONG_SETTINGS: u8 = 2;
 
 /// No node could be reached, or no node answered a read. Nothing was written.
-pub(in crate::cli) const NOT_REACHED: u8 = 3;
+pub(crate) const NOT_REACHED: u8 = 3;
 
 /// A write got no answer. It may or may not have happened.
 const UNKNOWN: u8 = 4;
 
 /// Prints the error and returns the exit code.
-pub(in crate::cli) fn report(error: &anyhow::Error) -> ExitCode {
+pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
     if error.is::<ReaderGone>() {
         return ExitCode::SUCCESS;
     }
@@ -83,9 +82,9 @@ fn one_line(error: &anyhow::Error) -> String {
 #[cfg(test)]
 mod tests {
     use anyhow::anyhow;
+    use grapevine_client::ClientError;
 
     use super::{FAILED, NOT_REACHED, UNKNOWN, WRONG_SETTINGS, code, one_line};
-    use crate::client::ClientError;
 
     #[test]
     fn the_error_is_one_line_that_names_each_cause_once() {

@@ -1,24 +1,24 @@
 //! Prints lists on standard output.
 
 use clap::Args;
+use grapevine_client::List;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::output::{Output, counted, rendered, table};
-use crate::client::List;
 
 /// The most rows of a table without `--limit`.
 const TABLE_ROWS: usize = 1_000;
 
 /// The flag that limits the length of a list.
 #[derive(Clone, Copy, Debug, Default, Args)]
-pub(in crate::cli) struct ListLimit {
+pub(crate) struct ListLimit {
     /// Maximum number of items [default: all with --json, else 1000]
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
 }
 
 /// Prints a list: as JSON, one item at a time, or as a table of `row`s. Says so if it leaves out items.
-pub(in crate::cli) async fn print<T, const COLUMNS: usize>(
+pub(crate) async fn print<T, const COLUMNS: usize>(
     output: &mut Output,
     mut list: List<T>,
     limit: &ListLimit,

@@ -1,10 +1,10 @@
 //! What commands share: output, files, progress, and exit codes.
 
-pub(in crate::cli) mod failure;
-pub(in crate::cli) mod following;
-pub(in crate::cli) mod listed;
-pub(in crate::cli) mod new_file;
-pub(in crate::cli) mod output;
-pub(in crate::cli) mod partial;
-pub(in crate::cli) mod progress;
-pub(in crate::cli) mod stop;
+pub(crate) mod failure;
+pub(crate) mod following;
+pub(crate) mod listed;
+pub(crate) mod new_file;
+pub(crate) mod output;
+pub(crate) mod partial;
+pub(crate) mod progress;
+pub(crate) mod stop;

@@ -10,14 +10,14 @@ use anyhow::Context as _;
 
 /// A file that was created for a secret. It is opened first, so that no secret is made that cannot be saved.
 #[derive(Debug)]
-pub(in crate::cli) struct NewFile {
+pub(crate) struct NewFile {
     path: PathBuf,
     file: File,
 }
 
 impl NewFile {
     /// Creates the file. The process's umask keeps other users out.
-    pub(in crate::cli) fn create(path: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn create(path: &Path) -> anyhow::Result<Self> {
         let file = File::create_new(path).with_context(|| {
             let advice = if path.exists() {
                 "; choose a new name"
@@ -33,7 +33,7 @@ impl NewFile {
     }
 
     /// Writes the text and a line break.
-    pub(in crate::cli) fn write(mut self, text: &str) -> anyhow::Result<()> {
+    pub(crate) fn write(mut self, text: &str) -> anyhow::Result<()> {
         let written = writeln!(self.file, "{}", text.trim_end());
         written
             .and_then(|()| self.file.sync_all())
@@ -41,7 +41,7 @@ impl NewFile {
     }
 
     /// Removes the file, because there is nothing to write.
-    pub(in crate::cli) fn discard(self) {
+    pub(crate) fn discard(self) {
         let _stays_empty = fs::remove_file(&self.path);
     }
 }

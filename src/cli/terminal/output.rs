@@ -10,19 +10,18 @@ use std::{
 
 use clap::Args;
 use comfy_table::{Table, presets};
+use grapevine_config::logging::escaped;
 use serde::Serialize;
 use serde_json::{Value, json};
-
-use crate::logging::escaped;
 
 /// The reader of standard output has closed the pipe.
 #[derive(Debug, thiserror::Error)]
 #[error("the reader of standard output has closed the pipe")]
-pub(in crate::cli) struct ReaderGone;
+pub(crate) struct ReaderGone;
 
 /// How a command tells what it did.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Summary {
+pub(crate) struct Summary {
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -30,7 +29,7 @@ pub(in crate::cli) struct Summary {
 
 impl Summary {
     /// Prints the members of the JSON object `result`, one on a line, or the whole object as JSON.
-    pub(in crate::cli) fn print(&self, result: &Value) -> anyhow::Result<()> {
+    pub(crate) fn print(&self, result: &Value) -> anyhow::Result<()> {
         let mut output = Output::new(self.json);
         output.answer(result, |result| {
             let members = result.as_object().into_iter().flatten();
@@ -49,13 +48,13 @@ const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
 
 /// Standard output.
 #[derive(Debug)]
-pub(in crate::cli) struct Output {
+pub(crate) struct Output {
     out: BufWriter<Stdout>,
     json: bool,
 }
 
 impl Output {
-    pub(in crate::cli) fn new(json: bool) -> Self {
+    pub(crate) fn new(json: bool) -> Self {
         Self {
             out: BufWriter::new(io::stdout()),
             json,
@@ -63,12 +62,12 @@ impl Output {
     }
 
     /// Returns true if the output is JSON.
-    pub(in crate::cli) const fn is_json(&self) -> bool {
+    pub(crate) const fn is_json(&self) -> bool {
         self.json
     }
 
     /// Writes `value` as a line of JSON, or as the text that `text` makes of it.
-    pub(in crate::cli) fn answer<T: Serialize>(
+    pub(crate) fn answer<T: Serialize>(
         &mut self,
         value: &T,
         text: impl FnOnce(&T) -> String,
@@ -80,13 +79,13 @@ impl Output {
         }
     }
 
-    pub(in crate::cli) fn json_line(&mut self, value: &impl Serialize) -> anyhow::Result<()> {
+    pub(crate) fn json_line(&mut self, value: &impl Serialize) -> anyhow::Result<()> {
         let line = serde_json::to_string(value)?;
         self.line(&line)
     }
 
     /// Says in JSON that something was deleted. People get no text.
-    pub(in crate::cli) fn deleted(&mut self, kind: &str, name: &str) -> anyhow::Result<()> {
+    pub(crate) fn deleted(&mut self, kind: &str, name: &str) -> anyhow::Result<()> {
         if self.json {
             self.json_line(&json!({ kind: name, "deleted": true }))?;
         }
@@ -94,22 +93,22 @@ impl Output {
     }
 
     /// Writes one or more lines. Control characters are escaped, so that no text can control the terminal.
-    pub(in crate::cli) fn line(&mut self, line: &str) -> anyhow::Result<()> {
+    pub(crate) fn line(&mut self, line: &str) -> anyhow::Result<()> {
         self.bytes(escape_lines(line).as_bytes())?;
         self.bytes(b"\n")
     }
 
-    pub(in crate::cli) fn bytes(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
         self.out.write_all(bytes).map_err(output_error)
     }
 
     /// Sends the buffered output to the reader.
-    pub(in crate::cli) fn flush(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn flush(&mut self) -> anyhow::Result<()> {
         self.out.flush().map_err(output_error)
     }
 
     /// Clears the screen if standard output is a terminal.
-    pub(in crate::cli) fn redraw(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn redraw(&mut self) -> anyhow::Result<()> {
         if io::stdout().is_terminal() {
             self.bytes(CLEAR.as_bytes())?;
         }
@@ -118,7 +117,7 @@ impl Output {
 }
 
 /// Converts an error of standard output. A closed pipe becomes [`ReaderGone`].
-pub(in crate::cli) fn output_error(error: io::Error) -> anyhow::Error {
+pub(crate) fn output_error(error: io::Error) -> anyhow::Error {
     if error.kind() == io::ErrorKind::BrokenPipe {
         ReaderGone.into()
     } else {
@@ -127,14 +126,14 @@ pub(in crate::cli) fn output_error(error: io::Error) -> anyhow::Error {
 }
 
 /// Returns a table without borders, so that tools such as `grep` and `cut` can read it.
-pub(in crate::cli) fn table<const COLUMNS: usize>(header: [&str; COLUMNS]) -> Table {
+pub(crate) fn table<const COLUMNS: usize>(header: [&str; COLUMNS]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_header(header);
     table
 }
 
 /// Returns a table as text, without trailing spaces.
-pub(in crate::cli) fn rendered(table: &Table) -> String {
+pub(crate) fn rendered(table: &Table) -> String {
     let lines: Vec<String> = table
         .lines()
         .map(|line| line.trim_end().to_owned())
@@ -143,7 +142,7 @@ pub(in crate::cli) fn rendered(table: &Table) -> String {
 }
 
 /// Returns a number with its noun: `1 group`, `2 groups`.
-pub(in crate::cli) fn counted<N: Copy + Display + PartialEq + From<u8>>(
+pub(crate) fn counted<N: Copy + Display + PartialEq + From<u8>>(
     count: N,
     one: &str,
     many: &str,
@@ -153,7 +152,7 @@ pub(in crate::cli) fn counted<N: Copy + Display + PartialEq + From<u8>>(
 }
 
 /// Escapes all control characters in `text`, because text from other people must not control the terminal.
-pub(in crate::cli) fn shown(text: &str) -> String {
+pub(crate) fn shown(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() {
@@ -167,7 +166,7 @@ pub(in crate::cli) fn shown(text: &str) -> String {
 
 /// Escapes the control characters in `lines`, except line breaks. It uses JSON escapes, so JSON keeps its
 /// value.
-pub(in crate::cli) fn escape_lines(lines: &str) -> Cow<'_, str> {
+pub(crate) fn escape_lines(lines: &str) -> Cow<'_, str> {
     escaped(lines, |character| {
         character.is_control() && character != '\n'
     })

@@ -9,7 +9,7 @@ use tempfile::{Builder, NamedTempFile};
 
 /// Creates a temporary file beside `place`. [`NamedTempFile::persist`] moves it to `place`; dropping it
 /// removes it.
-pub(in crate::cli) fn beside(place: &Path) -> io::Result<NamedTempFile> {
+pub(crate) fn beside(place: &Path) -> io::Result<NamedTempFile> {
     let directory = place
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());

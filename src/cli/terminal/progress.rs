@@ -10,27 +10,27 @@ const COUNTING: &str = "{msg} {pos}, {per_sec}";
 const GROWING: &str = "{msg} {bytes}, {bytes_per_sec}";
 
 /// A bar for a number of bytes with an unknown total.
-pub(in crate::cli) fn growing(what: &'static str) -> ProgressBar {
+pub(crate) fn growing(what: &'static str) -> ProgressBar {
     styled(ProgressBar::no_length(), GROWING).with_message(what)
 }
 
 /// A bar for a number of items with an unknown total.
-pub(in crate::cli) fn counting(what: &'static str) -> ProgressBar {
+pub(crate) fn counting(what: &'static str) -> ProgressBar {
     styled(ProgressBar::no_length(), COUNTING).with_message(what)
 }
 
 /// A bar for `total` items.
-pub(in crate::cli) fn items(what: &'static str, total: u64) -> ProgressBar {
+pub(crate) fn items(what: &'static str, total: u64) -> ProgressBar {
     styled(ProgressBar::new(total), ITEMS).with_message(what)
 }
 
 /// A bar for a time of `total`. [`at`] moves it.
-pub(in crate::cli) fn elapsed(what: &'static str, total: Duration) -> ProgressBar {
+pub(crate) fn elapsed(what: &'static str, total: Duration) -> ProgressBar {
     styled(ProgressBar::new(ms(total)), ELAPSED).with_message(what)
 }
 
 /// Moves a bar of [`elapsed`] to the time `elapsed`.
-pub(in crate::cli) fn at(bar: &ProgressBar, elapsed: Duration) {
+pub(crate) fn at(bar: &ProgressBar, elapsed: Duration) {
     bar.set_position(ms(elapsed));
 }
 

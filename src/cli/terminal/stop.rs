@@ -4,7 +4,7 @@ use std::{future::Future, io};
 
 /// The signals that stop the process. They are caught as long as this value exists.
 #[derive(Debug)]
-pub(in crate::cli) struct Stop {
+pub(crate) struct Stop {
     #[cfg(unix)]
     terminate: tokio::signal::unix::Signal,
     #[cfg(unix)]
@@ -14,7 +14,7 @@ pub(in crate::cli) struct Stop {
 impl Stop {
     /// Starts to catch the signals.
     #[cfg(unix)]
-    pub(in crate::cli) fn catch() -> io::Result<Self> {
+    pub(crate) fn catch() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -24,12 +24,12 @@ impl Stop {
 
     /// Starts to catch the signals.
     #[cfg(not(unix))]
-    pub(in crate::cli) fn catch() -> io::Result<Self> {
+    pub(crate) fn catch() -> io::Result<Self> {
         Ok(Self {})
     }
 
     /// Waits for a signal.
-    pub(in crate::cli) async fn requested(&mut self) -> io::Result<()> {
+    pub(crate) async fn requested(&mut self) -> io::Result<()> {
         #[cfg(unix)]
         tokio::select! {
             _ = self.terminate.recv() => Ok(()),
@@ -40,10 +40,7 @@ impl Stop {
     }
 
     /// Waits for `closing`. A second signal ends the wait with an error.
-    pub(in crate::cli) async fn close(
-        mut self,
-        closing: impl Future<Output = ()>,
-    ) -> anyhow::Result<()> {
+    pub(crate) async fn close(mut self, closing: impl Future<Output = ()>) -> anyhow::Result<()> {
         tokio::select! {
             () = closing => Ok(()),
             asked = self.requested() => {

@@ -1,5 +1,6 @@
+use grapevine_secret::{KeyringWriter, Secret, Secrets};
+
 use super::*;
-use crate::secret::{KeyringWriter, Secret, Secrets};
 
 const ANN: SocketAddr = SocketAddr::new(
     std::net::IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1)),

@@ -3,7 +3,7 @@
 
 use grapevine_crdt::{Entity, FieldCell, LwwMap};
 
-use crate::contacts::{
+use crate::{
     attributes::{Attributes, KIND, NAME},
     edits::{WriteStamp, diff},
     rules::{InvalidField, MAX_NAME_CHARS, TextRule},

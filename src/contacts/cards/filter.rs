@@ -1,6 +1,6 @@
 //! Filters for cards (RFC 6352, section 10.5): which properties a card must have, with which values.
 
-use crate::contacts::vcard::{
+use crate::vcard::{
     lines::head,
     text::{split_unquoted, unescaped},
 };

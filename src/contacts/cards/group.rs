@@ -13,7 +13,7 @@ use super::{
     name::own_name,
     tag::{CardTag, Fact, hash},
 };
-use crate::contacts::{
+use crate::{
     attributes::{Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, KIND, NAME},
     edits::{Change, WriteStamp, diff},
     identity::{id_of_uid, parse_uuid},
@@ -119,7 +119,7 @@ pub fn touched_groups(entity: &Entity) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the `UID`s of members that the card of a group still waits for.
-pub(in crate::contacts) fn awaited_members(entity: &Entity) -> impl Iterator<Item = &str> {
+pub(crate) fn awaited_members(entity: &Entity) -> impl Iterator<Item = &str> {
     let names = LwwMap::new(entity).iter().map(|(name, _)| name);
     names.filter_map(|name| name.strip_prefix(AWAITED_PREFIX))
 }

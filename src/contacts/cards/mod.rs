@@ -14,6 +14,8 @@ mod tag;
 
 use grapevine_crdt::Entity;
 
+use super::vcard::{export::export_card, text::push_line, version::CardVersion};
+
 pub use book::{BOOK_KEY, book_name, name_book};
 pub use filter::{CardFilter, MatchKind, ParameterFilter, PropertyFilter, TextMatch};
 pub(super) use group::awaited_members;
@@ -24,8 +26,6 @@ pub use group::{
 pub use name::{MAX_CARD_NAME_BYTES, card_name, contact_of_card};
 pub use put::{CardRead, SentCard, has_uid, put_card};
 pub use tag::CardTag;
-
-use super::vcard::{export::export_card, text::push_line, version::CardVersion};
 
 /// The property with the tag of a card. A program that keeps unknown properties returns it with its edit.
 const TAG_PROPERTY: &str = "X-GRAPEVINE-VERSION";

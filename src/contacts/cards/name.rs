@@ -5,7 +5,7 @@
 
 use grapevine_crdt::{Entity, FieldKey};
 
-use crate::contacts::{
+use crate::{
     attributes::CARD_NAME,
     identity::{id_of_uid, parse_uuid},
     rules::contact_key,

@@ -20,7 +20,7 @@ use super::{
     name::own_name,
     tag::{CardTag, Fact, fact, facts},
 };
-use crate::contacts::{
+use crate::{
     Region,
     attributes::{
         self, Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, is_bookkeeping,
@@ -31,7 +31,7 @@ use crate::contacts::{
     identity::id_of_uid,
     kept::{KEPT_PREFIX, KeptProperty},
     merge::SINGLE,
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
     photo::view::{PHOTO, is_photo},
     rules::InvalidField,
     vcard::{Card, CardFile},

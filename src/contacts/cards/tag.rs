@@ -10,18 +10,16 @@ use std::collections::BTreeSet;
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_crdt::{Entity, LwwMap};
+use grapevine_model::EntityVersion;
+use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    codec,
-    contacts::{
-        attributes::{Attributes, is_bookkeeping},
-        element::{Element, Kind},
-        kept::{KEPT_PREFIX, KeptProperty},
-        photo::{reading::PhotoReading, view::is_photo},
-        vcard::{convert::line_in, version::CardVersion},
-    },
-    model::EntityVersion,
+    attributes::{Attributes, is_bookkeeping},
+    element::{Element, Kind},
+    kept::{KEPT_PREFIX, KeptProperty},
+    photo::{reading::PhotoReading, view::is_photo},
+    vcard::{convert::line_in, version::CardVersion},
 };
 
 const FORMAT: u8 = 1;

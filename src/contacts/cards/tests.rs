@@ -4,8 +4,8 @@ use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use proptest::prelude::*;
 
 use super::*;
-use crate::contacts::{
-    Change, Contact, ContactDraft, WriteStamp, conflicts::conflicts, edits::put,
+use crate::{
+    Change, Contact, ContactDraft, WriteStamp, conflicts::conflicts, edits::put, read_contact,
 };
 
 const NAME: &str = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84.vcf";
@@ -64,7 +64,7 @@ impl Held {
     }
 
     fn contact(&self) -> Contact {
-        Contact::read(ID, &self.entity).expect("the contact is visible")
+        read_contact(ID, &self.entity).expect("the contact is visible")
     }
 
     fn read(&self) -> CardRead {

@@ -24,9 +24,9 @@ pub struct InvalidCsv {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CsvShape {
     /// The separator of fields.
-    pub(in crate::contacts) delimiter: u8,
+    pub(crate) delimiter: u8,
     /// Whether the first line names the delimiter (`sep=;`), so that the header is the second line.
-    pub(in crate::contacts) is_named: bool,
+    pub(crate) is_named: bool,
 }
 
 /// The position of the check within a field.
@@ -179,10 +179,7 @@ impl Check {
     }
 }
 
-pub(in crate::contacts) fn invalid(
-    (line, column): (u64, u64),
-    problem: impl Into<String>,
-) -> InvalidCsv {
+pub(crate) fn invalid((line, column): (u64, u64), problem: impl Into<String>) -> InvalidCsv {
     InvalidCsv {
         line,
         column,

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::days::DayOrder;
-use crate::contacts::{address_parts::AddressParts, element::Kind};
+use crate::{address_parts::AddressParts, element::Kind};
 
 /// The index of the name prefix in vCard's `N`.
 const PREFIX: usize = 3;
 
 /// The meaning of a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::contacts) enum Column {
+pub(crate) enum Column {
     Id,
     /// A scalar field of a contact, such as the name.
     Scalar(&'static str),
@@ -73,14 +73,14 @@ impl ColumnMap {
     }
 
     /// Returns the first column of the map that `header` does not have.
-    pub(in crate::contacts) fn missing(&self, header: &[String]) -> Option<&str> {
+    pub(crate) fn missing(&self, header: &[String]) -> Option<&str> {
         let known: Vec<String> = header.iter().map(|name| key(name)).collect();
         let mut named = self.0.keys();
         named.find(|name| !known.contains(name)).map(String::as_str)
     }
 
     /// Returns the meaning of each column of `header`; `None` for an unknown or ignored column.
-    pub(in crate::contacts) fn columns(&self, header: &[String]) -> Vec<Option<Column>> {
+    pub(crate) fn columns(&self, header: &[String]) -> Vec<Option<Column>> {
         let keys: Vec<String> = header.iter().map(|name| key(name)).collect();
         // Outlook calls the name prefix `Title`.
         let is_outlook = keys.iter().any(|key| key == "job title");

@@ -1,6 +1,6 @@
 //! Reads dates as spreadsheets write them: `3/14/1975`, `14.3.1975`.
 
-use crate::contacts::{rules::check_birthday, vcard::fields::read_day};
+use crate::{rules::check_birthday, vcard::fields::read_day};
 
 /// The order of day and month in dates that end with the year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub enum DayOrder {
 
 impl DayOrder {
     /// Reads the order from a column map.
-    pub(in crate::contacts) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn named(name: &str) -> Option<Self> {
         match name {
             "mdy" => Some(Self::MonthFirst),
             "dmy" => Some(Self::DayFirst),
@@ -22,7 +22,7 @@ impl DayOrder {
     }
 
     /// Returns the order of `text` if only one is possible. The whole column has the same order.
-    pub(in crate::contacts) fn of(text: &str) -> Option<Self> {
+    pub(crate) fn of(text: &str) -> Option<Self> {
         let [first, second, _] = numbers(text)?;
         let (first, second): (u32, u32) = (first.parse().ok()?, second.parse().ok()?);
         match (first > 12, second > 12) {
@@ -35,10 +35,7 @@ impl DayOrder {
 
 /// Reads a date and returns it as contacts store it. `order` is the order of its column. Returns `None` if
 /// all digits are zero, as Outlook writes an empty date.
-pub(in crate::contacts) fn read(
-    text: &str,
-    order: Option<DayOrder>,
-) -> Result<Option<String>, String> {
+pub(crate) fn read(text: &str, order: Option<DayOrder>) -> Result<Option<String>, String> {
     let digits = text.bytes().filter(u8::is_ascii_digit);
     if digits.clone().next().is_some() && digits.into_iter().all(|digit| digit == b'0') {
         return Ok(None);

@@ -4,10 +4,11 @@ use csv::{Terminator, WriterBuilder};
 use grapevine_crdt::Entity;
 
 use super::formula::guarded;
-use crate::contacts::{
+use crate::{
     address_parts::AddressParts,
-    contact::Contact,
+    contact::element_drafts,
     element::{ElementDraft, Kind},
+    read_contact,
 };
 
 /// How many phones, e-mail addresses and web addresses have their own columns. The last columns hold all
@@ -69,9 +70,9 @@ pub fn csv_header() -> Vec<u8> {
 /// Returns the contact `id` as a line of an export; `None` if `entity` is hidden.
 #[must_use]
 pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
-    let contact = Contact::read(id, entity)?;
+    let contact = read_contact(id, entity)?;
     let or_empty = |text: Option<String>| text.unwrap_or_default();
-    let elements = Kind::ALL.map(|kind| contact.elements(kind));
+    let elements = Kind::ALL.map(|kind| element_drafts(&contact, kind));
     let parts = contact.name_parts.unwrap_or_default();
     let mut cells = vec![
         contact.id,

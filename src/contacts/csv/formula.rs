@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 /// Returns the cell for `text`, with an apostrophe if a spreadsheet would run it.
-pub(in crate::contacts) fn guarded(text: &str) -> Cow<'_, str> {
+pub(crate) fn guarded(text: &str) -> Cow<'_, str> {
     if runs(text.trim_start_matches('\'')) {
         format!("'{text}").into()
     } else {
@@ -15,7 +15,7 @@ pub(in crate::contacts) fn guarded(text: &str) -> Cow<'_, str> {
 }
 
 /// Returns the text of `cell`, without the apostrophe that [`guarded`] added.
-pub(in crate::contacts) fn unguarded(cell: &str) -> &str {
+pub(crate) fn unguarded(cell: &str) -> &str {
     let text = cell.strip_prefix('\'');
     text.filter(|text| runs(text.trim_start_matches('\'')))
         .unwrap_or(cell)

@@ -6,12 +6,12 @@ use super::{
     columns::Column,
     days::{self, DayOrder},
 };
-use crate::contacts::{
+use crate::{
     address_parts::AddressParts,
     draft::{ContactDraft, check_scalar, fit_content, fit_label},
     element::{ElementDraft, Kind},
     identity::CardText,
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
     rules::{
         MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, MAX_GROUP_CHARS, MAX_LINE_CHARS, TextRule,
         scalar_rule,
@@ -46,7 +46,7 @@ fn pieces(text: &str) -> impl Iterator<Item = &str> {
 
 /// A row that is being read.
 #[derive(Default)]
-pub(in crate::contacts) struct Row {
+pub(crate) struct Row {
     draft: ContactDraft,
     id: Option<String>,
     name_parts: [Option<String>; NameParts::PARTS.len()],
@@ -63,14 +63,14 @@ pub(in crate::contacts) struct Row {
 
 impl Row {
     /// An empty row of a file in which dates have this order.
-    pub(in crate::contacts) fn in_order(days: Option<DayOrder>) -> Self {
+    pub(crate) fn in_order(days: Option<DayOrder>) -> Self {
         Self {
             days,
             ..Self::default()
         }
     }
 
-    pub(in crate::contacts) fn take(&mut self, name: &str, column: &Column, text: &str) {
+    pub(crate) fn take(&mut self, name: &str, column: &Column, text: &str) {
         self.used.push(name.to_owned());
         match column {
             Column::Id => self.id = Some(text.to_owned()),
@@ -168,11 +168,7 @@ impl Row {
         }
     }
 
-    pub(in crate::contacts) fn finish(
-        mut self,
-        line: u64,
-        cells: CardText,
-    ) -> Result<Card, RejectedCard> {
+    pub(crate) fn finish(mut self, line: u64, cells: CardText) -> Result<Card, RejectedCard> {
         self.put_elements();
         self.put_addresses();
         if let [year, Some(month), Some(day)] = &self.birthday

@@ -12,7 +12,7 @@ use super::{
     formula::unguarded,
     row::Row,
 };
-use crate::contacts::{
+use crate::{
     element::Kind,
     identity::CardText,
     vcard::{Card, RejectedCard, decoded::decoded},

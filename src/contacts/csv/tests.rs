@@ -7,9 +7,9 @@ use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::contacts::ElementKind as Kind;
-use crate::contacts::{
-    Card, Contact, ContactDraft, RejectedCard, WriteStamp, edits, vcard::edit::import_alone,
+use crate::{
+    Card, ContactDraft, ElementKind as Kind, RejectedCard, WriteStamp, edits, read_contact,
+    vcard::edit::import_alone,
 };
 
 fn wrong(text: &str) -> String {
@@ -252,7 +252,7 @@ proptest! {
         for cell in import_alone(&there, &card, stamp()).expect("the contact is within the limits").0 {
             there.merge_cell(cell);
         }
-        assert_eq!(Contact::read("ada", &there), Contact::read("ada", &entity));
+        assert_eq!(read_contact("ada", &there), read_contact("ada", &entity));
     }
 
     #[test]

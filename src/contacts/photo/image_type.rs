@@ -4,7 +4,7 @@
 const MAX_SUBTYPE_CHARS: usize = 127;
 
 /// Returns the media type `text` in lower case, if it is that of an image and has no parameters.
-pub(in crate::contacts) fn image_type(text: &str) -> Option<String> {
+pub(crate) fn image_type(text: &str) -> Option<String> {
     let text = text.trim().to_ascii_lowercase();
     let subtype = text.strip_prefix("image/")?;
     let is_named = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte);

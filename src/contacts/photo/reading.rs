@@ -10,7 +10,7 @@ use base64::{
 };
 
 use super::image_type::{image_type, sniffed};
-use crate::contacts::{
+use crate::{
     kept::KeptProperty,
     rules::MAX_URL_CHARS,
     vcard::{
@@ -26,7 +26,7 @@ const UNKNOWN_TYPE: &str = "application/octet-stream";
 const SNIFFED_CHARS: usize = 24;
 
 /// The problem of invalid base64 data.
-pub(in crate::contacts) const BROKEN: &str = "the base64 data is invalid";
+pub(crate) const BROKEN: &str = "the base64 data is invalid";
 
 /// Accepts base64 with and without padding, because programs write both.
 const TOLERANT: GeneralPurpose = GeneralPurpose::new(
@@ -38,7 +38,7 @@ const TOLERANT: GeneralPurpose = GeneralPurpose::new(
 
 /// A parsed `PHOTO`.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::contacts) enum PhotoReading<'a> {
+pub(crate) enum PhotoReading<'a> {
     /// The image is in the card, as `base64`. `bytes` is its decoded size.
     Inline {
         media_type: String,
@@ -50,7 +50,7 @@ pub(in crate::contacts) enum PhotoReading<'a> {
 }
 
 impl<'a> PhotoReading<'a> {
-    pub(in crate::contacts) fn of(kept: &'a KeptProperty) -> Self {
+    pub(crate) fn of(kept: &'a KeptProperty) -> Self {
         let line = kept.line.as_str();
         let Some(head_text) = head(line.as_bytes()).and_then(|it| core::str::from_utf8(it).ok())
         else {
@@ -174,7 +174,7 @@ fn decoded_len(base64: &str) -> Option<usize> {
 }
 
 /// Decodes `base64`; `None` if it is invalid.
-pub(in crate::contacts) fn decode(base64: &str) -> Option<Vec<u8>> {
+pub(crate) fn decode(base64: &str) -> Option<Vec<u8>> {
     TOLERANT.decode(base64).ok()
 }
 

@@ -1,16 +1,16 @@
 //! Tests of photos from cards and from clients: one of several is shown, and none is lost unseen.
 
 use grapevine_crdt::{Dot, LwwMap, ReplicaId, Seq, Timestamp};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
-use crate::contacts::{
-    CardFile, Contact, ContactDraft, Settlement,
+use crate::{
+    CardFile, ContactDraft, Settlement,
     conflicts::{conflicts, settle},
     edits::put,
     export_card,
     history::ContactVersion,
-    merge_into,
+    merge_into, read_contact,
     vcard::edit::import_alone,
 };
 
@@ -73,7 +73,7 @@ fn with_card(lines: &str) -> Entity {
 }
 
 fn shown_photo(entity: &Entity) -> Value {
-    let contact = Contact::read(ID, entity).expect("the contact is visible");
+    let contact = read_contact(ID, entity).expect("the contact is visible");
     serde_json::to_value(contact.photo).expect("a photo is JSON")
 }
 
@@ -341,7 +341,7 @@ fn edits_of_other_fields_and_cards_without_a_photo_keep_the_photo() {
     import_on(&mut entity, &card("X-LIKES:figs"), stamp(1, 4));
     assert_eq!(shown_photo(&entity), photo);
     import_on(&mut entity, &card("X-LIKES:plums"), stamp(1, 5));
-    let contact = Contact::read(ID, &entity).expect("the contact is visible");
+    let contact = read_contact(ID, &entity).expect("the contact is visible");
     assert_eq!(contact.vcard, ["PHOTO", "X-LIKES"]);
     // A card with a photo replaces it.
     let text = card("PHOTO:https://a.example/");
@@ -359,7 +359,7 @@ fn a_patch_deletes_the_photo_only_with_null() {
         (4, json!({"photo": {"uri": "https://a.example/"}}), true),
         (5, json!({"photo": null, "title": "t"}), false),
     ] {
-        let current = Contact::read(ID, &entity).expect("the contact is visible");
+        let current = read_contact(ID, &entity).expect("the contact is visible");
         let draft = ContactDraft::patched(&current, &patch).expect("the patch is valid");
         let cells = put(&entity, &draft, stamp(1, seq)).0;
         merge(&mut entity, cells);

@@ -1,15 +1,16 @@
 //! Finds the visible photo of a contact. This module must not know how contacts are edited.
 
+use grapevine_api::Photo;
 use grapevine_crdt::Entity;
 use serde_json::{Value, json};
 
 use super::reading::{BROKEN, PhotoReading as Reading, decode};
-use crate::{api::Photo, contacts::kept::KeptProperty};
+use crate::kept::KeptProperty;
 
 /// The attribute of a photo that a client set.
-pub(in crate::contacts) const PHOTO: &str = "vcard/photo";
+pub(crate) const PHOTO: &str = "vcard/photo";
 /// The name of the field, as it is shown and as errors name it.
-pub(in crate::contacts) const FIELD: &str = "photo";
+pub(crate) const FIELD: &str = "photo";
 pub(super) const PROPERTY: &str = "PHOTO";
 
 /// The photo of a contact, for a download.
@@ -29,7 +30,7 @@ pub enum PhotoContent {
 }
 
 /// Returns the photo of the contact `id`. `kept` is the result of [`KeptProperty::shown`].
-pub(in crate::contacts) fn shown_photo(id: &str, kept: &[(String, KeptProperty)]) -> Option<Photo> {
+pub(crate) fn shown_photo(id: &str, kept: &[(String, KeptProperty)]) -> Option<Photo> {
     Some(match shown(kept)? {
         Reading::Inline {
             media_type, bytes, ..
@@ -67,18 +68,18 @@ pub fn has_photo(entity: &Entity) -> bool {
 }
 
 /// Returns the names of the attributes that are photos.
-pub(in crate::contacts) fn photos(entity: &Entity) -> impl Iterator<Item = String> {
+pub(crate) fn photos(entity: &Entity) -> impl Iterator<Item = String> {
     let kept = KeptProperty::shown(entity).into_iter();
     kept.filter(|(_, kept)| is_photo(kept))
         .map(|(name, _)| name)
 }
 
-pub(in crate::contacts) fn is_photo(kept: &KeptProperty) -> bool {
+pub(crate) fn is_photo(kept: &KeptProperty) -> bool {
     kept.property == PROPERTY
 }
 
 /// The value of a photo in a conflict. It includes the image, because the user must see it to choose.
-pub(in crate::contacts) fn value(kept: &KeptProperty) -> Value {
+pub(crate) fn value(kept: &KeptProperty) -> Value {
     match Reading::of(kept) {
         Reading::Inline {
             media_type,
@@ -93,7 +94,7 @@ pub(in crate::contacts) fn value(kept: &KeptProperty) -> Value {
 }
 
 /// Removes the image from the result of [`value`].
-pub(in crate::contacts) fn brief(mut value: Value) -> Value {
+pub(crate) fn brief(mut value: Value) -> Value {
     if let Some(members) = value.as_object_mut() {
         members.remove("uri");
     }

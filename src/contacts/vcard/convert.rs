@@ -12,7 +12,7 @@ use super::{
     text::{escaped, readable, split_unquoted},
     version::CardVersion,
 };
-use crate::contacts::kept::KeptProperty;
+use crate::kept::KeptProperty;
 
 /// Parameters of vCard 2.1 that are written without a name and are not types.
 const BARE_VALUES: [&str; 4] = ["INLINE", "URL", "CID", "CONTENT-ID"];
@@ -24,7 +24,7 @@ const DATA: [&str; 4] = ["PHOTO", "LOGO", "SOUND", "KEY"];
 const TIMES: [&str; 4] = ["BDAY", "ANNIVERSARY", "DEATHDATE", "REV"];
 
 /// Returns the unfolded line of `kept`, converted to `version`.
-pub(in crate::contacts) fn line_in(kept: &KeptProperty, version: CardVersion) -> String {
+pub(crate) fn line_in(kept: &KeptProperty, version: CardVersion) -> String {
     let line = text_in(kept, version);
     if kept.version == version.name() {
         return line;
@@ -208,7 +208,7 @@ fn reads_as(line: &str, version: &str) -> Option<Vec<String>> {
 }
 
 /// Returns the media type and the base64 data of a `data:` URI.
-pub(in crate::contacts) fn data(value: &str) -> Option<(&str, &str)> {
+pub(crate) fn data(value: &str) -> Option<(&str, &str)> {
     let rest = value.trim();
     let scheme = rest.get(..5)?;
     if !scheme.eq_ignore_ascii_case("data:") {
@@ -240,7 +240,7 @@ fn kept_parameter(parameter: &str, is_old: bool) -> Option<String> {
 }
 
 /// Returns the media type that a parameter names.
-pub(in crate::contacts) fn media_type_of(parameter: &str) -> Option<&'static str> {
+pub(crate) fn media_type_of(parameter: &str) -> Option<&'static str> {
     let (name, value) = parameter.split_once('=')?;
     let is_type = name.eq_ignore_ascii_case("TYPE") || name.eq_ignore_ascii_case("MEDIATYPE");
     is_type.then(|| media_type_named(value)).flatten()

@@ -1,22 +1,21 @@
 //! Imports a card into its contact.
 
 use grapevine_crdt::{Entity, FieldCell, FieldKey, LwwMap};
+use grapevine_model::merged;
 
 use super::{Card, CardForm, export::export_card, text_of, version::CardVersion};
 use crate::{
-    contacts::{
-        attributes::{Attributes, MERGED_PREFIX, REQUEST, SOURCE},
-        contact::Contact,
-        draft::ContactDraft,
-        edits::{Change, WriteStamp, diff, keep, wanted},
-        element::{ElementDraft, Kind},
-        identity::{Source, is_among, was_last},
-        kept::{KEPT_PREFIX, KeptProperty, MAX_KEPT_BYTES, MAX_KEPT_PROPERTIES},
-        merge::SINGLE,
-        photo::view::{is_photo, photos},
-        rules::InvalidField,
-    },
-    model::merged,
+    attributes::{Attributes, MERGED_PREFIX, REQUEST, SOURCE},
+    contact::Contact,
+    draft::ContactDraft,
+    edits::{Change, WriteStamp, diff, keep, wanted},
+    element::{ElementDraft, Kind},
+    identity::{Source, is_among, was_last},
+    kept::{KEPT_PREFIX, KeptProperty, MAX_KEPT_BYTES, MAX_KEPT_PROPERTIES},
+    merge::SINGLE,
+    photo::view::{is_photo, photos},
+    read_contact,
+    rules::InvalidField,
 };
 
 /// The contact that a card belongs to.
@@ -90,7 +89,7 @@ pub fn import(
     };
     let repaired = was_last(held, &card.identity).then(|| without(entity, &attribute));
     let base = repaired.as_ref().unwrap_or(entity);
-    let current = Contact::read(&holder.id, base);
+    let current = read_contact(&holder.id, base);
     let joined = current.map(|current| joined(&current, &card.draft, holder.merged.is_some()));
     let joined = joined.transpose()?;
     let draft = joined.as_ref().unwrap_or(&card.draft);

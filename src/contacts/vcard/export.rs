@@ -15,20 +15,20 @@ use super::{
     text::{escaped, push_line, structured},
     version::CardVersion,
 };
-use crate::contacts::{
+use crate::{
     address_parts::AddressParts,
     attributes::{CARD_UID, SCALARS},
-    contact::Contact,
     draft::ContactDraft,
     element::{ElementDraft, Kind},
     kept::KeptProperty,
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
+    read_contact,
 };
 
 /// Returns the contact `id` as a card of `version`; `None` if `entity` is hidden.
 #[must_use]
 pub fn export_card(id: &str, entity: &Entity, version: CardVersion) -> Option<String> {
-    let contact = ContactDraft::from(&Contact::read(id, entity)?);
+    let contact = ContactDraft::from(&read_contact(id, entity)?);
     let kept: Vec<KeptProperty> = KeptProperty::shown(entity)
         .into_iter()
         .map(|(_, kept)| kept)

@@ -7,8 +7,8 @@ use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 
 use super::edit::import_alone;
-use crate::contacts::{
-    Card, CardFile, CardVersion, Contact, ContactDraft, WriteStamp, edits, export_card,
+use crate::{
+    Card, CardFile, CardVersion, ContactDraft, WriteStamp, edits, export_card, read_contact,
 };
 
 const VERSIONS: [CardVersion; 2] = [CardVersion::V3, CardVersion::V4];
@@ -40,7 +40,7 @@ fn cards(bytes: &[u8]) -> Vec<Card> {
 
 /// Returns the contact without its version, which depends on the writes that made it.
 fn shown(id: &str, entity: &Entity) -> Value {
-    let contact = Contact::read(id, entity).expect("the contact is visible");
+    let contact = read_contact(id, entity).expect("the contact is visible");
     let mut shown = serde_json::to_value(contact).expect("a contact is JSON");
     shown["version"].take();
     shown
@@ -80,7 +80,7 @@ fn check(id: &str, entity: &Entity) {
 }
 
 fn sample_cards() -> Vec<(String, Card)> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/vcards");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/vcards");
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).expect("the test data exists") {
         let path = entry.expect("the directory can be read").path();
@@ -123,7 +123,7 @@ fn kept_lines_of_sample_cards_are_exported_unchanged_in_the_same_version() {
                 let had = card.kept.iter().filter(|it| it.property == start).count();
                 assert!(count(&written) >= had, "{start} in {text}");
                 if from == version.name() && !kept.line.contains("QUOTED-PRINTABLE") {
-                    let same = |other: &&crate::contacts::KeptProperty| other.line == kept.line;
+                    let same = |other: &&crate::KeptProperty| other.line == kept.line;
                     assert!(back.kept.iter().any(|other| same(&other)), "{}", kept.line);
                 }
             }
@@ -136,7 +136,7 @@ fn an_export_has_the_edited_values_and_not_those_of_the_card() {
     let text = "BEGIN:VCARD\nVERSION:3.0\nUID:u\nFN;X-A=1:Ada\nTEL;X-A=1;TYPE=home:1\nTEL;X-A=2:2\nORG:A;B\nEND:VCARD";
     let card = cards(text.as_bytes()).remove(0);
     let mut entity = imported(&card);
-    let contact = Contact::read(&card.identity.id, &entity).expect("the contact is visible");
+    let contact = read_contact(&card.identity.id, &entity).expect("the contact is visible");
     let patch = json!({"name": "Ada L.", "phones": [{"id": contact.phones[1].id, "number": "2"}, {"number": "3"}]});
     let draft = ContactDraft::patched(&contact, &patch).expect("the patch is valid");
     let stamp = WriteStamp {
@@ -171,7 +171,7 @@ fn an_export_has_the_edited_name_parts_and_not_those_of_the_card() {
     let card = cards(text.as_bytes()).remove(0);
     let entity = imported(&card);
     check(&card.identity.id, &entity);
-    let current = Contact::read(&card.identity.id, &entity).expect("the contact is visible");
+    let current = read_contact(&card.identity.id, &entity).expect("the contact is visible");
     for (patch, line) in [
         (
             json!({"name_parts": {"given": "Augusta"}}),
@@ -208,7 +208,7 @@ fn an_export_has_the_edited_name_parts_and_not_those_of_the_card() {
 #[test]
 fn an_unedited_address_from_an_older_version_is_exported_in_parts() {
     let mut entity = made(&json!({"name": "Ada", "address": "12 Square, London"}));
-    let kept = crate::contacts::KeptProperty {
+    let kept = crate::KeptProperty {
         order: 1,
         property: "ADR".to_owned(),
         version: "3.0".to_owned(),
@@ -227,7 +227,7 @@ fn an_unedited_address_from_an_older_version_is_exported_in_parts() {
         lines.filter(|it| it.starts_with("ADR")).collect::<Vec<_>>()
     };
     assert_eq!(addresses(&entity), [kept.line]);
-    let current = Contact::read("ada", &entity).expect("the contact is visible");
+    let current = read_contact("ada", &entity).expect("the contact is visible");
     let draft = ContactDraft::patched(&current, &json!({"address": "13 Square"}))
         .expect("the patch is valid");
     let stamp = WriteStamp {

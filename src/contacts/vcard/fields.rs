@@ -3,10 +3,10 @@
 use calcard::vcard::VCardProperty;
 
 use super::{lines::head, property::Property, text::split_unquoted, version::CardVersion};
-use crate::contacts::{
+use crate::{
     draft::fit_label,
     kept::KeptProperty,
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
     rules::{MAX_LINE_CHARS, TextRule, check_birthday, scalar_rule},
 };
 
@@ -15,12 +15,12 @@ const NOT_LABELS: [&str; 7] = [
     "pref", "internet", "voice", "dom", "intl", "postal", "parcel",
 ];
 /// The beginning of an `N` line that holds a full name without parts, for programs that show only the parts.
-pub(in crate::contacts) const WHOLE_NAME: &str = "N;X-GRAPEVINE-FIELD=name:";
+pub(crate) const WHOLE_NAME: &str = "N;X-GRAPEVINE-FIELD=name:";
 /// The beginning of an `ADR` line that holds an address without parts. Other programs read it as a street.
-pub(in crate::contacts) const WHOLE_ADDRESS: &str = "ADR;X-GRAPEVINE-FIELD=address:";
+pub(crate) const WHOLE_ADDRESS: &str = "ADR;X-GRAPEVINE-FIELD=address:";
 
 /// Returns the labels of groups (`item1.X-ABLabel`) with the names of the groups.
-pub(in crate::contacts) fn labels(properties: &[Option<Property>]) -> Vec<(String, String)> {
+pub(crate) fn labels(properties: &[Option<Property>]) -> Vec<(String, String)> {
     properties
         .iter()
         .flatten()
@@ -33,10 +33,7 @@ pub(in crate::contacts) fn labels(properties: &[Option<Property>]) -> Vec<(Strin
 }
 
 /// Returns the label of an element, and whether it holds all information of the parameters.
-pub(in crate::contacts) fn label(
-    property: &Property,
-    labels: &[(String, String)],
-) -> (Option<String>, bool) {
+pub(crate) fn label(property: &Property, labels: &[(String, String)]) -> (Option<String>, bool) {
     let (types, all) = property.types();
     let types: Vec<&str> = types.iter().map(String::as_str).collect();
     let text = label_of_types(&types);
@@ -52,7 +49,7 @@ pub(in crate::contacts) fn label(
 }
 
 /// Returns the label for a list of types.
-pub(in crate::contacts) fn label_of_types(types: &[&str]) -> String {
+pub(crate) fn label_of_types(types: &[&str]) -> String {
     let words = types.iter().filter(|word| !NOT_LABELS.contains(word));
     words.copied().collect::<Vec<_>>().join(" ")
 }
@@ -60,10 +57,10 @@ pub(in crate::contacts) fn label_of_types(types: &[&str]) -> String {
 /// Apple writes this year if the year is not known.
 const NO_YEAR: &str = "1604";
 /// The parameter with which Apple marks such a year.
-pub(in crate::contacts) const OMIT_YEAR: &str = "X-APPLE-OMIT-YEAR";
+pub(crate) const OMIT_YEAR: &str = "X-APPLE-OMIT-YEAR";
 
 /// Returns the date of a line, in any form that programs write.
-pub(in crate::contacts) fn day_of(line: &str) -> Option<String> {
+pub(crate) fn day_of(line: &str) -> Option<String> {
     let head = head(line.as_bytes())?;
     let (head, value) = (&line[..head.len()], &line[head.len() + 1..]);
     let omitted = split_unquoted(head, ';').find_map(|parameter| {
@@ -76,10 +73,7 @@ pub(in crate::contacts) fn day_of(line: &str) -> Option<String> {
 
 /// Reads the date at the beginning of `text`. Returns it in the form that contacts store, and the rest of
 /// `text`, which may be a time. If the year is `omitted`, the date has no year.
-pub(in crate::contacts) fn read_day<'a>(
-    text: &'a str,
-    omitted: Option<&str>,
-) -> Option<(String, &'a str)> {
+pub(crate) fn read_day<'a>(text: &'a str, omitted: Option<&str>) -> Option<(String, &'a str)> {
     let text = text.trim();
     let end = text.find(['T', 't', ' ']).unwrap_or(text.len());
     let (date, time) = text.split_at(end);
@@ -111,7 +105,7 @@ pub(in crate::contacts) fn read_day<'a>(
 }
 
 /// Returns the line of the property `name` with the date `day`, for a card of `version`.
-pub(in crate::contacts) fn day_line(name: &str, day: &str, version: CardVersion) -> String {
+pub(crate) fn day_line(name: &str, day: &str, version: CardVersion) -> String {
     match (version, day.strip_prefix("--")) {
         (CardVersion::V4, _) => format!("{name}:{}", basic_day(day)),
         // vCard 3.0 (RFC 2426) has no date without a year.
@@ -121,7 +115,7 @@ pub(in crate::contacts) fn day_line(name: &str, day: &str, version: CardVersion)
 }
 
 /// Returns a date in the form of vCard 4.0.
-pub(in crate::contacts) fn basic_day(day: &str) -> String {
+pub(crate) fn basic_day(day: &str) -> String {
     match day.strip_prefix("--") {
         Some(rest) => format!("--{}", rest.replace('-', "")),
         None => day.replace('-', ""),
@@ -129,13 +123,13 @@ pub(in crate::contacts) fn basic_day(day: &str) -> String {
 }
 
 /// Whether `line` begins with `start`, such as [`WHOLE_ADDRESS`] or [`WHOLE_NAME`], in any case.
-pub(in crate::contacts) fn begins(line: &str, start: &str) -> bool {
+pub(crate) fn begins(line: &str, start: &str) -> bool {
     let found = line.get(..start.len());
     found.is_some_and(|found| found.eq_ignore_ascii_case(start))
 }
 
 /// Returns an address as older versions stored it: as one text.
-pub(in crate::contacts) fn address_text(kept: &KeptProperty) -> Option<String> {
+pub(crate) fn address_text(kept: &KeptProperty) -> Option<String> {
     let property = Property::read(&kept.line, &kept.version)?;
 
     let parts = property.components();
@@ -149,7 +143,7 @@ pub(in crate::contacts) fn address_text(kept: &KeptProperty) -> Option<String> {
 /// Returns the first parts of a structured property. `fit` gets the index and the text of each, and returns
 /// the text to store. `None` if one part does not fit. Further parts, which later standards added, are
 /// ignored.
-pub(in crate::contacts) fn fit_parts<const PARTS: usize>(
+pub(crate) fn fit_parts<const PARTS: usize>(
     property: &Property,
     fit: impl Fn(usize, &str) -> Option<String>,
 ) -> Option<[Option<String>; PARTS]> {
@@ -162,13 +156,13 @@ pub(in crate::contacts) fn fit_parts<const PARTS: usize>(
 }
 
 /// Returns the parts of the name in an `N` property.
-pub(in crate::contacts) fn name_parts(property: &Property) -> Option<NameParts> {
+pub(crate) fn name_parts(property: &Property) -> Option<NameParts> {
     let rule = TextRule::line(MAX_LINE_CHARS);
     NameParts::of(fit_parts(property, |_, text| rule.fit(text))?)
 }
 
 /// Returns a name for a card without `FN`: from `N`, else from another property that identifies it.
-pub(in crate::contacts) fn fallback_name(properties: &[Option<Property>]) -> Option<String> {
+pub(crate) fn fallback_name(properties: &[Option<Property>]) -> Option<String> {
     let named = |name: VCardProperty| {
         let properties = properties.iter().flatten();
         properties.filter(move |property| *property.name() == name)
@@ -191,6 +185,6 @@ pub(in crate::contacts) fn fallback_name(properties: &[Option<Property>]) -> Opt
 }
 
 /// Returns `text` as a valid name; `None` if nothing is left of it.
-pub(in crate::contacts) fn fit_name(text: &str) -> Option<String> {
+pub(crate) fn fit_name(text: &str) -> Option<String> {
     scalar_rule("name").fit(text)
 }

@@ -9,15 +9,14 @@ use std::{
     io::{self, BufRead},
 };
 
+use grapevine_api::RejectedProperty;
+
 use super::{
     lines::{Line, RawCards, head},
     property::Property,
     rejected::RejectedCard,
 };
-use crate::{
-    api::RejectedProperty,
-    contacts::{draft::fit_group, identity::id_of_uid},
-};
+use crate::{draft::fit_group, identity::id_of_uid};
 
 /// The most memberships of all groups in a file.
 pub const MAX_MEMBERSHIPS: usize = 1_000_000;
@@ -87,13 +86,13 @@ impl Groups {
     }
 
     /// Returns the groups of the person with this `UID`.
-    pub(in crate::contacts) fn of(&self, uid: &str) -> impl Iterator<Item = &String> {
+    pub(crate) fn of(&self, uid: &str) -> impl Iterator<Item = &String> {
         let member = (!self.members.is_empty()).then(|| self.members.get(&id_of_uid(uid)));
         member.flatten().into_iter().flat_map(|it| &it.groups)
     }
 
     /// Returns the report on a card if it is a group.
-    pub(in crate::contacts) fn report(&self, lines: &[Line]) -> Option<RejectedCard> {
+    pub(crate) fn report(&self, lines: &[Line]) -> Option<RejectedCard> {
         if !is_group(lines) {
             return None;
         }
@@ -148,7 +147,7 @@ fn has_members(mut reader: impl BufRead) -> io::Result<bool> {
 }
 
 /// Returns the name of a line's property, without Apple's prefix, and its value.
-pub(in crate::contacts) fn named(line: &Line) -> Option<(String, &str)> {
+pub(crate) fn named(line: &Line) -> Option<(String, &str)> {
     let head = head(line.text.as_bytes())?.len();
     let (head, value) = (&line.text[..head], &line.text[head + 1..]);
     let name = head.split(';').next()?;
@@ -162,7 +161,7 @@ fn is_group(lines: &[Line]) -> bool {
     named.any(|(name, value)| name == "KIND" && value.eq_ignore_ascii_case("group"))
 }
 
-pub(in crate::contacts) fn group_name(lines: &[Line]) -> Option<String> {
+pub(crate) fn group_name(lines: &[Line]) -> Option<String> {
     let named_by = |wanted: &str| {
         lines.iter().find_map(|line| {
             let is_it = named(line).is_some_and(|(name, _)| name == wanted);

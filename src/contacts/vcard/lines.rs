@@ -21,7 +21,6 @@ const MAX_HEAD_BYTES: usize = 8 * 1_024;
 
 /// The reason why a file cannot be read at all. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum UnreadableFile {
     /// The file has no `BEGIN:VCARD`.
     #[error("the file has no vCard: it needs a line BEGIN:VCARD")]
@@ -36,26 +35,26 @@ pub enum UnreadableFile {
 
 /// The lines of a card, without its `BEGIN` and `END`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::contacts) struct RawCard {
-    pub(in crate::contacts) lines: Vec<Line>,
+pub(crate) struct RawCard {
+    pub(crate) lines: Vec<Line>,
     /// The reason why the whole card is rejected.
-    pub(in crate::contacts) problem: Option<String>,
+    pub(crate) problem: Option<String>,
     bytes: usize,
 }
 
 /// An unfolded content line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::contacts) struct Line {
+pub(crate) struct Line {
     /// The text in UTF-8, with replacement characters for bytes that could not be decoded.
-    pub(in crate::contacts) text: String,
+    pub(crate) text: String,
     /// The original bytes, if the line was decoded from another charset.
-    pub(in crate::contacts) bytes: Option<Vec<u8>>,
+    pub(crate) bytes: Option<Vec<u8>>,
     /// The reason why the line is rejected.
-    pub(in crate::contacts) problem: Option<String>,
+    pub(crate) problem: Option<String>,
 }
 
 /// Reads a file card by card. Only one card is in memory at a time.
-pub(in crate::contacts) struct RawCards<'a> {
+pub(crate) struct RawCards<'a> {
     lines: Unfolded<Box<dyn BufRead + Send + 'a>>,
     /// The declared charset of the file, if lines must still be decoded from it.
     declared: Option<&'static Encoding>,
@@ -68,7 +67,7 @@ pub(in crate::contacts) struct RawCards<'a> {
 
 impl<'a> RawCards<'a> {
     /// `charset` is the declared charset of the whole file, if there is one.
-    pub(in crate::contacts) fn new(
+    pub(crate) fn new(
         reader: impl BufRead + Send + 'a,
         charset: Option<&str>,
     ) -> Result<Self, UnreadableFile> {
@@ -95,7 +94,7 @@ impl<'a> RawCards<'a> {
     }
 
     /// Returns the next card; `None` at the end. Fails only if the reader fails.
-    pub(in crate::contacts) fn next(&mut self) -> io::Result<Option<RawCard>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<RawCard>> {
         while let Some(line) = self.lines.next()? {
             if let Some(card) = self.take(&line) {
                 return Ok(Some(card));
@@ -138,7 +137,7 @@ impl<'a> RawCards<'a> {
     }
 
     /// The number of lines so far that are outside of any card.
-    pub(in crate::contacts) const fn stray_lines(&self) -> usize {
+    pub(crate) const fn stray_lines(&self) -> usize {
         self.stray_lines
     }
 }
@@ -252,7 +251,7 @@ fn is_line(line: &[u8], what: &[u8]) -> bool {
 }
 
 /// Returns the part before the colon; `None` if there is no colon.
-pub(in crate::contacts) fn head(line: &[u8]) -> Option<&[u8]> {
+pub(crate) fn head(line: &[u8]) -> Option<&[u8]> {
     let mut quoted = false;
     let end = line.iter().take(MAX_HEAD_BYTES).position(|byte| {
         quoted ^= *byte == b'"';
@@ -263,14 +262,14 @@ pub(in crate::contacts) fn head(line: &[u8]) -> Option<&[u8]> {
 
 /// The parameters of a line that describe the encoding of its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::contacts) struct Head {
-    pub(in crate::contacts) quoted_printable: bool,
-    pub(in crate::contacts) base64: bool,
-    pub(in crate::contacts) charset: Option<String>,
+pub(crate) struct Head {
+    pub(crate) quoted_printable: bool,
+    pub(crate) base64: bool,
+    pub(crate) charset: Option<String>,
 }
 
 impl Head {
-    pub(in crate::contacts) fn read(head: &[u8]) -> Self {
+    pub(crate) fn read(head: &[u8]) -> Self {
         let mut read = Self::default();
         for parameter in head.split(|byte| *byte == b';').skip(1) {
             let text = String::from_utf8_lossy(parameter)

@@ -17,7 +17,7 @@ pub(super) const MEDIA_TYPES: [(&str, &str); 12] = [
 ];
 
 /// Returns the media type with the name `value`, in vCard 3.0 or in general.
-pub(in crate::contacts) fn media_type_named(value: &str) -> Option<&'static str> {
+pub(crate) fn media_type_named(value: &str) -> Option<&'static str> {
     let (_, found) = MEDIA_TYPES.iter().find(|(name, full)| {
         name.eq_ignore_ascii_case(value) || full.eq_ignore_ascii_case(value)
     })?;

@@ -21,20 +21,20 @@ const RAW_CHARSET: &str = "X-RAW";
 
 /// A property of a card.
 #[derive(Clone, Debug)]
-pub(in crate::contacts) struct Property {
+pub(crate) struct Property {
     entry: VCardEntry,
     head: Head,
     /// The text after the colon; empty if the property is not structured.
-    pub(in crate::contacts) value: String,
+    pub(crate) value: String,
     /// Whether the part before the colon is only the name.
-    pub(in crate::contacts) plain: bool,
+    pub(crate) plain: bool,
     /// Whether there are quotes before the colon. calcard drops unknown types in quotes.
     quoted: bool,
 }
 
 impl Property {
     /// Reads an unfolded line of a card of `version`.
-    pub(in crate::contacts) fn read(line: &str, version: &str) -> Option<Self> {
+    pub(crate) fn read(line: &str, version: &str) -> Option<Self> {
         let head_text = core::str::from_utf8(head(line.as_bytes())?).ok()?;
         let value = &line[head_text.len() + 1..];
         let raw = value;
@@ -69,17 +69,17 @@ impl Property {
         })
     }
 
-    pub(in crate::contacts) const fn name(&self) -> &VCardProperty {
+    pub(crate) const fn name(&self) -> &VCardProperty {
         &self.entry.name
     }
 
-    pub(in crate::contacts) fn group(&self) -> Option<&str> {
+    pub(crate) fn group(&self) -> Option<&str> {
         self.entry.group.as_deref()
     }
 
     /// The parts of a structured property as trimmed texts. If a part has several values, they are joined by
     /// commas. calcard is not used for this, because it removes spaces from such values.
-    pub(in crate::contacts) fn parts(&self) -> Vec<String> {
+    pub(crate) fn parts(&self) -> Vec<String> {
         // Decode the value as an export writes it, because both must give the same result.
         let value = if self.head.quoted_printable {
             readable(&self.value, self.head.charset.as_deref())
@@ -96,7 +96,7 @@ impl Property {
     }
 
     /// The values as trimmed texts, one for each component.
-    pub(in crate::contacts) fn components(&self) -> Vec<String> {
+    pub(crate) fn components(&self) -> Vec<String> {
         self.entry
             .values
             .iter()
@@ -105,17 +105,17 @@ impl Property {
     }
 
     /// Whether the value is binary data.
-    pub(in crate::contacts) fn is_binary(&self) -> bool {
+    pub(crate) fn is_binary(&self) -> bool {
         matches!(self.entry.values.first(), Some(VCardValue::Binary(_)))
     }
 
     /// Whether all parts of a structured property are empty.
-    pub(in crate::contacts) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.parts().iter().all(String::is_empty)
     }
 
     /// The first value as a trimmed text, if it is not empty.
-    pub(in crate::contacts) fn first(&self) -> Option<String> {
+    pub(crate) fn first(&self) -> Option<String> {
         self.components()
             .into_iter()
             .next()
@@ -123,7 +123,7 @@ impl Property {
     }
 
     /// The types in lower case, and whether the parameters contain nothing else.
-    pub(in crate::contacts) fn types(&self) -> (Vec<String>, bool) {
+    pub(crate) fn types(&self) -> (Vec<String>, bool) {
         let mut types = Vec::new();
         let mut all = self.group().is_none() && !self.quoted && self.head == Head::default();
         for parameter in &self.entry.params {

@@ -16,18 +16,18 @@ use super::{
     property::Property,
     text::structured,
 };
-use crate::contacts::{
+use crate::{
     address_parts::AddressParts,
     draft::{ContactDraft, fit_content, fit_group},
     element::{ElementDraft, Kind},
     identity::{id_of_uid, parse_uuid},
     kept::{KeptProperty, MAX_KEPT_BYTES, MAX_KEPT_PROPERTIES, MAX_KEPT_PROPERTY_BYTES},
-    name_parts::NameParts,
+    name_parts::{NameParts, NamePartsExt as _},
     rules::{MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, TextRule, contact_key, scalar_rule},
 };
 
 /// The property with the id of a contact, for ids that cannot be derived from a `UID`.
-pub(in crate::contacts) const OWN_ID: &str = "X-GRAPEVINE-ID";
+pub(crate) const OWN_ID: &str = "X-GRAPEVINE-ID";
 /// How many characters of an invalid line an error shows.
 const SHOWN_CHARS: usize = 32;
 
@@ -46,26 +46,26 @@ impl Mapped {
 
 /// The state while a card is read.
 #[derive(Default)]
-pub(in crate::contacts) struct Reading {
+pub(crate) struct Reading {
     version: String,
     /// The labels of groups (`item1.X-ABLabel`), an Apple extension.
     labels: Vec<(String, String)>,
-    pub(in crate::contacts) uid: Option<String>,
+    pub(crate) uid: Option<String>,
     /// The id in a card that a node exported.
-    pub(in crate::contacts) own_id: Option<String>,
-    pub(in crate::contacts) draft: ContactDraft,
+    pub(crate) own_id: Option<String>,
+    pub(crate) draft: ContactDraft,
     /// The index and name of each line that was read, and the field that it became.
     read: Vec<(usize, String, Option<Mapped>)>,
     /// Fields whose value is joined from several lines.
     joined: BTreeSet<&'static str>,
-    pub(in crate::contacts) kept: Vec<KeptProperty>,
+    pub(crate) kept: Vec<KeptProperty>,
     kept_bytes: usize,
-    pub(in crate::contacts) taken_names: Vec<String>,
-    pub(in crate::contacts) rejected: Vec<RejectedProperty>,
+    pub(crate) taken_names: Vec<String>,
+    pub(crate) rejected: Vec<RejectedProperty>,
 }
 
 impl Reading {
-    pub(in crate::contacts) fn new(version: String, labels: Vec<(String, String)>) -> Self {
+    pub(crate) fn new(version: String, labels: Vec<(String, String)>) -> Self {
         Self {
             version,
             labels,
@@ -74,12 +74,7 @@ impl Reading {
     }
 
     /// Reads the line at `index`, or reports why it is rejected.
-    pub(in crate::contacts) fn take(
-        &mut self,
-        index: usize,
-        line: &Line,
-        property: Option<&Property>,
-    ) {
+    pub(crate) fn take(&mut self, index: usize, line: &Line, property: Option<&Property>) {
         let Some(property) = property else {
             let problem = line.problem.clone();
             self.rejected.push(RejectedProperty {
@@ -101,7 +96,7 @@ impl Reading {
     }
 
     /// Keeps the lines that have no field, or whose field does not hold all of their information.
-    pub(in crate::contacts) fn keep_all(&mut self, lines: &[Line]) {
+    pub(crate) fn keep_all(&mut self, lines: &[Line]) {
         for (index, name, mapped) in core::mem::take(&mut self.read) {
             let is_joined = |mapped: &Mapped| self.joined.contains(mapped.field);
             if mapped
@@ -320,10 +315,7 @@ impl Reading {
 }
 
 /// Reads the kept line again, and returns the field that it becomes. `labels` are those of its card.
-pub(in crate::contacts) fn reread(
-    kept: &KeptProperty,
-    labels: &[(String, String)],
-) -> Option<ContactDraft> {
+pub(crate) fn reread(kept: &KeptProperty, labels: &[(String, String)]) -> Option<ContactDraft> {
     let property = Property::read(&kept.line, &kept.version)?;
     let mut reading = Reading::new(kept.version.clone(), labels.to_vec());
     reading.map(&kept.line, &property)?;
@@ -331,9 +323,7 @@ pub(in crate::contacts) fn reread(
 }
 
 /// Reads several kept lines of one card again, and returns the fields that they become together.
-pub(in crate::contacts) fn reread_all<'a>(
-    kept: impl Iterator<Item = &'a KeptProperty>,
-) -> ContactDraft {
+pub(crate) fn reread_all<'a>(kept: impl Iterator<Item = &'a KeptProperty>) -> ContactDraft {
     let mut reading = Reading::new(String::new(), Vec::new());
     for kept in kept {
         reading.version.clone_from(&kept.version);
@@ -345,13 +335,13 @@ pub(in crate::contacts) fn reread_all<'a>(
 }
 
 /// Returns the labels of groups in the kept lines of a card.
-pub(in crate::contacts) fn kept_labels(kept: &[KeptProperty]) -> Vec<(String, String)> {
+pub(crate) fn kept_labels(kept: &[KeptProperty]) -> Vec<(String, String)> {
     let read = |kept: &KeptProperty| Property::read(&kept.line, &kept.version);
     labels(&kept.iter().map(read).collect::<Vec<_>>())
 }
 
 /// Returns the `UID` in the line `kept`, and the id that is derived from it.
-pub(in crate::contacts) fn uid_and_id(kept: &KeptProperty) -> Option<(String, String)> {
+pub(crate) fn uid_and_id(kept: &KeptProperty) -> Option<(String, String)> {
     let uid = Property::read(&kept.line, &kept.version)?.first()?;
     let id = id_of_uid(&uid);
     Some((uid, id))

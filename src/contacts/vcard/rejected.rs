@@ -1,6 +1,6 @@
 //! The report on a card that does not become a contact.
 
-use crate::api::RejectedProperty;
+use grapevine_api::RejectedProperty;
 
 /// A card that does not become a contact.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

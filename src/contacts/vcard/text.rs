@@ -7,7 +7,7 @@ use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 const MAX_LINE_BYTES: usize = 75;
 
 /// Escapes `text` as the value of a text property, or as a component of one.
-pub(in crate::contacts) fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     let mut characters = text.chars().peekable();
     while let Some(c) = characters.next() {
@@ -23,13 +23,13 @@ pub(in crate::contacts) fn escaped(text: &str) -> String {
 }
 
 /// Returns the value of a structured property with these parts. Missing parts are empty.
-pub(in crate::contacts) fn structured(parts: &[Option<&str>]) -> String {
+pub(crate) fn structured(parts: &[Option<&str>]) -> String {
     let parts = parts.iter().map(|part| escaped(part.unwrap_or_default()));
     parts.collect::<Vec<_>>().join(";")
 }
 
 /// Undoes [`escaped`].
-pub(in crate::contacts) fn unescaped(value: &str) -> String {
+pub(crate) fn unescaped(value: &str) -> String {
     let mut text = String::with_capacity(value.len());
     let mut characters = value.chars();
     while let Some(c) = characters.next() {
@@ -47,10 +47,7 @@ pub(in crate::contacts) fn unescaped(value: &str) -> String {
 }
 
 /// Splits `value` at each `separator` without a backslash before it.
-pub(in crate::contacts) fn split_escaped(
-    value: &str,
-    separator: char,
-) -> impl Iterator<Item = &str> {
+pub(crate) fn split_escaped(value: &str, separator: char) -> impl Iterator<Item = &str> {
     let mut escape = false;
     value.split(move |c| {
         let is_escaped = escape;
@@ -62,7 +59,7 @@ pub(in crate::contacts) fn split_escaped(
 /// Adds `line` to `text`, folded between characters. It is not folded after a `=`, because a quoted-printable
 /// value would lose this character as a soft line break. The exception is a run of `=` that fills a whole
 /// line.
-pub(in crate::contacts) fn push_line(text: &mut String, line: &str) {
+pub(crate) fn push_line(text: &mut String, line: &str) {
     let mut free = MAX_LINE_BYTES;
     for (place, c) in line.char_indices() {
         let begins_signs = c == '=' && !line[..place].ends_with('=');
@@ -89,10 +86,7 @@ fn unsplittable_bytes(text: &str) -> usize {
 }
 
 /// Splits `text` at each `separator` that is not in quotes.
-pub(in crate::contacts) fn split_unquoted(
-    text: &str,
-    separator: char,
-) -> impl Iterator<Item = &str> {
+pub(crate) fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let mut quoted = false;
     text.split(move |c| {
         quoted ^= c == '"';
@@ -102,7 +96,7 @@ pub(in crate::contacts) fn split_unquoted(
 
 /// Decodes a quoted-printable value. Encoded characters are text, so a `;` among them is escaped. A `;` that
 /// was not encoded separates components, and stays.
-pub(in crate::contacts) fn readable(value: &str, charset: Option<&str>) -> String {
+pub(crate) fn readable(value: &str, charset: Option<&str>) -> String {
     let declared = charset.and_then(|label| Encoding::for_label(label.as_bytes()));
     let wide = declared.is_some_and(|encoding| encoding != UTF_8 && !encoding.is_single_byte());
     let source = value.strip_suffix('=').unwrap_or(value).as_bytes();

@@ -6,15 +6,15 @@
 use std::sync::Arc;
 
 use axum::{extract::State, http::StatusCode, response::Response};
+use grapevine_api::{Check, Health};
+use grapevine_service::HealthCheck;
 use serde_json::json;
 
-use crate::api::{Check, Health};
-use crate::http::{
+use crate::{
     HttpState,
     problem::{Problem, ProblemKind},
     request::body::json,
 };
-use crate::service::HealthCheck;
 
 /// Check whether the process answers
 #[utoipa::path(
@@ -25,7 +25,7 @@ use crate::service::HealthCheck;
     ))
 )]
 #[allow(clippy::unused_async, reason = "handlers are async")]
-pub(in crate::http) async fn ping() -> &'static str {
+pub(crate) async fn ping() -> &'static str {
     "pong"
 }
 
@@ -40,9 +40,7 @@ pub(in crate::http) async fn ping() -> &'static str {
     ))
 )]
 #[allow(clippy::unused_async, reason = "handlers are async")]
-pub(in crate::http) async fn live(
-    State(state): State<Arc<HttpState>>,
-) -> Result<Response, Problem> {
+pub(crate) async fn live(State(state): State<Arc<HttpState>>) -> Result<Response, Problem> {
     answer(["ok", "failed"], state.liveness())
 }
 
@@ -58,9 +56,7 @@ pub(in crate::http) async fn live(
     ))
 )]
 #[allow(clippy::unused_async, reason = "handlers are async")]
-pub(in crate::http) async fn ready(
-    State(state): State<Arc<HttpState>>,
-) -> Result<Response, Problem> {
+pub(crate) async fn ready(State(state): State<Arc<HttpState>>) -> Result<Response, Problem> {
     let is_stopping = state.draining.is_cancelled();
     let draining = is_stopping.then(|| "this node is stopping".to_owned());
     let checks = [("draining", draining)];

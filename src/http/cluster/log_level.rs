@@ -1,9 +1,9 @@
 //! `/v1/admin/log-level`: reads and changes the log level until the next restart.
 
 use axum::http::StatusCode;
+use grapevine_api::LogLevel;
 
-use crate::api::LogLevel;
-use crate::http::request::{
+use crate::request::{
     api_request::{Answer, ApiRequest},
     body::json,
 };
@@ -16,7 +16,7 @@ use crate::http::request::{
         (status = 409, description = "The log of this process is not managed by Grapevine")
     )
 )]
-pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
+pub(crate) async fn get(request: ApiRequest) -> Answer {
     json(StatusCode::OK, &request.state.log_level(&request.caller)?)
 }
 
@@ -31,7 +31,7 @@ pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
         (status = 409, description = "The log of this process is not managed by Grapevine")
     )
 )]
-pub(in crate::http) async fn put(mut request: ApiRequest) -> Answer {
+pub(crate) async fn put(mut request: ApiRequest) -> Answer {
     let level: LogLevel = request.json().await?;
     let level = request.state.set_log_level(&request.caller, &level)?;
     json(StatusCode::OK, &level)

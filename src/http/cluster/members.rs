@@ -3,28 +3,26 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use grapevine_api::{ClusterStatus, Converged, Left, Nothing};
 use grapevine_crdt::ReplicaId;
 use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
 use uuid::Uuid;
 
-use crate::http::{
+use crate::{
     problem::{Problem, ProblemKind},
     request::{
         api_request::{Answer, ApiRequest, PathOf},
         body::{empty, json},
+        query::Wait,
     },
-};
-use crate::{
-    api::{ClusterStatus, Converged, Left, Nothing},
-    http::request::query::Wait,
 };
 
 /// The longest that a request may wait for agreement.
-pub(in crate::http) const MAX_CONVERGENCE_WAIT: Duration = Duration::from_secs(60);
+pub(crate) const MAX_CONVERGENCE_WAIT: Duration = Duration::from_secs(60);
 /// The longest that a leaving node may wait for the live members.
-pub(in crate::http) const MAX_LEAVE_WAIT: Duration = Duration::from_secs(60);
+pub(crate) const MAX_LEAVE_WAIT: Duration = Duration::from_secs(60);
 const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
 
 /// Show the state of the cluster
@@ -36,7 +34,7 @@ const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
         status = 200, description = "The cluster as this node sees it", body = ClusterStatus
     ))
 )]
-pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
+pub(crate) async fn get(request: ApiRequest) -> Answer {
     json(
         StatusCode::OK,
         &request.state.cluster_status(&request.caller).await?,
@@ -46,7 +44,7 @@ pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct ConvergenceQuery {
+pub(crate) struct ConvergenceQuery {
     /// How long to wait for agreement, such as 500ms, 10s or 1m; at most 60s.
     #[serde(default)]
     #[param(value_type = String, example = "10s")]
@@ -65,7 +63,7 @@ pub(in crate::http) struct ConvergenceQuery {
         (status = 504, description = "`disagreeing` lists the members that do not agree")
     )
 )]
-pub(in crate::http) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> Answer {
+pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> Answer {
     let wait = request.query.wait.at_most(MAX_CONVERGENCE_WAIT)?;
     let disagreeing = request
         .state
@@ -98,7 +96,7 @@ pub(in crate::http) async fn convergence(request: ApiRequest<ConvergenceQuery>) 
         (status = 409, description = "The member is alive")
     )
 )]
-pub(in crate::http) async fn forget(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn forget(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
         Problem::malformed("id", detail)
@@ -114,7 +112,7 @@ pub(in crate::http) async fn forget(PathOf(id): PathOf<String>, request: ApiRequ
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct LeaveQuery {
+pub(crate) struct LeaveQuery {
     /// How long to wait for the live members, such as 500ms, 10s or 1m; at most 60s, and 10s by
     /// default.
     #[serde(default)]
@@ -142,7 +140,7 @@ pub(in crate::http) struct LeaveQuery {
         )
     )
 )]
-pub(in crate::http) async fn leave(mut request: ApiRequest<LeaveQuery>) -> Answer {
+pub(crate) async fn leave(mut request: ApiRequest<LeaveQuery>) -> Answer {
     let wait = request.query.wait.at_most(MAX_LEAVE_WAIT)?;
     let Nothing {} = request.json_or_default().await?;
     let wait = wait.unwrap_or(DEFAULT_LEAVE_WAIT);

@@ -5,12 +5,12 @@ use axum::{
     http::{HeaderValue, header},
     response::Response,
 };
+use grapevine_telemetry::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_process, real};
 
-use crate::http::{
+use crate::{
     problem::Problem,
     request::api_request::{Answer, ApiRequest},
 };
-use crate::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_process, real};
 
 /// Get the metrics of this node
 #[utoipa::path(
@@ -20,7 +20,7 @@ use crate::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_process, real};
         content_type = "text/plain; version=0.0.4; charset=utf-8"
     ))
 )]
-pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
+pub(crate) async fn get(request: ApiRequest) -> Answer {
     let mut out = Exposition::default();
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
     let help = "The version of this node, as a label; the value is always 1";
@@ -29,7 +29,7 @@ pub(in crate::http) async fn get(request: ApiRequest) -> Answer {
     out.gauge(
         "grapevine_http_listeners",
         "Clients that are subscribed to topics or to all changes",
-        real(request.state.feed.listeners()),
+        real(request.state.feed().listeners()),
     );
     let help = "1 while this node is shutting down";
     out.flag(

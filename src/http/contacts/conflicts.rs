@@ -2,23 +2,21 @@
 //!
 //! A conflict is a value that lost a merge and that the writer of the winning value had not seen.
 
+use grapevine_api::{Conflict, Contact, Nothing, Page};
+use grapevine_contacts::Settlement;
+use grapevine_model::EntityId;
+use grapevine_service::ContactCommand;
 use utoipa::IntoParams;
 
 use super::contact::{change_without_body, contact_id};
 use crate::{
-    api::{Conflict, Contact, Nothing, Page},
-    contacts::Settlement,
-    http::{
-        openapi::describe::{Conditional, ContactPath, Seen},
-        request::{
-            api_request::{Answer, ApiRequest, PathOf},
-            body::{page, to_json},
-            cursor::ListKind,
-            query::PageQuery,
-        },
+    openapi::describe::{Conditional, ContactPath, Seen},
+    request::{
+        api_request::{Answer, ApiRequest, PathOf},
+        body::{page, to_json},
+        cursor::ListKind,
+        query::PageQuery,
     },
-    model::EntityId,
-    service::ContactCommand,
 };
 
 /// List the conflicts of all contacts
@@ -29,7 +27,7 @@ use crate::{
     params(PageQuery, Seen),
     responses((status = 200, description = "A page", body = Page<Conflict>))
 )]
-pub(in crate::http) async fn list_all(request: ApiRequest<PageQuery>) -> Answer {
+pub(crate) async fn list_all(request: ApiRequest<PageQuery>) -> Answer {
     answer(request, ListKind::Conflicts, None).await
 }
 
@@ -44,10 +42,7 @@ pub(in crate::http) async fn list_all(request: ApiRequest<PageQuery>) -> Answer 
         (status = 404, description = "")
     )
 )]
-pub(in crate::http) async fn list(
-    PathOf(id): PathOf<String>,
-    request: ApiRequest<PageQuery>,
-) -> Answer {
+pub(crate) async fn list(PathOf(id): PathOf<String>, request: ApiRequest<PageQuery>) -> Answer {
     let id = contact_id(&id)?;
     answer(request, ListKind::ContactConflicts, Some(id)).await
 }
@@ -79,7 +74,7 @@ async fn answer(
         )
     )
 )]
-pub(in crate::http) async fn choose(
+pub(crate) async fn choose(
     PathOf((id, conflict)): PathOf<(String, String)>,
     request: ApiRequest,
 ) -> Answer {
@@ -103,7 +98,7 @@ pub(in crate::http) async fn choose(
         )
     )
 )]
-pub(in crate::http) async fn dismiss(
+pub(crate) async fn dismiss(
     PathOf((id, conflict)): PathOf<(String, String)>,
     request: ApiRequest,
 ) -> Answer {

@@ -1,22 +1,20 @@
 //! `/v1/contacts`: creates, reads, changes and removes contacts.
 
+use grapevine_api::{Contact, ContactBody, Nothing};
+use grapevine_contacts::{ContactDraft, contact_key};
+use grapevine_model::{Collection, EntityId};
+use grapevine_service::{ContactCommand, Preconditions, ServiceError};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::{
-    api::{Contact, ContactBody, Nothing},
-    contacts::{ContactDraft, contact_key},
-    http::{
-        openapi::describe::{Conditional, ContactPath, Once, Seen},
-        request::{
-            api_request::{Answer, ApiRequest, PathOf},
-            body::{located, to_json},
-            conditions::answer_read,
-            idempotency,
-        },
+    openapi::describe::{Conditional, ContactPath, Once, Seen},
+    request::{
+        api_request::{Answer, ApiRequest, PathOf},
+        body::{located, to_json},
+        conditions::answer_read,
+        idempotency,
     },
-    model::{Collection, EntityId},
-    service::{ContactCommand, Preconditions, ServiceError},
 };
 
 /// Create a contact
@@ -42,7 +40,7 @@ use crate::{
         )
     )
 )]
-pub(in crate::http) async fn create(mut request: ApiRequest) -> Answer {
+pub(crate) async fn create(mut request: ApiRequest) -> Answer {
     let made = request.idempotency_key()?;
     let made = made.map(|key| idempotency::derived_id(Collection::Contacts, key));
     let body: ContactBody = request.json().await?;
@@ -69,7 +67,7 @@ pub(in crate::http) async fn create(mut request: ApiRequest) -> Answer {
         (status = 404, description = "")
     )
 )]
-pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
@@ -88,7 +86,7 @@ pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest
         (status = 201, description = "The contact is created", body = Contact)
     )
 )]
-pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let draft = ContactDraft::new(Some(id.key()), request.json().await?)?;
@@ -127,7 +125,7 @@ pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiReq
         (status = 404, description = "")
     )
 )]
-pub(in crate::http) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(crate) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let patch = request.any_json().await?;
@@ -148,7 +146,7 @@ pub(in crate::http) async fn patch(PathOf(id): PathOf<String>, mut request: ApiR
         (status = 404, description = "")
     )
 )]
-pub(in crate::http) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     request
@@ -168,13 +166,13 @@ pub(super) async fn change_without_body(
     request.write(id, command, preconditions).await
 }
 
-pub(in crate::http) fn entity_id(key: String) -> Result<EntityId, ServiceError> {
+pub(crate) fn entity_id(key: String) -> Result<EntityId, ServiceError> {
     let id = EntityId::new(Collection::Contacts, key);
     id.map_err(|error| ServiceError::key("id", error))
 }
 
 /// Returns the id of the contact that a path names.
-pub(in crate::http) fn contact_id(text: &str) -> Result<EntityId, ServiceError> {
+pub(crate) fn contact_id(text: &str) -> Result<EntityId, ServiceError> {
     let key = contact_key(text);
     let key = key.map_err(|error| ServiceError::malformed("id", error.to_string()))?;
     entity_id(key)

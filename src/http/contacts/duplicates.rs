@@ -1,15 +1,14 @@
 //! `GET /v1/contacts/duplicates`: lists possible duplicate contacts.
 
+use grapevine_api::{Duplicates, Page};
+
 use crate::{
-    api::{Duplicates, Page},
-    http::{
-        openapi::describe::Seen,
-        request::{
-            api_request::{Answer, ApiRequest},
-            body::{page, to_json},
-            cursor::ListKind,
-            query::PageQuery,
-        },
+    openapi::describe::Seen,
+    request::{
+        api_request::{Answer, ApiRequest},
+        body::{page, to_json},
+        cursor::ListKind,
+        query::PageQuery,
     },
 };
 
@@ -21,7 +20,7 @@ use crate::{
     params(PageQuery, Seen),
     responses((status = 200, description = "A page of groups", body = Page<Duplicates>))
 )]
-pub(in crate::http) async fn list(request: ApiRequest<PageQuery>) -> Answer {
+pub(crate) async fn list(request: ApiRequest<PageQuery>) -> Answer {
     let query = &request.query;
     let after = query.cursor.decode(ListKind::Duplicates)?;
     let limit = query.limit.0;

@@ -4,18 +4,16 @@ use axum::{
     http::{HeaderMap, HeaderValue, header},
     response::Response,
 };
+use grapevine_api::ExportFormat;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
-    api::ExportFormat,
-    http::{
-        openapi::describe::Seen,
-        problem::Problem,
-        request::{
-            api_request::{Answer, ApiRequest},
-            streamed::streamed,
-        },
+    openapi::describe::Seen,
+    problem::Problem,
+    request::{
+        api_request::{Answer, ApiRequest},
+        streamed::streamed,
     },
 };
 
@@ -76,7 +74,7 @@ fn accepted(headers: &HeaderMap) -> Option<ExportFormat> {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct ExportQuery {
+pub(crate) struct ExportQuery {
     /// `vcard3`, `vcard4` or `csv`; the default is the format in `Accept`, or `vcard3`.
     #[param(example = "vcard4", pattern = "^(vcard3|vcard4|csv)$")]
     format: Option<String>,
@@ -103,7 +101,7 @@ pub(in crate::http) struct ExportQuery {
         )
     ))
 )]
-pub(in crate::http) async fn get(request: ApiRequest<ExportQuery>) -> Answer {
+pub(crate) async fn get(request: ApiRequest<ExportQuery>) -> Answer {
     let query = &request.query;
     let format = format_of(query, request.headers())?;
     let (search, group) = (query.q.as_deref(), query.group.as_deref());

@@ -4,28 +4,26 @@
 //! The history is local: it has the changes in the order in which this node received them. Undo and restore
 //! are ordinary edits: they are durable, they are replicated, and they merge with concurrent edits.
 
+use grapevine_api::{Contact, ContactChange, Nothing, Page};
+use grapevine_service::ContactCommand;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::contact::{change_without_body, contact_id};
 use crate::{
-    api::{Contact, ContactChange, Nothing, Page},
-    http::{
-        openapi::describe::{Conditional, ContactPath, Seen},
-        request::{
-            api_request::{Answer, ApiRequest, PathOf},
-            body::{page, to_json},
-            cursor::ListKind,
-            query::Cursor,
-        },
+    openapi::describe::{Conditional, ContactPath, Seen},
+    request::{
+        api_request::{Answer, ApiRequest, PathOf},
+        body::{page, to_json},
+        cursor::ListKind,
+        query::Cursor,
     },
-    service::ContactCommand,
 };
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct HistoryQuery {
+pub(crate) struct HistoryQuery {
     /// The `next` of the previous page. Send it back unchanged.
     #[serde(default)]
     #[param(value_type = String, max_length = 16384)]
@@ -48,7 +46,7 @@ pub(in crate::http) struct HistoryQuery {
         (status = 404, description = "There is no such contact, and this node has no history of it")
     )
 )]
-pub(in crate::http) async fn history(
+pub(crate) async fn history(
     PathOf(id): PathOf<String>,
     request: ApiRequest<HistoryQuery>,
 ) -> Answer {
@@ -75,7 +73,7 @@ pub(in crate::http) async fn history(
         (status = 404, description = "This node has no change to undo")
     )
 )]
-pub(in crate::http) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     change_without_body(request, &id, ContactCommand::Undo).await
 }
 
@@ -95,6 +93,6 @@ pub(in crate::http) async fn undo(PathOf(id): PathOf<String>, request: ApiReques
         (status = 404, description = "This node neither holds the contact nor has a history of it")
     )
 )]
-pub(in crate::http) async fn restore(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn restore(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     change_without_body(request, &id, ContactCommand::Restore).await
 }

@@ -9,12 +9,15 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::Response,
 };
+use grapevine_api::{CardReport, CardStatus, ImportLine, ImportReport};
+use grapevine_contacts::UnreadableFile;
+use grapevine_service::{Import, ImportError, ImportFormat};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
 use utoipa::IntoParams;
 
-use crate::http::{
+use crate::{
     HttpState,
     openapi::describe::Seen,
     problem::{Problem, ProblemKind},
@@ -25,16 +28,11 @@ use crate::http::{
     },
     server::body_file::spool,
 };
-use crate::{
-    api::{CardReport, CardStatus, ImportLine, ImportReport},
-    contacts::UnreadableFile,
-    service::{Import, ImportError, ImportFormat},
-};
 
 /// The longest that an import may take.
-pub(in crate::http) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
+pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an import: 1 GiB.
-pub(in crate::http) const MAX_IMPORT_BYTES: u64 = 1_024 * 1_024 * 1_024;
+pub(crate) const MAX_IMPORT_BYTES: u64 = 1_024 * 1_024 * 1_024;
 /// The maximum number of cards that a report lists. The limit applies separately to rejected cards and to the
 /// others.
 const MAX_CARDS_REPORTED: usize = 20_000;
@@ -45,7 +43,7 @@ const JSON_LINES: &str = "application/x-ndjson";
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct ImportQuery {
+pub(crate) struct ImportQuery {
     /// For CSV: the fields of columns whose headers are not known, such as
     /// `Nom=name;Tel=phone:home`.
     #[param(max_length = 4096)]
@@ -83,7 +81,7 @@ pub(in crate::http) struct ImportQuery {
         (status = 422, description = "")
     )
 )]
-pub(in crate::http) async fn import(mut request: ApiRequest<ImportQuery>) -> Answer {
+pub(crate) async fn import(mut request: ApiRequest<ImportQuery>) -> Answer {
     let query = &request.query;
     let format = format_of(request.headers(), query.map.as_deref())?;
     let is_streamed = accepts_lines(request.headers());

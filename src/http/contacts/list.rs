@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use grapevine_api::Page;
+use grapevine_contacts::{Contact, SortBy, SortLocale};
+use grapevine_service::{ContactsRequest, ServiceError};
 use serde::Deserialize;
 use serde_json::Value;
 use utoipa::IntoParams;
 
-use crate::http::{
+use crate::{
     openapi::describe::Seen,
     problem::Problem,
     request::{
@@ -15,11 +18,6 @@ use crate::http::{
         cursor::ListKind,
         query::{Cursor, Limit},
     },
-};
-use crate::{
-    api::Page,
-    contacts::{Contact, SortBy, SortLocale},
-    service::{ContactsRequest, ServiceError},
 };
 
 /// The fields of a contact in responses.
@@ -50,7 +48,7 @@ const FIELDS: [&str; 21] = [
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct ContactsQuery {
+pub(crate) struct ContactsQuery {
     /// Search text: each word must begin a word of the name, the organization, a group or an e-mail
     /// address, or the digits of a phone number. The best matches come first.
     #[param(example = "lov", max_length = 64)]
@@ -91,7 +89,7 @@ pub(in crate::http) struct ContactsQuery {
         body = Page<Value>
     ))
 )]
-pub(in crate::http) async fn list(request: ApiRequest<ContactsQuery>) -> Answer {
+pub(crate) async fn list(request: ApiRequest<ContactsQuery>) -> Answer {
     let query = &request.query;
     let fields = query.fields.as_deref().map(read_fields).transpose()?;
     let locales = "a language, such as sv or vi-VN";
@@ -165,6 +163,8 @@ fn show(
 
 #[cfg(test)]
 mod tests {
+    use grapevine_contacts::read_contact;
+
     use super::*;
 
     #[test]
@@ -176,7 +176,7 @@ mod tests {
         for cell in LwwMap::new(&entity).set("name", b"Ada", dot, Timestamp::ZERO) {
             entity.merge_cell(cell);
         }
-        let contact = Contact::read("ada", &entity).expect("it is visible");
+        let contact = read_contact("ada", &entity).expect("it is visible");
         let json = serde_json::to_value(&contact).expect("it is JSON");
         let shown: BTreeSet<&str> = json
             .as_object()

@@ -1,14 +1,13 @@
 //! `POST /v1/contacts/{id}/merge/{other}`: merges two contacts into one.
 
+use grapevine_api::{Contact, Nothing};
+
 use super::contact::contact_id;
 use crate::{
-    api::{Contact, Nothing},
-    http::{
-        openapi::describe::{Conditional, ContactPath, Seen},
-        request::{
-            api_request::{Answer, ApiRequest, PathOf},
-            outcome::answer,
-        },
+    openapi::describe::{Conditional, ContactPath, Seen},
+    request::{
+        api_request::{Answer, ApiRequest, PathOf},
+        outcome::answer,
     },
 };
 
@@ -32,7 +31,7 @@ use crate::{
         (status = 404, description = "")
     )
 )]
-pub(in crate::http) async fn post(
+pub(crate) async fn post(
     PathOf((id, other)): PathOf<(String, String)>,
     mut request: ApiRequest,
 ) -> Answer {

@@ -9,21 +9,19 @@ use axum::{
     http::{HeaderValue, header},
     response::Response,
 };
+use grapevine_api::Photo;
+use grapevine_contacts::{InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, PhotoContent};
+use grapevine_service::{ContactCommand, photo_tag};
 
 use super::contact::contact_id;
 use crate::{
-    api::Photo,
-    contacts::{InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, PhotoContent},
-    http::{
-        openapi::describe::{Conditional, ContactPath, Seen},
-        problem::{Problem, ProblemKind},
-        request::{
-            api_request::{Answer, ApiRequest, PathOf},
-            body::media_type,
-            conditions::answer_tagged,
-        },
+    openapi::describe::{Conditional, ContactPath, Seen},
+    problem::{Problem, ProblemKind},
+    request::{
+        api_request::{Answer, ApiRequest, PathOf},
+        body::media_type,
+        conditions::answer_tagged,
     },
-    service::{ContactCommand, photo_tag},
 };
 
 /// Get the photo of a contact
@@ -47,7 +45,7 @@ use crate::{
         )
     )
 )]
-pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
@@ -106,7 +104,7 @@ pub(in crate::http) async fn get(PathOf(id): PathOf<String>, request: ApiRequest
         )
     )
 )]
-pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let media_type = media_type(request.headers())?.unwrap_or_default();
@@ -128,7 +126,7 @@ pub(in crate::http) async fn put(PathOf(id): PathOf<String>, mut request: ApiReq
         (status = 404, description = "")
     )
 )]
-pub(in crate::http) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     request

@@ -1,26 +1,24 @@
 //! `/v1/changes`: the changes that a client has not seen, from any node, with a token to continue from.
 
 use axum::http::StatusCode;
+use grapevine_api::ChangesPage;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::watch::{read_filter, read_position};
 use crate::{
-    api::ChangesPage,
-    http::{
-        openapi::describe::Seen,
-        request::{
-            api_request::{Answer, ApiRequest},
-            body::json,
-            query::Limit,
-        },
+    openapi::describe::Seen,
+    request::{
+        api_request::{Answer, ApiRequest},
+        body::json,
+        query::Limit,
     },
 };
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct ChangesQuery {
+pub(crate) struct ChangesQuery {
     /// The `token` of the last page: list only later changes.
     #[param(max_length = 100)]
     since: Option<String>,
@@ -53,7 +51,7 @@ pub(in crate::http) struct ChangesQuery {
         (status = 410, description = "The token is too old: start again without it")
     )
 )]
-pub(in crate::http) async fn get(request: ApiRequest<ChangesQuery>) -> Answer {
+pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> Answer {
     let query = &request.query;
     let since = read_position("since", query.since.as_deref())?;
     let limit = query.limit.0;

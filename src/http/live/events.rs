@@ -13,9 +13,8 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::Response,
 };
+use grapevine_service::{Changes, Event, Listener};
 use hyper::body::Frame;
-
-use crate::service::{Changes, Event, Listener};
 
 const EVENT_STREAM: HeaderValue = HeaderValue::from_static("text/event-stream");
 const HEADERS: [(HeaderName, HeaderValue); 3] = [
@@ -39,13 +38,13 @@ const OVERFLOW: &[u8] =
     b"event: overflow\ndata: {\"detail\":\"you read too slowly; reconnect with Last-Event-ID\"}\n\n";
 
 /// Returns true if a request accepts only server-sent events, as the requests of an `EventSource` do.
-pub(in crate::http) fn takes_nothing_else(headers: &HeaderMap) -> bool {
+pub(crate) fn takes_nothing_else(headers: &HeaderMap) -> bool {
     headers.get(header::ACCEPT) == Some(&EVENT_STREAM)
 }
 
 /// Turns a temporary refusal into an empty event stream, after which an `EventSource` reconnects. After a 503
 /// it never does.
-pub(in crate::http) fn come_back(response: &mut Response) {
+pub(crate) fn come_back(response: &mut Response) {
     *response.status_mut() = StatusCode::OK;
     *response.body_mut() = Body::from(COME_BACK);
     let headers = response.headers_mut();
@@ -60,7 +59,7 @@ pub(super) fn answer(listener: Listener, name: &'static str) -> Response {
 }
 
 /// Builds the response that sends the bytes of `first`, and of each step after it.
-pub(in crate::http) fn stream(first: Next) -> Response {
+pub(crate) fn stream(first: Next) -> Response {
     let mut response = Response::new(Body::new(Events(Some(first))));
     set_headers(response.headers_mut());
     response
@@ -74,21 +73,21 @@ fn set_headers(headers: &mut HeaderMap) {
 
 /// Returns true for a response of server-sent events. Such a response checks the access token and the speed of its
 /// client itself.
-pub(in crate::http) fn is_live(response: &Response) -> bool {
+pub(crate) fn is_live(response: &Response) -> bool {
     response.headers().get(header::CONTENT_TYPE) == Some(&EVENT_STREAM)
 }
 
 /// Waits for the next bytes of a stream.
-pub(in crate::http) type Next = Pin<Box<dyn Future<Output = Step> + Send>>;
+pub(crate) type Next = Pin<Box<dyn Future<Output = Step> + Send>>;
 
 /// The next bytes of a stream, and what comes after them.
-pub(in crate::http) struct Step {
+pub(crate) struct Step {
     bytes: Bytes,
     next: Option<Next>,
 }
 
 impl Step {
-    pub(in crate::http) const fn more(bytes: Bytes, next: Next) -> Self {
+    pub(crate) const fn more(bytes: Bytes, next: Next) -> Self {
         Self {
             bytes,
             next: Some(next),
@@ -96,7 +95,7 @@ impl Step {
     }
 
     /// The end, without further bytes.
-    pub(in crate::http) const fn end() -> Self {
+    pub(crate) const fn end() -> Self {
         Self::last(Bytes::new())
     }
 
@@ -106,7 +105,7 @@ impl Step {
 }
 
 /// It keeps the connection open.
-pub(in crate::http) const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
+pub(crate) const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
 
 struct Events(Option<Next>);
 

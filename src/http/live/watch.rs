@@ -13,21 +13,19 @@ use axum::{
     },
     http::{HeaderMap, header},
 };
+use grapevine_model::{Collection, Since, Topic};
+use grapevine_server::Place;
+use grapevine_service::{Event, Filter, Listener};
 use serde::Deserialize;
 use tokio::time::timeout;
 use utoipa::IntoParams;
 
 use super::events;
 use crate::{
-    http::{
-        openapi::describe::TopicPath,
-        problem::Problem,
-        request::api_request::{Answer, ApiRequest, PathOf},
-        topics::read_time,
-    },
-    model::{Collection, Since, Topic},
-    server::Place,
-    service::{Event, Filter, Listener},
+    openapi::describe::TopicPath,
+    problem::Problem,
+    request::api_request::{Answer, ApiRequest, PathOf},
+    topics::read_time,
 };
 
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -41,7 +39,7 @@ const MAX_CLIENT_MESSAGE_BYTES: usize = 4_096;
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct StreamQuery {
+pub(crate) struct StreamQuery {
     /// Start with the messages from this time on: RFC 3339, or milliseconds since 1970. Or continue
     /// after an event: its `id`, from any node.
     #[param(example = "2025-06-01T00:00:00Z", max_length = 100)]
@@ -64,7 +62,7 @@ pub(in crate::http) struct StreamQuery {
         body = String, content_type = "text/event-stream"
     ))
 )]
-pub(in crate::http) async fn stream(
+pub(crate) async fn stream(
     PathOf(topic): PathOf<String>,
     request: ApiRequest<StreamQuery>,
 ) -> Answer {
@@ -86,7 +84,7 @@ pub(in crate::http) async fn stream(
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct WatchQuery {
+pub(crate) struct WatchQuery {
     /// Only this collection.
     #[param(example = "kv", pattern = "^(contacts|counters|kv|maps|sets|topics)$")]
     collection: Option<String>,
@@ -118,7 +116,7 @@ pub(in crate::http) struct WatchQuery {
         (status = 410, description = "")
     )
 )]
-pub(in crate::http) async fn watch(
+pub(crate) async fn watch(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
     request: ApiRequest<WatchQuery>,
 ) -> Answer {

@@ -22,7 +22,7 @@ use utoipa::{IntoParams, ToSchema};
 /// The contact that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct ContactPath {
+pub(crate) struct ContactPath {
     /// The id of the contact: a UUID, or 1 to 128 of the characters a-z, A-Z, 0-9, -, _, ., ~, @.
     #[param(
         example = "ada",
@@ -36,7 +36,7 @@ pub(in crate::http) struct ContactPath {
 /// The counter that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct CounterPath {
+pub(crate) struct CounterPath {
     /// The name of the counter: 1 to 1,024 bytes without control characters.
     #[param(example = "visits", min_length = 1, max_length = 1024)]
     name: String,
@@ -45,7 +45,7 @@ pub(in crate::http) struct CounterPath {
 /// The writer of an external count that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct WriterPath {
+pub(crate) struct WriterPath {
     /// The name of the writer, such as a kiosk: 1 to 128 bytes without control characters.
     #[param(example = "kiosk-7", min_length = 1, max_length = 128)]
     writer: String,
@@ -54,7 +54,7 @@ pub(in crate::http) struct WriterPath {
 /// The key that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct KeyPath {
+pub(crate) struct KeyPath {
     /// The key: 1 to 1,024 bytes without control characters; it may have slashes.
     #[param(
         example = "greetings/hello",
@@ -68,7 +68,7 @@ pub(in crate::http) struct KeyPath {
 /// The key of a number that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct NumberPath {
+pub(crate) struct NumberPath {
     /// The key: 1 to 1,024 bytes without control characters; it may have slashes.
     #[param(
         example = "stock/apples",
@@ -82,7 +82,7 @@ pub(in crate::http) struct NumberPath {
 /// The map that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct MapPath {
+pub(crate) struct MapPath {
     /// The key of the map: 1 to 1,024 bytes.
     #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
     map: String,
@@ -91,7 +91,7 @@ pub(in crate::http) struct MapPath {
 /// The field of a map that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct FieldPath {
+pub(crate) struct FieldPath {
     /// The key of the map: 1 to 1,024 bytes.
     #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
     map: String,
@@ -103,7 +103,7 @@ pub(in crate::http) struct FieldPath {
 /// The field with a number that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct NumberFieldPath {
+pub(crate) struct NumberFieldPath {
     /// The key of the map: 1 to 1,024 bytes.
     #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
     map: String,
@@ -115,7 +115,7 @@ pub(in crate::http) struct NumberFieldPath {
 /// The set that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct SetPath {
+pub(crate) struct SetPath {
     /// The key of the set: 1 to 512 bytes.
     #[param(example = "online", min_length = 1, max_length = 512)]
     set: String,
@@ -124,7 +124,7 @@ pub(in crate::http) struct SetPath {
 /// The member of a set that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct MemberPath {
+pub(crate) struct MemberPath {
     /// The key of the set: 1 to 512 bytes.
     #[param(example = "online", min_length = 1, max_length = 512)]
     set: String,
@@ -136,7 +136,7 @@ pub(in crate::http) struct MemberPath {
 /// The topic that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
-pub(in crate::http) struct TopicPath {
+pub(crate) struct TopicPath {
     /// The name of the topic: 1 to 128 bytes without `/` and control characters.
     #[param(
         example = "news",
@@ -150,7 +150,7 @@ pub(in crate::http) struct TopicPath {
 /// The session of a client.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(in crate::http) struct Seen {
+pub(crate) struct Seen {
     /// The `Grapevine-Token` of your last answer. The node waits until it holds the writes that the token
     /// names, or answers 503 and writes nothing. Leave it out to begin a new session.
     #[param(rename = "Grapevine-Token", max_length = 500)]
@@ -160,7 +160,7 @@ pub(in crate::http) struct Seen {
 /// The conditions of a request. They are checked against the data of the answering node.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(in crate::http) struct Conditional {
+pub(crate) struct Conditional {
     /// A list of entity tags, or `*`. The request is done only if the current tag is one of them; otherwise
     /// the answer is 412.
     #[param(rename = "If-Match", example = "*", pattern = r#"^(\*|"[a-z0-9]*")$"#)]
@@ -178,7 +178,7 @@ pub(in crate::http) struct Conditional {
 /// A write to a key-value or a map under a lease.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(in crate::http) struct Fenced {
+pub(crate) struct Fenced {
     /// The name of a lease that you hold. From then on, only holders of this lease can write to the key, and a write of
     /// an earlier holder never replaces that of a later one. Percent-encoded.
     #[param(rename = "Grapevine-Lease", min_length = 1, max_length = 768)]
@@ -191,7 +191,7 @@ pub(in crate::http) struct Fenced {
 /// A request that takes effect only once.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(in crate::http) struct Once {
+pub(crate) struct Once {
     /// A key that the client chooses: 1 to 255 visible ASCII characters. The same request with the same key
     /// takes effect only once, on any node.
     #[param(
@@ -206,7 +206,7 @@ pub(in crate::http) struct Once {
 
 /// An error (RFC 9457). It may have more fields.
 #[derive(ToSchema)]
-pub(in crate::http) struct Problem {
+pub(crate) struct Problem {
     /// The kind of the problem. Programs should switch on this.
     #[schema(rename = "type", example = "urn:problem-type:grapevine:not-found")]
     kind: String,

@@ -9,10 +9,10 @@ use axum::{
 };
 use utoipa_swagger_ui::Config;
 
-use crate::http::{problem::Problem, request::api_request::Answer};
+use crate::{problem::Problem, request::api_request::Answer};
 
 /// The path prefix of the scripts and styles.
-pub(in crate::http) const FOLDER: &str = "/docs/";
+pub(crate) const FOLDER: &str = "/docs/";
 const INDEX: &str = "index.html";
 /// The page loads nothing from other servers, and runs no inline script.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
@@ -26,12 +26,12 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
 #[allow(clippy::unused_async, reason = "handlers are async")]
-pub(in crate::http) async fn get() -> Answer {
+pub(crate) async fn get() -> Answer {
     file(INDEX)
 }
 
 /// Responds with a file of Swagger UI.
-pub(in crate::http) fn file(name: &str) -> Answer {
+pub(crate) fn file(name: &str) -> Answer {
     // The base layout has no field for other descriptions, and calls no online validator.
     let config = Config::from("/openapi.json").use_base_layout();
     let file = utoipa_swagger_ui::serve(name, Arc::new(config))

@@ -10,6 +10,10 @@ use axum::{
     http::{HeaderMap, request::Parts},
     response::Response,
 };
+use grapevine_model::EntityId;
+use grapevine_service::{
+    Caller, Command, Preconditions, Reader, RequestSource, ServiceError, Session, Write,
+};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -17,25 +21,19 @@ use super::{
     body, conditions, idempotency, json, outcome,
     query::{self, NoQuery},
 };
-use crate::{
-    http::{HttpState, problem::Problem, server::authorization::refused},
-    model::EntityId,
-    service::{
-        Caller, Command, Preconditions, Reader, RequestSource, ServiceError, Session, Write,
-    },
-};
+use crate::{HttpState, problem::Problem, server::authorization::refused};
 
 /// What a handler returns.
-pub(in crate::http) type Answer = Result<Response, Problem>;
+pub(crate) type Answer = Result<Response, Problem>;
 
 /// A request whose client was admitted. `Q` has all query parameters that it may have.
-pub(in crate::http) struct ApiRequest<Q = NoQuery> {
-    pub(in crate::http) state: Arc<HttpState>,
+pub(crate) struct ApiRequest<Q = NoQuery> {
+    pub(crate) state: Arc<HttpState>,
     /// The client, with its rights.
-    pub(in crate::http) caller: Caller,
+    pub(crate) caller: Caller,
     /// The session of the client.
-    pub(in crate::http) session: Session,
-    pub(in crate::http) query: Q,
+    pub(crate) session: Session,
+    pub(crate) query: Q,
     parts: Parts,
     body: Body,
 }
@@ -64,31 +62,31 @@ impl<Q: DeserializeOwned> FromRequest<Arc<HttpState>> for ApiRequest<Q> {
 }
 
 impl<Q> ApiRequest<Q> {
-    pub(in crate::http) const fn headers(&self) -> &HeaderMap {
+    pub(crate) const fn headers(&self) -> &HeaderMap {
         &self.parts.headers
     }
 
-    pub(in crate::http) const fn parts(&self) -> &Parts {
+    pub(crate) const fn parts(&self) -> &Parts {
         &self.parts
     }
 
     /// Reads `If-Match` and `If-None-Match`.
-    pub(in crate::http) fn preconditions(&self) -> Result<Preconditions, Problem> {
+    pub(crate) fn preconditions(&self) -> Result<Preconditions, Problem> {
         Ok(conditions::read(&self.parts.headers)?)
     }
 
     /// Returns the idempotency key, if there is one.
-    pub(in crate::http) fn idempotency_key(&self) -> Result<Option<&str>, Problem> {
+    pub(crate) fn idempotency_key(&self) -> Result<Option<&str>, Problem> {
         idempotency::key(&self.parts.headers)
     }
 
     /// Returns what this node holds, as soon as it has the writes of the session.
-    pub(in crate::http) fn read(&self) -> impl Future<Output = Result<Reader, ServiceError>> {
+    pub(crate) fn read(&self) -> impl Future<Output = Result<Reader, ServiceError>> {
         self.state.read(&self.caller, &self.session)
     }
 
     /// Runs a command, under the lease that the request names, and answers with what it returns.
-    pub(in crate::http) async fn write(
+    pub(crate) async fn write(
         self,
         id: EntityId,
         command: impl Into<Command>,
@@ -106,30 +104,30 @@ impl<Q> ApiRequest<Q> {
     }
 
     /// Takes the body out of the request.
-    pub(in crate::http) fn take_body(&mut self) -> Body {
+    pub(crate) fn take_body(&mut self) -> Body {
         std::mem::take(&mut self.body)
     }
 
     /// Reads the whole body.
-    pub(in crate::http) async fn bytes(&mut self, max_bytes: usize) -> Result<Bytes, Problem> {
+    pub(crate) async fn bytes(&mut self, max_bytes: usize) -> Result<Bytes, Problem> {
         body::read(self.take_body(), max_bytes).await
     }
 
     /// Reads the body as JSON.
-    pub(in crate::http) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Problem> {
+    pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Problem> {
         let body = self.optional_json().await?;
         body.ok_or_else(no_body)
     }
 
     /// Reads the body as JSON, or returns the default if it is empty.
-    pub(in crate::http) async fn json_or_default<T: DeserializeOwned + Default>(
+    pub(crate) async fn json_or_default<T: DeserializeOwned + Default>(
         &mut self,
     ) -> Result<T, Problem> {
         Ok(self.optional_json().await?.unwrap_or_default())
     }
 
     /// Reads the body as any JSON. No object may have a field twice.
-    pub(in crate::http) async fn any_json(&mut self) -> Result<Value, Problem> {
+    pub(crate) async fn any_json(&mut self) -> Result<Value, Problem> {
         let bytes = self.bytes(self.state.limits.max_body_bytes).await?;
         if bytes.is_empty() {
             return Err(no_body());
@@ -164,7 +162,7 @@ fn session_token(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
 }
 
 /// The decoded parameters of the path.
-pub(in crate::http) struct PathOf<T>(pub(in crate::http) T);
+pub(crate) struct PathOf<T>(pub(crate) T);
 
 impl<T: DeserializeOwned + Send> FromRequestParts<Arc<HttpState>> for PathOf<T> {
     type Rejection = Problem;

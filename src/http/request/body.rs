@@ -7,21 +7,20 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::Response,
 };
+use grapevine_api::InvalidField;
+use grapevine_server::OutOfRequestMemory;
+use grapevine_service as service;
+use grapevine_service::{AccessEnded, ServiceError};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     cursor::{self, ListKind},
     json::check_size,
 };
-use crate::{
-    api::InvalidField,
-    http::problem::{Problem, ProblemKind},
-    server::OutOfRequestMemory,
-    service::{self, AccessEnded, ServiceError},
-};
+use crate::problem::{Problem, ProblemKind};
 
 /// The header with the session token.
-pub(in crate::http) const SESSION_TOKEN: header::HeaderName =
+pub(crate) const SESSION_TOKEN: header::HeaderName =
     header::HeaderName::from_static("grapevine-token");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
@@ -33,7 +32,7 @@ const JSON_PATCH: &str = "application/json-patch+json";
 const MAX_DRAINED_BYTES: usize = 64 * 1_024 * 1_024;
 
 /// Reads the whole body. Fails if it has more than `max_bytes` bytes.
-pub(in crate::http) async fn read(mut body: Body, max_bytes: usize) -> Result<Bytes, Problem> {
+pub(crate) async fn read(mut body: Body, max_bytes: usize) -> Result<Bytes, Problem> {
     let too_large = || {
         Problem::too_large(format!(
             "the body is too large; the limit is {max_bytes} bytes"
@@ -64,7 +63,7 @@ pub(in crate::http) async fn read(mut body: Body, max_bytes: usize) -> Result<By
 }
 
 /// Reads and discards the rest of a body, up to a limit, so that the client receives the answer.
-pub(in crate::http) async fn drain(body: &mut Body) {
+pub(crate) async fn drain(body: &mut Body) {
     let mut drained = 0;
     while drained <= MAX_DRAINED_BYTES {
         match next(body).await {
@@ -75,7 +74,7 @@ pub(in crate::http) async fn drain(body: &mut Body) {
 }
 
 /// Returns the next bytes of a body, or `None` at its end.
-pub(in crate::http) async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {
+pub(crate) async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {
     loop {
         let frame = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await;
         match frame {
@@ -105,7 +104,7 @@ pub(in crate::http) async fn next(body: &mut Body) -> Result<Option<Bytes>, Prob
 
 /// Returns the media type of the body in lower case and without parameters, or `None` if there is no
 /// `Content-Type`.
-pub(in crate::http) fn media_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+pub(crate) fn media_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let Some(value) = headers.get(header::CONTENT_TYPE) else {
         return Ok(None);
     };
@@ -117,7 +116,7 @@ pub(in crate::http) fn media_type(headers: &HeaderMap) -> Result<Option<String>,
 }
 
 /// Parses a body as JSON. Returns `None` if it is empty. The error names the field that is wrong.
-pub(in crate::http) fn parse<T: DeserializeOwned>(
+pub(crate) fn parse<T: DeserializeOwned>(
     headers: &HeaderMap,
     bytes: &[u8],
 ) -> Result<Option<T>, Problem> {
@@ -168,12 +167,12 @@ pub(super) fn check_is_json(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Encodes `value` as JSON.
-pub(in crate::http) fn to_json<T: Serialize>(value: &T) -> Result<Vec<u8>, ServiceError> {
+pub(crate) fn to_json<T: Serialize>(value: &T) -> Result<Vec<u8>, ServiceError> {
     serde_json::to_vec(value).map_err(ServiceError::internal)
 }
 
 /// Builds a JSON response from encoded bytes.
-pub(in crate::http) fn json_bytes(status: StatusCode, bytes: Vec<u8>) -> Response {
+pub(crate) fn json_bytes(status: StatusCode, bytes: Vec<u8>) -> Response {
     let mut response = Response::new(Body::from(bytes));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
@@ -181,15 +180,12 @@ pub(in crate::http) fn json_bytes(status: StatusCode, bytes: Vec<u8>) -> Respons
 }
 
 /// Builds a JSON response.
-pub(in crate::http) fn json<T: Serialize>(
-    status: StatusCode,
-    value: &T,
-) -> Result<Response, Problem> {
+pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T) -> Result<Response, Problem> {
     Ok(json_bytes(status, to_json(value)?))
 }
 
 /// Answers with a page of a list.
-pub(in crate::http) fn page<P: AsRef<[u8]>>(
+pub(crate) fn page<P: AsRef<[u8]>>(
     kind: ListKind,
     page: service::Page<P>,
 ) -> Result<Response, Problem> {
@@ -203,7 +199,7 @@ pub(in crate::http) fn page<P: AsRef<[u8]>>(
 }
 
 /// Adds the new session token to the answer of a write.
-pub(in crate::http) fn with_token(mut response: Response, token: &str) -> Response {
+pub(crate) fn with_token(mut response: Response, token: &str) -> Response {
     if let Ok(token) = HeaderValue::try_from(token) {
         response.headers_mut().insert(SESSION_TOKEN, token);
     }
@@ -211,14 +207,14 @@ pub(in crate::http) fn with_token(mut response: Response, token: &str) -> Respon
 }
 
 /// Adds the header `Location` with the path of the new entity.
-pub(in crate::http) fn located(mut response: Response, path: &str) -> Result<Response, Problem> {
+pub(crate) fn located(mut response: Response, path: &str) -> Result<Response, Problem> {
     let path = HeaderValue::try_from(path).map_err(|error| Problem::internal(&error))?;
     response.headers_mut().insert(header::LOCATION, path);
     Ok(response)
 }
 
 /// Builds a response without a body.
-pub(in crate::http) fn empty(status: StatusCode) -> Response {
+pub(crate) fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response

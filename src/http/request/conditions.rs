@@ -5,14 +5,12 @@ use axum::{
     response::Response,
 };
 use grapevine_crdt::Fence;
+use grapevine_service::{ListedTag, Preconditions, ServiceError, Tag, Tags};
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
 use super::body::{empty, json_bytes, to_json};
-use crate::{
-    http::problem::Problem,
-    service::{ListedTag, Preconditions, ServiceError, Tag, Tags},
-};
+use crate::problem::Problem;
 
 /// The lease under which a request writes.
 const LEASE: HeaderName = HeaderName::from_static("grapevine-lease");
@@ -21,7 +19,7 @@ const FENCING_TOKEN: HeaderName = HeaderName::from_static("grapevine-fencing-tok
 const MAX_TAGS: usize = 64;
 
 /// Reads the preconditions of a request.
-pub(in crate::http) fn read(headers: &HeaderMap) -> Result<Preconditions, ServiceError> {
+pub(crate) fn read(headers: &HeaderMap) -> Result<Preconditions, ServiceError> {
     let text = |name: HeaderName| {
         let values = headers.get_all(name).iter();
         // A value that is not ASCII becomes `?`, which is refused as a list of tags.
@@ -32,7 +30,7 @@ pub(in crate::http) fn read(headers: &HeaderMap) -> Result<Preconditions, Servic
 }
 
 /// Reads preconditions from the texts that the headers would have.
-pub(in crate::http) fn read_texts(
+pub(crate) fn read_texts(
     if_match: Option<String>,
     if_none_match: Option<String>,
 ) -> Result<Preconditions, ServiceError> {
@@ -45,7 +43,7 @@ pub(in crate::http) fn read_texts(
 }
 
 /// Reads the lease under which a request writes, if it names one.
-pub(in crate::http) fn lease(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> {
+pub(crate) fn lease(headers: &HeaderMap) -> Result<Option<Fence>, ServiceError> {
     let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or(""));
     let (lease, token) = (text(&LEASE), text(&FENCING_TOKEN));
     if lease.is_none() && token.is_none() {
@@ -99,7 +97,7 @@ fn read_tags(name: &HeaderName, text: &str) -> Result<Tags, ServiceError> {
 }
 
 /// Answers a read with `value` as JSON, or with 304 if the client has it already.
-pub(in crate::http) fn answer_read<T: Serialize>(
+pub(crate) fn answer_read<T: Serialize>(
     preconditions: &Preconditions,
     value: &T,
 ) -> Result<Response, Problem> {
@@ -109,7 +107,7 @@ pub(in crate::http) fn answer_read<T: Serialize>(
 }
 
 /// Answers a read with `full`, or with 304 if the client has it already. Sets the entity tag.
-pub(in crate::http) fn answer_tagged(
+pub(crate) fn answer_tagged(
     preconditions: &Preconditions,
     tag: &Tag,
     full: impl FnOnce() -> Response,
@@ -125,7 +123,7 @@ pub(in crate::http) fn answer_tagged(
 }
 
 /// Sets the header `ETag`.
-pub(in crate::http) fn set_tag(response: &mut Response, tag: &Tag) {
+pub(crate) fn set_tag(response: &mut Response, tag: &Tag) {
     if let Ok(value) = HeaderValue::try_from(["\"", tag.text(), "\""].concat()) {
         response.headers_mut().insert(header::ETAG, value);
     }

@@ -3,13 +3,13 @@
 //! A cursor has a version, the kind of list and a place in it, in hexadecimal. A cursor of another list is
 //! refused, so that a mix-up cannot skip items.
 
-use crate::model::Collection;
+use grapevine_model::Collection;
 
 const VERSION: u8 = 1;
 
 /// The list that a cursor belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum ListKind {
+pub(crate) enum ListKind {
     /// The entities of a collection, in the order of their keys.
     Entities(Collection),
     /// The external counts of a counter, in the order of their writers.
@@ -54,7 +54,7 @@ impl ListKind {
 }
 
 /// Encodes the cursor of `place` in a list of `kind`.
-pub(in crate::http) fn write(kind: ListKind, place: &[u8]) -> String {
+pub(crate) fn write(kind: ListKind, place: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     [VERSION, kind.tag()]
         .iter()
@@ -66,7 +66,7 @@ pub(in crate::http) fn write(kind: ListKind, place: &[u8]) -> String {
 
 /// Decodes the place of a cursor. Returns `None` if it belongs to another kind of list or the place does not
 /// have 1 to `max_bytes` bytes.
-pub(in crate::http) fn read(kind: ListKind, text: &str, max_bytes: usize) -> Option<Vec<u8>> {
+pub(crate) fn read(kind: ListKind, text: &str, max_bytes: usize) -> Option<Vec<u8>> {
     if !text.is_ascii() || !text.len().is_multiple_of(2) || text.len() > 2 * (max_bytes + 2) {
         return None;
     }
@@ -83,14 +83,15 @@ pub(in crate::http) fn read(kind: ListKind, text: &str, max_bytes: usize) -> Opt
 }
 
 /// Same as [`read`], for places that are text.
-pub(in crate::http) fn read_text(kind: ListKind, text: &str, max_bytes: usize) -> Option<String> {
+pub(crate) fn read_text(kind: ListKind, text: &str, max_bytes: usize) -> Option<String> {
     String::from_utf8(read(kind, text, max_bytes)?).ok()
 }
 
 #[cfg(test)]
 mod tests {
+    use grapevine_model::MAX_KEY_BYTES;
+
     use super::*;
-    use crate::model::MAX_KEY_BYTES;
 
     const KV: ListKind = ListKind::Entities(Collection::Kv);
 

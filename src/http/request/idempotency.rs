@@ -5,16 +5,16 @@
 
 use axum::http::HeaderMap;
 use grapevine_crdt::Timestamp;
+use grapevine_model::{Collection, CountKey};
 use uuid::Uuid;
 
-use crate::http::problem::Problem;
-use crate::model::{Collection, CountKey};
+use crate::problem::Problem;
 
 const HEADER: &str = "idempotency-key";
 /// The name of the header in problems.
-pub(in crate::http) const FIELD: &str = "Idempotency-Key";
+pub(crate) const FIELD: &str = "Idempotency-Key";
 /// What a client is told that sends a key with a count of a number.
-pub(in crate::http) const NO_KEYS_OF_NUMBERS: &str = "a number knows no idempotency keys: count with a counter, or guard the request with `If-Match`";
+pub(crate) const NO_KEYS_OF_NUMBERS: &str = "a number knows no idempotency keys: count with a counter, or guard the request with `If-Match`";
 /// For how long after its making a UUID can be used as the key of a count, in milliseconds. Counters with few keys
 /// accept it for longer.
 const REPEATABLE_FOR_MS: u64 = 10 * 60 * 1_000;
@@ -22,7 +22,7 @@ const REPEATABLE_FOR_MS: u64 = 10 * 60 * 1_000;
 const MAX_IDEMPOTENCY_KEY_CHARS: usize = 255;
 
 /// The key of a request, if it has one.
-pub(in crate::http) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
+pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     let mut values = headers.get_all(HEADER).iter();
     let Some(value) = values.next() else {
         return Ok(None);
@@ -41,7 +41,7 @@ pub(in crate::http) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem>
 }
 
 /// Refuses an idempotency key for an operation that does not support one. A client that sends a key relies on it.
-pub(in crate::http) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
+pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
     if headers.contains_key(HEADER) {
         return Err(Problem::invalid(FIELD, detail));
     }
@@ -52,7 +52,7 @@ pub(in crate::http) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), P
 ///
 /// A UUID of version 7 contains the time at which it was made. So every node can refuse it when it is old, and counters
 /// may forget it. They must remember all other keys for ever. For a write of a batch, `#` and its place follow the UUID.
-pub(in crate::http) fn count_key(key: &str) -> CountKey {
+pub(crate) fn count_key(key: &str) -> CountKey {
     let (id, _) = key.split_once('#').unwrap_or((key, ""));
     let id = Uuid::try_parse(id).ok();
     let made = id.filter(|id| id.get_version_num() == 7);
@@ -67,17 +67,17 @@ pub(in crate::http) fn count_key(key: &str) -> CountKey {
 }
 
 /// Returns the digest of a request that posts to `topic` with the idempotency key `key`.
-pub(in crate::http) fn message_request(topic: &str, key: &str) -> [u8; 16] {
+pub(crate) fn message_request(topic: &str, key: &str) -> [u8; 16] {
     digest("grapevine 2026 posted message key", &[topic, key])
 }
 
 /// Returns the name of a request that acquires `lease` with the idempotency key `key`.
-pub(in crate::http) fn lease_request(lease: &str, key: &str) -> u128 {
+pub(crate) fn lease_request(lease: &str, key: &str) -> u128 {
     u128::from_be_bytes(digest("grapevine 2026 lease request", &[lease, key]))
 }
 
 /// Returns the id of the entity that a request with the idempotency key `key` creates in `collection`.
-pub(in crate::http) fn derived_id(collection: Collection, key: &str) -> Uuid {
+pub(crate) fn derived_id(collection: Collection, key: &str) -> Uuid {
     Uuid::new_v8(digest(
         "grapevine 2025 idempotency key",
         &[collection.name(), key],

@@ -11,7 +11,7 @@ use serde::{
 };
 use serde_json::{Map, Number, Value};
 
-use crate::http::problem::Problem;
+use crate::problem::Problem;
 
 /// The maximum number of values in a body. Parsed, each takes about 64 bytes, however short its text is.
 const MAX_VALUES: usize = 1_000_000;
@@ -41,7 +41,7 @@ pub(super) fn check_size(bytes: &[u8]) -> Result<(), Problem> {
 }
 
 /// Parses `bytes`.
-pub(in crate::http) fn read(bytes: &[u8]) -> Result<Value, Problem> {
+pub(crate) fn read(bytes: &[u8]) -> Result<Value, Problem> {
     check_size(bytes)?;
     let twice = Cell::new(None);
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);

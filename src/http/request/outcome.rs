@@ -4,7 +4,12 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode},
     response::Response,
 };
+use grapevine_api::{
+    Contact, Counter, Entry, FieldNumber, Message, Number, Photo, SetChange, Tally, TopicSettings,
+};
 use grapevine_crdt::Timestamp;
+use grapevine_model::rfc3339;
+use grapevine_service::{Reply, ServiceError, Tag, message_tag};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -12,26 +17,18 @@ use super::{
     body::{empty, json_bytes, to_json, with_token},
     conditions::set_tag,
 };
-use crate::{
-    api::{
-        Contact, Counter, Entry, FieldNumber, Message, Number, Photo, SetChange, Tally,
-        TopicSettings,
-    },
-    http::problem::Problem,
-    model::rfc3339,
-    service::{Reply, ServiceError, Tag, message_tag},
-};
+use crate::problem::Problem;
 
 /// The header with the time at which a value expires.
 const EXPIRES: &str = "grapevine-expires";
 
 /// The result of a write.
-pub(in crate::http) struct Outcome<'a> {
-    pub(in crate::http) status: StatusCode,
+pub(crate) struct Outcome<'a> {
+    pub(crate) status: StatusCode,
     /// The entity tag, unless the entity was deleted.
-    pub(in crate::http) tag: Option<Tag>,
+    pub(crate) tag: Option<Tag>,
     /// The new value, if the answer shows it.
-    pub(in crate::http) value: Option<Shown<'a>>,
+    pub(crate) value: Option<Shown<'a>>,
     /// The same as JSON.
     json: Vec<u8>,
 }
@@ -39,7 +36,7 @@ pub(in crate::http) struct Outcome<'a> {
 /// A value after a write.
 #[derive(Clone, Copy, Serialize)]
 #[serde(untagged)]
-pub(in crate::http) enum Shown<'a> {
+pub(crate) enum Shown<'a> {
     Number(&'a Number),
     Map(&'a Map<String, Value>),
     Field(&'a Value),
@@ -55,7 +52,7 @@ pub(in crate::http) enum Shown<'a> {
 }
 
 impl<'a> Outcome<'a> {
-    pub(in crate::http) fn of(reply: &'a Reply) -> Result<Self, ServiceError> {
+    pub(crate) fn of(reply: &'a Reply) -> Result<Self, ServiceError> {
         let (value, is_new, tag) = match reply {
             Reply::Deleted | Reply::Keys(_) | Reply::Merged { .. } => (None, false, None),
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
@@ -98,7 +95,7 @@ impl<'a> Outcome<'a> {
 }
 
 /// Answers a write. `token` is the new session token.
-pub(in crate::http) fn answer(reply: &Reply, token: &str) -> Result<Response, Problem> {
+pub(crate) fn answer(reply: &Reply, token: &str) -> Result<Response, Problem> {
     let outcome = Outcome::of(reply)?;
     let mut response = match outcome.value {
         None => empty(outcome.status),
@@ -117,7 +114,7 @@ pub(in crate::http) fn answer(reply: &Reply, token: &str) -> Result<Response, Pr
 }
 
 /// Sets the header with the time at which a value expires.
-pub(in crate::http) fn set_expiry(headers: &mut HeaderMap, expires_ms: Option<u64>) {
+pub(crate) fn set_expiry(headers: &mut HeaderMap, expires_ms: Option<u64>) {
     let expires = expires_ms.map(|expires| rfc3339(Timestamp::from_unix_ms(expires)));
     if let Some(Ok(value)) = expires.map(HeaderValue::try_from) {
         headers.insert(EXPIRES, value);

@@ -6,15 +6,13 @@
 use std::time::Duration;
 
 use axum::{extract::Query, http::Uri};
+use grapevine_service::{MAX_PAGE_LIMIT, PageRequest, ServiceError};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use utoipa::IntoParams;
 
 use super::cursor::{self, ListKind};
-use crate::{
-    http::problem::Problem,
-    service::{MAX_PAGE_LIMIT, PageRequest, ServiceError},
-};
+use crate::problem::Problem;
 
 /// Decoding puts this character in place of bytes that are not UTF-8.
 const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
@@ -59,25 +57,25 @@ fn decode(uri: &Uri) -> Result<Map<String, Value>, Problem> {
 /// The query of an operation without parameters.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::http) struct NoQuery {}
+pub(crate) struct NoQuery {}
 
 /// The query of a list.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct PageQuery {
+pub(crate) struct PageQuery {
     /// The maximum number of items in a page; the default is 100.
     #[serde(default)]
     #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
-    pub(in crate::http) limit: Limit,
+    pub(crate) limit: Limit,
     /// The `next` of the previous page. Send it back unchanged.
     #[serde(default)]
     #[param(value_type = String, max_length = 16384)]
-    pub(in crate::http) cursor: Cursor,
+    pub(crate) cursor: Cursor,
 }
 
 impl PageQuery {
-    pub(in crate::http) fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
+    pub(crate) fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
         self.cursor.page(kind, self.limit.0)
     }
 }
@@ -86,7 +84,7 @@ impl PageQuery {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(in crate::http) struct PrefixQuery {
+pub(crate) struct PrefixQuery {
     /// Only the keys that begin with this text.
     #[serde(default)]
     #[param(example = "gr")]
@@ -102,7 +100,7 @@ pub(in crate::http) struct PrefixQuery {
 }
 
 impl PrefixQuery {
-    pub(in crate::http) fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
+    pub(crate) fn page(&self, kind: ListKind) -> Result<PageRequest, ServiceError> {
         Ok(PageRequest {
             prefix: self.prefix.clone(),
             ..self.cursor.page(kind, self.limit.0)?
@@ -113,7 +111,7 @@ impl PrefixQuery {
 /// The parameter `limit`: from 1 to [`MAX_PAGE_LIMIT`].
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
-pub(in crate::http) struct Limit(pub(in crate::http) usize);
+pub(crate) struct Limit(pub(crate) usize);
 
 impl Default for Limit {
     fn default() -> Self {
@@ -136,11 +134,11 @@ impl TryFrom<String> for Limit {
 
 /// The parameter `cursor`. The first page has none.
 #[derive(Default, Deserialize)]
-pub(in crate::http) struct Cursor(Option<String>);
+pub(crate) struct Cursor(Option<String>);
 
 impl Cursor {
     /// Decodes the cursor of a list that is sorted by bytes.
-    pub(in crate::http) fn decode(&self, kind: ListKind) -> Result<Option<Vec<u8>>, ServiceError> {
+    pub(crate) fn decode(&self, kind: ListKind) -> Result<Option<Vec<u8>>, ServiceError> {
         let decode = |text| {
             cursor::read(kind, text, MAX_CURSOR_BYTES).ok_or_else(ServiceError::foreign_cursor)
         };
@@ -148,11 +146,7 @@ impl Cursor {
     }
 
     /// Requests the next `limit` items of a list that is sorted by text keys.
-    pub(in crate::http) fn page(
-        &self,
-        kind: ListKind,
-        limit: usize,
-    ) -> Result<PageRequest, ServiceError> {
+    pub(crate) fn page(&self, kind: ListKind, limit: usize) -> Result<PageRequest, ServiceError> {
         let decode = |text| {
             cursor::read_text(kind, text, MAX_CURSOR_BYTES).ok_or_else(ServiceError::foreign_cursor)
         };
@@ -166,10 +160,10 @@ impl Cursor {
 
 /// The parameter `wait`: a duration such as `500ms`, `10s` or `1m`.
 #[derive(Default, Deserialize)]
-pub(in crate::http) struct Wait(Option<String>);
+pub(crate) struct Wait(Option<String>);
 
 impl Wait {
-    pub(in crate::http) fn at_most(&self, max: Duration) -> Result<Option<Duration>, Problem> {
+    pub(crate) fn at_most(&self, max: Duration) -> Result<Option<Duration>, Problem> {
         match self.0.as_deref().map(humantime::parse_duration) {
             None => Ok(None),
             Some(Ok(duration)) if duration <= max => Ok(Some(duration)),

@@ -15,10 +15,9 @@ use axum::{
     BoxError,
     body::{Body, Bytes, HttpBody},
 };
+use grapevine_service::{ServiceError, long_read};
 use hyper::body::Frame;
 use tokio::sync::mpsc;
-
-use crate::service::{ServiceError, long_read};
 
 /// The maximum time that a response may take, because it pins a snapshot.
 const MAX_TIME: Duration = Duration::from_secs(60 * 60);
@@ -34,7 +33,7 @@ struct Streamed<P> {
 }
 
 /// Returns a body of `pieces`. Waits for the first piece, so that an early error can still be the response.
-pub(in crate::http) async fn streamed<P>(pieces: P) -> Result<Body, ServiceError>
+pub(crate) async fn streamed<P>(pieces: P) -> Result<Body, ServiceError>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
@@ -47,7 +46,7 @@ where
 }
 
 /// Returns a body of the pieces that another task sends.
-pub(in crate::http) fn relayed(pieces: mpsc::Receiver<Bytes>) -> Body {
+pub(crate) fn relayed(pieces: mpsc::Receiver<Bytes>) -> Body {
     Body::new(Relayed(pieces))
 }
 

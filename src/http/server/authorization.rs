@@ -13,21 +13,22 @@ use axum::http::{
     },
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use grapevine_model::Role;
+use grapevine_service::{
+    Caller, RequestId, RequestSource, ServiceError,
+    access::{Admitted, Refusal},
+};
 
 use super::request_id::RequestIds;
-use crate::http::{
-    HttpState, dav, page,
-    problem::{Problem, ProblemKind},
-};
 use crate::{
-    access::{Admitted, Refusal},
+    HttpState,
     carddav::{self, WELL_KNOWN},
-    model::Role,
-    service::{Caller, RequestId, RequestSource, ServiceError},
+    dav, page,
+    problem::{Problem, ProblemKind},
 };
 
 /// The paths of the API that need no token.
-pub(in crate::http) const OPEN: [&str; 6] = [
+pub(crate) const OPEN: [&str; 6] = [
     "/openapi.json",
     "/docs",
     "/ping",
@@ -55,13 +56,13 @@ const BEARER: &str = "bearer ";
 const BASIC: &str = "basic ";
 
 /// Decides which requests are let in.
-pub(in crate::http) struct Authorization {
-    pub(in crate::http) state: HttpState,
+pub(crate) struct Authorization {
+    pub(crate) state: HttpState,
     ids: RequestIds,
 }
 
 impl Authorization {
-    pub(in crate::http) fn new(state: HttpState) -> Self {
+    pub(crate) fn new(state: HttpState) -> Self {
         Self {
             state,
             ids: RequestIds::default(),
@@ -69,12 +70,12 @@ impl Authorization {
     }
 
     /// Returns the id of a request.
-    pub(in crate::http) fn id<B>(&self, request: &Request<B>) -> RequestId {
+    pub(crate) fn id<B>(&self, request: &Request<B>) -> RequestId {
         self.ids.of(request.headers())
     }
 
     /// Checks a request from `peer`. Returns the client, if the path needs one, and adds it to the request.
-    pub(in crate::http) fn pass<B>(
+    pub(crate) fn pass<B>(
         &self,
         request: &mut Request<B>,
         id: &RequestId,
@@ -221,7 +222,7 @@ fn foreign_page() -> Problem {
 }
 
 /// Returns the problem for a refused request.
-pub(in crate::http) fn refused(refusal: Refusal) -> Problem {
+pub(crate) fn refused(refusal: Refusal) -> Problem {
     let unauthorized = |detail: &str, challenge| {
         let problem = Problem::new(ProblemKind::Unauthorized, detail);
         problem

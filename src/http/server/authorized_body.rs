@@ -9,18 +9,17 @@ use axum::{
     BoxError,
     body::{Bytes, HttpBody},
 };
+use grapevine_service::Caller;
 use hyper::body::{Frame, SizeHint};
 
-use crate::service::Caller;
-
 /// A body that fails once the rights of its request end. Later data is neither read nor sent.
-pub(in crate::http) struct AuthorizedBody<B> {
+pub(crate) struct AuthorizedBody<B> {
     inner: B,
     caller: Option<Caller>,
 }
 
 impl<B> AuthorizedBody<B> {
-    pub(in crate::http) const fn new(inner: B, caller: Option<Caller>) -> Self {
+    pub(crate) const fn new(inner: B, caller: Option<Caller>) -> Self {
         Self { inner, caller }
     }
 }

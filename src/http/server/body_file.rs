@@ -7,19 +7,17 @@ use std::{
 };
 
 use axum::body::Body;
+use grapevine_service::ServiceError;
 use uuid::Uuid;
 
-use crate::{
-    http::{problem::Problem, request::body},
-    service::ServiceError,
-};
+use crate::{problem::Problem, request::body};
 
 /// How errors name the file.
 const BODY_FILE: &str = "the request body to a temporary file";
 
 /// Writes `body`, of at most `max_bytes` bytes, to a file in `directory` and returns the file. The file is
 /// deleted when it is closed. `what` is the first part of its name.
-pub(in crate::http) async fn spool(
+pub(crate) async fn spool(
     directory: &Path,
     mut body: Body,
     what: &str,

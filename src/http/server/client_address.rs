@@ -8,9 +8,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use grapevine_service::ClientAddress;
 use ipnet::IpNet;
-
-use crate::service::ClientAddress;
 
 const FORWARDED: HeaderName = HeaderName::from_static("x-forwarded-for");
 
@@ -22,16 +21,16 @@ const MAX_ADDRESS_CHARS: usize = 64;
 
 /// The networks of the trusted proxies.
 #[derive(Clone, Debug, Default)]
-pub(in crate::http) struct TrustedProxies(Vec<IpNet>);
+pub(crate) struct TrustedProxies(Vec<IpNet>);
 
 impl TrustedProxies {
-    pub(in crate::http) fn new(networks: Vec<IpNet>) -> Self {
+    pub(crate) fn new(networks: Vec<IpNet>) -> Self {
         Self(networks)
     }
 
     /// Returns the client of a request from `peer`: the rightmost address in the header that is not a trusted
     /// proxy. If the header does not say it, the client is the trusted proxy that should have written it.
-    pub(in crate::http) fn client(&self, peer: SocketAddr, headers: &HeaderMap) -> ClientAddress {
+    pub(crate) fn client(&self, peer: SocketAddr, headers: &HeaderMap) -> ClientAddress {
         let behind = self
             .trusts(peer.ip())
             .then(|| self.behind(headers))
@@ -40,7 +39,7 @@ impl TrustedProxies {
     }
 
     /// Returns true if a trusted proxy received the request by TLS, as it says in `X-Forwarded-Proto`.
-    pub(in crate::http) fn received_by_tls(&self, peer: SocketAddr, headers: &HeaderMap) -> bool {
+    pub(crate) fn received_by_tls(&self, peer: SocketAddr, headers: &HeaderMap) -> bool {
         let scheme = headers.get("x-forwarded-proto");
         let is_https =
             scheme.is_some_and(|scheme| scheme.as_bytes().eq_ignore_ascii_case(b"https"));

@@ -34,18 +34,18 @@ const MAX_AGE_S: HeaderValue = HeaderValue::from_static("86400");
 
 /// The origins whose pages may call this node.
 #[derive(Debug, Default)]
-pub(in crate::http) struct Cors {
+pub(crate) struct Cors {
     origins: Vec<String>,
 }
 
 impl Cors {
-    pub(in crate::http) const fn new(origins: Vec<String>) -> Self {
+    pub(crate) const fn new(origins: Vec<String>) -> Self {
         Self { origins }
     }
 
     /// Returns the value of `Access-Control-Allow-Origin`, or `None` if the origin is not allowed or the
     /// request has none.
-    pub(in crate::http) fn allowed(&self, headers: &HeaderMap) -> Option<HeaderValue> {
+    pub(crate) fn allowed(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let origin = headers.get(ORIGIN)?;
         if self.origins.iter().any(|allowed| allowed == ANY) {
             return Some(HeaderValue::from_static(ANY));
@@ -60,7 +60,7 @@ impl Cors {
     /// Returns true if the name in `Host` is known to be this node's: an IP address, a name without a dot
     /// (`localhost`, an nginx `upstream`) or the host of an allowed origin. An attacker can make any other
     /// name point here (DNS rebinding). Browsers always send `Host`.
-    pub(in crate::http) fn knows_host(&self, headers: &HeaderMap) -> bool {
+    pub(crate) fn knows_host(&self, headers: &HeaderMap) -> bool {
         let Some(host) = headers.get(HOST) else {
             return true;
         };
@@ -85,11 +85,7 @@ impl Cors {
     }
 
     /// Returns the answer to a preflight request, or `None` if the request is not one.
-    pub(in crate::http) fn preflight(
-        &self,
-        method: &Method,
-        headers: &HeaderMap,
-    ) -> Option<Response> {
+    pub(crate) fn preflight(&self, method: &Method, headers: &HeaderMap) -> Option<Response> {
         let is_preflight =
             method == Method::OPTIONS && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
         let allowed = self.allowed(headers);
@@ -114,7 +110,7 @@ impl Cors {
     }
 
     /// Adds the headers that let the page of the origin `allowed` read the response.
-    pub(in crate::http) fn put(&self, allowed: Option<HeaderValue>, headers: &mut HeaderMap) {
+    pub(crate) fn put(&self, allowed: Option<HeaderValue>, headers: &mut HeaderMap) {
         if self.origins.is_empty() && allowed.is_none() {
             return;
         }

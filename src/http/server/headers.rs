@@ -26,7 +26,7 @@ const TLS_ONLY: HeaderValue = HeaderValue::from_static("max-age=63072000");
 
 /// Adds the headers to a response. Values that the handler set stay. `tls` says whether the response is sent
 /// over TLS.
-pub(in crate::http) fn dress(headers: &mut HeaderMap, tls: bool) {
+pub(crate) fn dress(headers: &mut HeaderMap, tls: bool) {
     headers.insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(NOTHING);

@@ -11,13 +11,11 @@ use axum::{
     body::{Body, Bytes, HttpBody},
     response::Response,
 };
+use grapevine_server::{Answers, OutOfResponseMemory, PendingResponse, Place};
+use grapevine_service::Caller;
 use hyper::body::{Frame, SizeHint};
 
 use super::authorized_body::AuthorizedBody;
-use crate::{
-    server::{Answers, OutOfResponseMemory, PendingResponse, Place},
-    service::Caller,
-};
 
 /// A streamed response counts as at least this many bytes, so there are at most 1,024 of them.
 const MIN_COUNTED_BYTES: usize = 256 * 1024;
@@ -30,14 +28,14 @@ const MIN_SMALL_BYTES: usize = 16 * 1_024;
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Returns true if a response fits in one chunk.
-pub(in crate::http) fn is_small(response: &Response) -> bool {
+pub(crate) fn is_small(response: &Response) -> bool {
     let bytes = HttpBody::size_hint(response.body()).exact();
     bytes.is_some_and(|bytes| bytes <= CHUNK_BYTES as u64)
 }
 
 /// Returns `response` with a body that counts until its client has read it. The connection is closed if
 /// the client is too slow and others need the memory.
-pub(in crate::http) async fn hold(
+pub(crate) async fn hold(
     answers: &Answers,
     response: Response,
     holder: Option<Caller>,

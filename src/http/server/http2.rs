@@ -95,7 +95,7 @@ mod tests {
     use tokio::{io::duplex, sync::mpsc, time::timeout};
 
     use super::*;
-    use crate::http::request::streamed::relayed;
+    use crate::request::streamed::relayed;
 
     const PATIENCE: Duration = Duration::from_secs(2);
     const DEADLINE: Duration = Duration::from_secs(30);

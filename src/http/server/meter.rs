@@ -9,6 +9,7 @@ use std::{
 };
 
 use axum::http::{Method, StatusCode};
+use grapevine_telemetry::metrics::{Exposition, Labels};
 use prometheus_client::metrics::{
     counter::Counter,
     family::{Family, MetricConstructor},
@@ -16,10 +17,7 @@ use prometheus_client::metrics::{
     histogram::{Histogram, exponential_buckets},
 };
 
-use crate::{
-    http::router::patterns,
-    metrics::{Exposition, Labels},
-};
+use crate::router::patterns;
 
 /// The route label of requests whose path is not part of this API.
 const NO_ROUTE: &str = "none";
@@ -58,7 +56,7 @@ struct Slot {
 
 /// The request metrics of a server.
 #[derive(Debug)]
-pub(in crate::http) struct Meter {
+pub(crate) struct Meter {
     routes: matchit::Router<usize>,
     patterns: Vec<&'static str>,
     /// By route, then by method. The last entry is for [`NO_ROUTE`].
@@ -96,7 +94,7 @@ impl Default for Meter {
 
 impl Meter {
     /// Starts to time a request.
-    pub(in crate::http) fn begin(self: &Arc<Self>, method: &Method, path: &str) -> Timing {
+    pub(crate) fn begin(self: &Arc<Self>, method: &Method, path: &str) -> Timing {
         self.under_way.inc();
         let route = self
             .routes
@@ -111,14 +109,14 @@ impl Meter {
     }
 
     /// Counts an accepted connection. It counts as open until the returned value is dropped.
-    pub(in crate::http) fn connected(self: &Arc<Self>) -> Connected {
+    pub(crate) fn connected(self: &Arc<Self>) -> Connected {
         self.accepted.inc();
         self.connections.inc();
         Connected(Arc::clone(self))
     }
 
     /// Writes the metrics to `out`.
-    pub(in crate::http) fn measure(&self, out: &mut Exposition) {
+    pub(crate) fn measure(&self, out: &mut Exposition) {
         out.metric(
             "grapevine_http_requests",
             "Answered requests, by path pattern, method and status class",
@@ -173,7 +171,7 @@ fn place_of(method: &Method) -> usize {
 
 /// A request in progress. If it is dropped before [`Self::end`], the client has disconnected and the request
 /// is not counted.
-pub(in crate::http) struct Timing {
+pub(crate) struct Timing {
     meter: Arc<Meter>,
     route: usize,
     method: usize,
@@ -182,17 +180,17 @@ pub(in crate::http) struct Timing {
 
 impl Timing {
     /// The method, or `other`.
-    pub(in crate::http) fn method(&self) -> &'static str {
+    pub(crate) fn method(&self) -> &'static str {
         METHODS[self.method]
     }
 
     /// The path pattern.
-    pub(in crate::http) fn route(&self) -> &'static str {
+    pub(crate) fn route(&self) -> &'static str {
         self.meter.patterns.get(self.route).unwrap_or(&NO_ROUTE)
     }
 
     /// Counts the request with the status of its response.
-    pub(in crate::http) fn end(self, status: StatusCode) {
+    pub(crate) fn end(self, status: StatusCode) {
         let slot = self.meter.slot(self.route, self.method);
         let class = usize::from(status.as_u16() / 100).saturating_sub(1);
         slot.classes[class.min(CLASSES.len() - 1)].inc();
@@ -207,7 +205,7 @@ impl Drop for Timing {
 }
 
 /// An open connection.
-pub(in crate::http) struct Connected(Arc<Meter>);
+pub(crate) struct Connected(Arc<Meter>);
 
 impl Drop for Connected {
     fn drop(&mut self) {

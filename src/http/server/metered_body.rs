@@ -12,16 +12,12 @@ use std::{
 };
 
 use axum::body::{Bytes, HttpBody};
+use grapevine_server::{Reservation, Waiting};
 use hyper::body::Frame;
-
-use crate::server::{Reservation, Waiting};
 
 /// Returns `body`, which now reserves memory as it arrives, and the reservation. The memory is free again
 /// when all clones of the reservation are dropped.
-pub(in crate::http) fn meter<B>(
-    memory: Reservation,
-    body: B,
-) -> (MeteredBody<B>, Arc<BodyReservation>) {
+pub(crate) fn meter<B>(memory: Reservation, body: B) -> (MeteredBody<B>, Arc<BodyReservation>) {
     let reservation = Arc::new(BodyReservation {
         memory,
         abandoned: AtomicBool::new(false),
@@ -36,7 +32,7 @@ pub(in crate::http) fn meter<B>(
 
 /// The memory that the body of one request has reserved.
 #[derive(Debug)]
-pub(in crate::http) struct BodyReservation {
+pub(crate) struct BodyReservation {
     memory: Reservation,
     abandoned: AtomicBool,
 }
@@ -48,13 +44,13 @@ struct Abandoned;
 
 impl BodyReservation {
     /// Makes the body fail the next time it is polled.
-    pub(in crate::http) fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         self.abandoned.store(true, Ordering::Release);
     }
 }
 
 /// A body that reserves memory as it arrives.
-pub(in crate::http) struct MeteredBody<B> {
+pub(crate) struct MeteredBody<B> {
     inner: B,
     reservation: Arc<BodyReservation>,
     /// Data that has arrived and waits for memory.
@@ -123,9 +119,10 @@ where
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
+    use grapevine_server::RequestMemory;
 
     use super::*;
-    use crate::{http::request::body, server::RequestMemory};
+    use crate::request::body;
 
     #[tokio::test]
     async fn bodies_wait_for_memory_and_are_refused_without_it() {

@@ -7,11 +7,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-
-use crate::service::RequestId;
+use grapevine_service::RequestId;
 
 /// The header that carries the id.
-pub(in crate::http) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// The maximum number of characters of an id that a client sends.
 const MAX_REQUEST_ID_CHARS: usize = 64;
 /// The step between two ids. It is odd, so all 2^64 numbers are used before one repeats, and large, so two
@@ -20,27 +19,38 @@ const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 tokio::task_local! {
     /// The id of the request that this task answers.
-    pub(in crate::http) static CURRENT: RequestId;
+    pub(crate) static CURRENT: RequestId;
 }
 
-impl RequestId {
+/// How a request id travels over HTTP.
+pub(crate) trait RequestIdExt: Sized {
     /// Returns the id of the request that this task answers, if there is one.
-    pub(in crate::http) fn current() -> Option<Self> {
+    fn current() -> Option<Self>;
+
+    /// The same as [`Self::current`], as text for a log line.
+    fn current_text() -> Option<String>;
+
+    /// Returns true if the client sent the id.
+    fn is_given(&self) -> bool;
+
+    /// Adds the id to the headers of a response.
+    fn put(&self, headers: &mut HeaderMap);
+}
+
+impl RequestIdExt for RequestId {
+    fn current() -> Option<Self> {
         CURRENT.try_with(Clone::clone).ok()
     }
 
-    /// The same as [`Self::current`], as text for a log line.
-    pub(in crate::http) fn current_text() -> Option<String> {
+    fn current_text() -> Option<String> {
         Self::current().map(|id| id.to_string())
     }
 
-    /// Returns true if the client sent the id.
-    pub(in crate::http) const fn is_given(&self) -> bool {
+    fn is_given(&self) -> bool {
         matches!(self, Self::Given(_))
     }
 
-    /// Adds the id to the headers of a response.
-    pub(in crate::http) fn put(&self, headers: &mut HeaderMap) {
+    fn put(&self, headers: &mut HeaderMap) {
         if let Ok(value) = HeaderValue::try_from(self.to_string()) {
             headers.insert(REQUEST_ID, value);
         }
@@ -49,7 +59,7 @@ impl RequestId {
 
 /// Makes request ids.
 #[derive(Debug)]
-pub(in crate::http) struct RequestIds(AtomicU64);
+pub(crate) struct RequestIds(AtomicU64);
 
 impl Default for RequestIds {
     /// Starts at a random number, so that two nodes do not make the same ids.
@@ -60,7 +70,7 @@ impl Default for RequestIds {
 
 impl RequestIds {
     /// Returns the id of a request with these headers.
-    pub(in crate::http) fn of(&self, headers: &HeaderMap) -> RequestId {
+    pub(crate) fn of(&self, headers: &HeaderMap) -> RequestId {
         match headers.get(REQUEST_ID).map(HeaderValue::to_str) {
             Some(Ok(id)) if is_plain(id.as_bytes()) => RequestId::Given(id.into()),
             Some(_) | None => RequestId::Made(self.0.fetch_add(STEP, Ordering::Relaxed)),

@@ -8,14 +8,12 @@
 
 use std::{ops::RangeBounds, path::Path, sync::Arc};
 
+use grapevine_util::codec::{self, CodecError};
 use redb::{Database, ReadableDatabase, TableDefinition};
 use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
-use crate::{
-    codec::{self, CodecError},
-    lease::group::VoterId,
-};
+use crate::group::VoterId;
 
 const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log_v1");
 const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta_v1");
@@ -46,11 +44,11 @@ fn failed(error: impl Into<redb::Error>) -> LeaseFileError {
 
 /// The open file. Cheap to clone.
 #[derive(Clone)]
-pub(in crate::lease) struct LeaseFile(Arc<Database>);
+pub(crate) struct LeaseFile(Arc<Database>);
 
 impl LeaseFile {
     /// Opens the file at `path`, or creates it. Returns it with the id under which this node votes.
-    pub(in crate::lease) fn open(path: &Path) -> Result<(Self, VoterId), LeaseFileError> {
+    pub(crate) fn open(path: &Path) -> Result<(Self, VoterId), LeaseFileError> {
         let mut options = Database::builder();
         options.set_cache_size(CACHE_BYTES);
         let file = Self(Arc::new(options.create(path).map_err(failed)?));

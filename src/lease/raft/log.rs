@@ -10,14 +10,14 @@ use openraft::{
 use tokio::task::spawn_blocking;
 
 use super::{LeaseFile, LeaseFileError, Types};
-use crate::lease::group::VoterId;
+use crate::group::VoterId;
 
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
 
 /// The log. Cheap to clone.
 #[derive(Clone)]
-pub(in crate::lease) struct Log(pub(in crate::lease) LeaseFile);
+pub(crate) struct Log(pub(crate) LeaseFile);
 
 /// Converts an error for `openraft`, which then stops this voter.
 pub(super) fn storage_error(error: &LeaseFileError) -> StorageError<VoterId> {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use grapevine_util::codec;
 use openraft::{
     Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
     StorageError, StoredMembership, storage::RaftStateMachine,
@@ -17,12 +18,9 @@ use super::{
     log::{on_disk, storage_error},
 };
 use crate::{
-    codec,
-    lease::{
-        board::Board,
-        group::{Group, Voter, VoterId},
-        leases::{Leases, Outcome},
-    },
+    board::Board,
+    group::{Group, Voter, VoterId},
+    leases::{Leases, Outcome},
 };
 
 const SNAPSHOT: &str = "snapshot";
@@ -31,26 +29,26 @@ type Meta = SnapshotMeta<VoterId, Voter>;
 
 /// The group to which this node has agreed. Cheap to clone.
 #[derive(Clone)]
-pub(in crate::lease) struct KnownGroup {
+pub(crate) struct KnownGroup {
     file: LeaseFile,
     group: watch::Sender<Option<Group>>,
 }
 
 impl KnownGroup {
     /// Reads the group from `file`.
-    pub(in crate::lease) fn read(file: &LeaseFile) -> Result<Self, LeaseFileError> {
+    pub(crate) fn read(file: &LeaseFile) -> Result<Self, LeaseFileError> {
         Ok(Self {
             group: watch::Sender::new(file.read(GROUP)?),
             file: file.clone(),
         })
     }
 
-    pub(in crate::lease) fn get(&self) -> Option<Group> {
+    pub(crate) fn get(&self) -> Option<Group> {
         self.group.borrow().clone()
     }
 
     /// Remembers `group`. If it is another epoch, the log and the votes of the previous epoch are deleted.
-    pub(in crate::lease) fn set(&self, group: &Group) -> Result<(), LeaseFileError> {
+    pub(crate) fn set(&self, group: &Group) -> Result<(), LeaseFileError> {
         if self.get().is_some_and(|known| known.epoch != group.epoch) {
             self.file.forget_votes(GROUP, group)?;
         } else {
@@ -62,7 +60,7 @@ impl KnownGroup {
 }
 
 /// The state machine for `openraft`.
-pub(in crate::lease) struct Machine {
+pub(crate) struct Machine {
     file: LeaseFile,
     board: Arc<Board>,
     known: KnownGroup,
@@ -73,7 +71,7 @@ pub(in crate::lease) struct Machine {
 
 impl Machine {
     /// Puts the leases of the last snapshot on `board`.
-    pub(in crate::lease) fn open(
+    pub(crate) fn open(
         file: LeaseFile,
         known: KnownGroup,
         epoch: u16,
@@ -204,7 +202,7 @@ async fn store(file: LeaseFile, meta: Meta, leases: Vec<u8>) -> Result<(), Stora
 }
 
 /// The leases at one moment, which become a snapshot.
-pub(in crate::lease) struct SnapshotBuilder {
+pub(crate) struct SnapshotBuilder {
     file: LeaseFile,
     leases: Leases,
     meta: Meta,

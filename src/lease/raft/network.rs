@@ -12,7 +12,7 @@ use openraft::{
 };
 
 use super::Types;
-use crate::lease::{
+use crate::{
     group::{Voter, VoterId},
     messages::{Answer, Call, RaftAnswer, RaftCall},
     peers::{Peers, Unreached},
@@ -25,13 +25,13 @@ const RETRIED_AFTER: Duration = Duration::from_millis(100);
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(10);
 
 /// Reaches the voters of one group.
-pub(in crate::lease) struct Network {
-    pub(in crate::lease) peers: Peers,
-    pub(in crate::lease) epoch: u16,
+pub(crate) struct Network {
+    pub(crate) peers: Peers,
+    pub(crate) epoch: u16,
 }
 
 /// Reaches one voter.
-pub(in crate::lease) struct ToVoter {
+pub(crate) struct ToVoter {
     peers: Peers,
     epoch: u16,
     id: VoterId,

@@ -5,14 +5,14 @@
     reason = "the macro of openraft writes the type"
 )]
 
-use crate::lease::{
+use crate::{
     group::{Voter, VoterId},
     leases::{Change, Outcome},
 };
 
 openraft::declare_raft_types!(
     /// The types of the log of leases.
-    pub(in crate::lease) Types:
+    pub(crate) Types:
         D = Change,
         R = Outcome,
         NodeId = VoterId,
@@ -21,4 +21,4 @@ openraft::declare_raft_types!(
 );
 
 /// A running voter, as `openraft` knows it.
-pub(in crate::lease) type Raft = openraft::Raft<Types>;
+pub(crate) type Raft = openraft::Raft<Types>;

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::{DEFAULT_CONTENT_TYPE, KeyValue, encode};
-use crate::model::{
+use crate::{
     EntityVersion, Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation, merged,
     offline_edit::{text, traced},
     rfc3339,

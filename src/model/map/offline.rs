@@ -5,7 +5,7 @@ use serde_json::{Map as Object, Value};
 use uuid::Uuid;
 
 use super::{Map, MapEdit, apply, check_field};
-use crate::model::{
+use crate::{
     Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation, merged,
     offline_edit::{text, traced},
     rfc3339,

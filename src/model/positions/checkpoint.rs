@@ -16,13 +16,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{
+use crate::{
     Collection, CollectionRules, Cut, EntityId, Moment, Origin, PartitionId, register::Register,
     short_hash,
 };
 
 /// The rules of the collection of checkpoints.
-pub(in crate::model) const RULES: CollectionRules = CollectionRules::of_system("checkpoints", 255);
+pub(crate) const RULES: CollectionRules =
+    CollectionRules::of_system("checkpoints", PartitionId::of_checkpoints());
 
 const HELD: Register = Register {
     name: "held",
@@ -66,7 +67,7 @@ impl HeldWrites {
 /// What an incarnation held at one of its commits.
 ///
 /// ```
-/// use grapevine::model::{Checkpoint, Cut, HeldWrites, PartitionId};
+/// use grapevine_model::{Checkpoint, Cut, HeldWrites, PartitionId};
 /// use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 ///
 /// let [over, active] = [1, 2].map(|number| ReplicaId::from_bytes([number; 16]));

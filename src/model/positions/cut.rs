@@ -1,13 +1,13 @@
 //! A cut: the writes that a node or a client holds, as one version vector for each partition.
 //!
 //! A cut means the same on every node. The token of a bundle contains a cut as text. The positions of clients
-//! are short names of cuts ([`Position`](crate::model::Position)).
+//! are short names of cuts ([`Position`](crate::Position)).
 
+use grapevine_api::session::token_text::{self, InvalidToken, Packed, Vectors};
 use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use super::token_text::{self, InvalidToken, Packed, Vectors};
-use crate::model::{PARTITIONS, PartitionId};
+use crate::{PARTITIONS, PartitionId};
 
 const FORMAT: u8 = 2;
 
@@ -17,7 +17,7 @@ pub const MAX_CUT_BYTES: usize = 4 * 1_024 * 1_024;
 /// One version vector for each partition. The default covers nothing.
 ///
 /// ```
-/// use grapevine::model::{Cut, PartitionId};
+/// use grapevine_model::{Cut, PartitionId};
 /// use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 ///
 /// let vector: VersionVector = [(ReplicaId::from_bytes([1; 16]), Seq::new(3))].into_iter().collect();
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_session_token_is_refused_as_a_cut() {
-        let session = crate::model::SessionToken::default().to_text();
+        let session = crate::SessionToken::default().to_text();
         assert!(Cut::from_text(&session).is_err());
     }
 }

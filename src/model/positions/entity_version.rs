@@ -4,10 +4,9 @@
 //! For each incarnation, the version names the last write to the entity whose effect the client could see. It
 //! depends only on what is visible, so nodes that show the same entity return the same version.
 
+use grapevine_api::session::token_text::{self, InvalidToken};
 use grapevine_crdt::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
-
-use super::token_text::{self, InvalidToken};
 
 const FORMAT: u8 = 4;
 /// The greatest length of a version, in bytes before base64: enough for a thousand incarnations that wrote to
@@ -17,7 +16,7 @@ const MAX_VERSION_BYTES: usize = 32_768;
 /// What a client had read of one entity. The default means that it had read nothing.
 ///
 /// ```
-/// use grapevine::model::EntityVersion;
+/// use grapevine_model::EntityVersion;
 /// use grapevine_crdt::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp};
 ///
 /// let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(3));

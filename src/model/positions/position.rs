@@ -3,29 +3,22 @@
 //!
 //! A position names a *moment*: an incarnation, and the number of one of its commits. The incarnation itself
 //! knows what it held then. Every other node finds that with the checkpoints that all nodes store
-//! ([`Checkpoint`](crate::model::Checkpoint)).
+//! ([`Checkpoint`](crate::Checkpoint)).
 //!
 //! Invariant: a client with a position has received everything that the incarnation held at that moment.
 
+use grapevine_api::session::{
+    Moment, six_bytes,
+    token_text::{self, InvalidToken},
+};
 use grapevine_crdt::{Dot, Origin, ReplicaId, Seq};
 use serde::{Deserialize, Serialize};
 
-use super::token_text::{self, InvalidToken};
-use crate::model::PartitionId;
+use crate::PartitionId;
 
 const FORMAT: u8 = 3;
 /// The greatest length of a position, in bytes before base64: 100 characters.
 const MAX_POSITION_BYTES: usize = 75;
-
-/// One commit of an incarnation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moment {
-    /// The incarnation.
-    pub origin: Origin,
-    /// The number of the commit.
-    #[serde(with = "six_bytes")]
-    pub group: u64,
-}
 
 /// The point up to which a client has received everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +85,7 @@ pub struct Reading {
 /// The point from which a client continues to read changes.
 ///
 /// ```
-/// use grapevine::model::{Moment, Origin, Position, Since};
+/// use grapevine_model::{Moment, Origin, Position, Since};
 /// use grapevine_crdt::ReplicaId;
 ///
 /// let origin = Origin::from(ReplicaId::from_bytes([1; 16]));
@@ -156,34 +149,6 @@ impl Since {
     }
 }
 
-/// Encodes numbers below 2^48 in 6 bytes, so that the length is constant. So many commits would take
-/// thousands of years.
-mod six_bytes {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    #[allow(
-        clippy::trivially_copy_pass_by_ref,
-        reason = "serde requires this signature"
-    )]
-    pub(in crate::model) fn serialize<S: Serializer>(
-        number: &u64,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        let bytes = number.to_be_bytes();
-        let six: &[u8; 6] = bytes.last_chunk().expect("the array has 8 bytes");
-        six.serialize(serializer)
-    }
-
-    pub(in crate::model) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<u64, D::Error> {
-        let six = <[u8; 6]>::deserialize(deserializer)?;
-        Ok(six
-            .iter()
-            .fold(0, |number, byte| number << 8 | u64::from(*byte)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,7 +185,7 @@ mod tests {
             own_checkpoints: 1,
         });
         assert_eq!(since.to_text(), "AwABAQEBAQEAAAAAASwAAAAAAAIAAAAAAAE");
-        let cut = crate::model::Cut::default().to_text();
+        let cut = crate::Cut::default().to_text();
         for text in ["", "AwAB", &cut, &"A".repeat(101)] {
             assert!(Since::from_text(text).is_err(), "{text}");
         }

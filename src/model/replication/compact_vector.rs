@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{PartitionState, partition::joined, vector_term};
+use crate::{PartitionState, partition::joined, vector_term};
 
 const LEAST: ReplicaId = ReplicaId::from_bytes([0; 16]);
 const GREATEST: ReplicaId = ReplicaId::from_bytes([0xFF; 16]);

@@ -4,7 +4,7 @@
 use grapevine_crdt::{Cell, Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{EntityId, Frontier, short_hash};
+use crate::{EntityId, Frontier, short_hash};
 
 /// The name of a cell within its entity. The dot is not enough: one write may set several fields, and one of
 /// them may be garbage-collected while another stays.
@@ -18,7 +18,7 @@ pub struct CellName {
 
 /// Returns the first 8 bytes of a hash of a field.
 fn hash_of(field: &FieldKey) -> u64 {
-    let bytes = crate::codec::encode(field).unwrap_or_default();
+    let bytes = grapevine_util::codec::encode(field).unwrap_or_default();
     u64::try_from(short_hash(&bytes) >> 64).unwrap_or_default()
 }
 

@@ -4,7 +4,7 @@
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{CellName, EntityId, Frontier};
+use crate::{CellName, EntityId, Frontier};
 
 /// The state of one partition of a peer. Its cells were merged before.
 ///

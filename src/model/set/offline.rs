@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::{MEMBER, SetKey, member_of_json, stored};
-use crate::model::{
+use crate::{
     Fate, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
     offline_edit::{text, traced},
 };

@@ -1,10 +1,10 @@
+use grapevine_contacts::SCHEMA;
+use grapevine_model::{Collection, EntityId, kv};
+use grapevine_store::StoreOptions;
+use grapevine_util::clock::SystemClock;
+
 use super::*;
-use crate::{
-    clock::SystemClock,
-    model::{Collection, EntityId, kv},
-    node::rounds::tests::Alive,
-    store::StoreOptions,
-};
+use crate::rounds::tests::Alive;
 
 /// The size of each value, with its content type.
 const VALUE_BYTES: u64 = 6;
@@ -26,7 +26,10 @@ impl Fixture {
     /// that have not.
     async fn new(max_retained_bytes: u64) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let store = Store::open(StoreOptions::new(directory.path()), Arc::new(SystemClock));
+        let store = Store::open(
+            StoreOptions::new(directory.path(), SCHEMA),
+            Arc::new(SystemClock),
+        );
         let (store, now_ms) = (store.expect("a new store opens"), SystemClock.unix_ms());
         let deadlines = (1..=OLD_KEYS)
             .map(Some)

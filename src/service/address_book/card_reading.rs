@@ -9,23 +9,22 @@ use std::{
     vec,
 };
 
+use grapevine_contacts::{
+    CardVersion,
+    cards::{
+        BOOK_KEY, CardTag, card_name, group_of_card, group_tag, served_card, served_group,
+        touched_groups, uid_of_card,
+    },
+};
 use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, Position, Since};
+use grapevine_store::{DeltaBudget, Listing, Snapshot, Store};
 
 use crate::{
-    contacts::{
-        CardVersion,
-        cards::{
-            BOOK_KEY, CardTag, card_name, group_of_card, group_tag, served_card, served_group,
-            touched_groups, uid_of_card,
-        },
-        search::{group_cards, group_members},
-    },
-    model::{Collection, EntityId, Position, Since},
-    service::{
-        Caller, Positions, Service, ServiceError, Session, Tag, address_book::cards::card_id,
-        address_book::group_cards::contact_id, long_read,
-    },
-    store::{DeltaBudget, Listing, Snapshot, Store},
+    Caller, Positions, Service, ServiceError, Session, Tag,
+    address_book::{cards::card_id, group_cards::contact_id},
+    long_read,
+    search::{group_cards, group_members},
 };
 
 /// A piece ends after the card with which it reaches this size.
@@ -46,7 +45,7 @@ pub struct ServedCard<'a> {
 }
 
 impl<'a> ServedCard<'a> {
-    pub(in crate::service) fn read(
+    pub(crate) fn read(
         snapshot: &'a Snapshot,
         caller: &Caller,
         id: &'a str,

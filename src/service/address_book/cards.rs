@@ -1,21 +1,19 @@
 //! The address book for programs that synchronize it as cards.
 
+use grapevine_contacts::{
+    CardVersion,
+    cards::{
+        BOOK_KEY, MAX_CARD_NAME_BYTES, SentCard, SentGroup, book_name, contact_of_card,
+        group_of_card, has_uid,
+    },
+};
+use grapevine_model::{Collection, EntityId, PartitionId, Role, Since};
+use grapevine_store::Snapshot;
+
 use crate::{
-    access::Admitted,
-    contacts::{
-        CardVersion,
-        cards::{
-            BOOK_KEY, MAX_CARD_NAME_BYTES, SentCard, SentGroup, book_name, contact_of_card,
-            group_of_card, has_uid,
-        },
-        search::contact_with_uid,
-    },
-    model::{Collection, EntityId, PartitionId, Role, Since},
-    service::{
-        Caller, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError, Session,
-        Tag, Write, address_book::group_cards::contact_id, commands::PutCard,
-    },
-    store::Snapshot,
+    Caller, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError, Session, Tag,
+    Write, access::Admitted, address_book::group_cards::contact_id, commands::PutCard,
+    search::contact_with_uid,
 };
 
 /// What a program sees of the address book as a whole.
@@ -43,7 +41,7 @@ impl Service {
         let state = digests.fold(0, u128::wrapping_add);
         let name = snapshot.entity(&book_id())?.as_ref().and_then(book_name);
         let (holder, may_write) = match caller.admitted() {
-            Admitted::Open => (String::new(), true),
+            Admitted::Open | Admitted::Owner => (String::new(), true),
             Admitted::By(grant) => (grant.name().to_owned(), grant.role() >= Role::Write),
         };
         Ok(AddressBook {
@@ -182,7 +180,7 @@ fn book_id() -> EntityId {
 }
 
 /// Returns the contact of the card `name`.
-pub(in crate::service) fn card_id(name: &str) -> Result<EntityId, ServiceError> {
+pub(crate) fn card_id(name: &str) -> Result<EntityId, ServiceError> {
     let id = contact_of_card(name).ok_or_else(|| {
         let detail = format!(
             "a card needs a name of 1 to {MAX_CARD_NAME_BYTES} bytes without control characters"

@@ -3,22 +3,21 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use grapevine_api::{Conflict, ContactChange, FieldVersion};
+use grapevine_contacts::{
+    Contact, ElementKind, Entry, PhotoContent, Version,
+    conflicts::{self, Place},
+    entries,
+    history::field_changes,
+    photo, read_contact,
+};
 use grapevine_crdt::{Entity, ReplicaId, Timestamp};
+use grapevine_model::{Collection, EntityId, rfc3339};
+use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    api::{Conflict, ContactChange, FieldVersion},
-    codec,
-    contacts::{
-        Contact, ElementKind, Entry, PhotoContent, Version,
-        conflicts::{self, Place},
-        history::field_changes,
-        photo,
-    },
-    model::{Collection, EntityId, rfc3339},
-    service::{
-        Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
-    },
+    Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
 };
 
 /// The names of the known nodes, by the replica ids of their incarnations.
@@ -27,7 +26,7 @@ type NodeNames = BTreeMap<ReplicaId, String>;
 impl Reader {
     /// Returns a contact.
     pub fn contact(&self, id: &EntityId) -> Result<Contact, ServiceError> {
-        Contact::read(id.key(), &self.entity(id)?).ok_or_else(no_contact)
+        read_contact(id.key(), &self.entity(id)?).ok_or_else(no_contact)
     }
 
     /// Returns an entry of a contact, such as a phone number.
@@ -37,7 +36,7 @@ impl Reader {
         kind: ElementKind,
         entry: &str,
     ) -> Result<Entry, ServiceError> {
-        let mut entries = self.contact(id)?.entries(kind).into_iter();
+        let mut entries = entries(&self.contact(id)?, kind).into_iter();
         entries
             .find(|held| held.id() == entry)
             .ok_or_else(|| no_entry(kind))
@@ -219,15 +218,15 @@ fn foreign_cursor() -> ServiceError {
     ServiceError::malformed("cursor", detail)
 }
 
-pub(in crate::service) fn no_contact() -> ServiceError {
+pub(crate) fn no_contact() -> ServiceError {
     ServiceError::NotFound("there is no contact with this id".to_owned())
 }
 
-pub(in crate::service) fn no_entry(kind: ElementKind) -> ServiceError {
+pub(crate) fn no_entry(kind: ElementKind) -> ServiceError {
     let list = kind.list();
     ServiceError::NotFound(format!("the contact has no entry with this id in {list}"))
 }
 
-pub(in crate::service) fn no_photo() -> ServiceError {
+pub(crate) fn no_photo() -> ServiceError {
     ServiceError::NotFound("the contact has no photo".to_owned())
 }

@@ -5,19 +5,17 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_crdt::Entity;
-
-use crate::{
-    api::ExportFormat,
-    contacts::{
-        CardVersion, ContactQuery, ContactTerms,
-        csv::{csv_header, export_row},
-        export_card,
-    },
-    model::{Collection, EntityId},
-    service::{Caller, Service, ServiceError, Session},
-    store::{Listing, Store, StoreError},
+use grapevine_api::ExportFormat;
+use grapevine_contacts::{
+    CardVersion, ContactQuery, ContactTerms,
+    csv::{csv_header, export_row},
+    export_card,
 };
+use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId};
+use grapevine_store::{Listing, Store, StoreError};
+
+use crate::{Caller, Service, ServiceError, Session};
 
 /// A chunk ends after the contact with which it reaches this size.
 const CHUNK_BYTES: usize = 256 * 1_024;

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use grapevine_contacts::cards::{AWAITED, SentGroup, group_of_card, group_tag, removed_members};
 use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, Role};
 
 use crate::{
-    contacts::{
-        cards::{AWAITED, SentGroup, group_of_card, group_tag, removed_members},
-        search::{contact_with_uid, group_cards, group_members},
-    },
-    model::{Collection, EntityId, Role},
-    service::{
-        Caller, ContactCommand, Preconditions, PutGroupCard, Service, ServiceError, Session, Tag,
-        Write, commands::sent_tag,
-    },
+    Caller, ContactCommand, Preconditions, PutGroupCard, Service, ServiceError, Session, Tag,
+    Write,
+    commands::sent_tag,
+    search::{contact_with_uid, group_cards, group_members},
 };
 
 /// How many contacts enter or leave a group in one commit.
@@ -24,7 +21,7 @@ type Membership = (String, String, bool);
 
 impl Service {
     /// Adds or replaces the card `name` of a group, and changes its members. Returns true if the card is new.
-    pub(in crate::service) async fn put_group_card(
+    pub(crate) async fn put_group_card(
         &self,
         caller: &Caller,
         (id, name): (EntityId, &str),
@@ -85,7 +82,7 @@ impl Service {
     }
 
     /// Deletes the card of a group. Its members leave the group.
-    pub(in crate::service) async fn delete_group_card(
+    pub(crate) async fn delete_group_card(
         &self,
         caller: &Caller,
         id: EntityId,
@@ -109,7 +106,7 @@ impl Service {
     }
 
     /// Adds a new contact to the groups whose cards wait for its `UID`.
-    pub(in crate::service) async fn join_groups(
+    pub(crate) async fn join_groups(
         &self,
         caller: &Caller,
         contact: &str,
@@ -152,6 +149,6 @@ impl Service {
     }
 }
 
-pub(in crate::service) fn contact_id(key: String) -> Result<EntityId, ServiceError> {
+pub(crate) fn contact_id(key: String) -> Result<EntityId, ServiceError> {
     EntityId::new(Collection::Contacts, key).map_err(|error| ServiceError::key("id", error))
 }

@@ -11,29 +11,28 @@ use std::{
 };
 
 use encoding_rs::Encoding;
+use grapevine_api::{CardReport, CardStatus, ImportCounts, InvalidField};
+use grapevine_contacts::{
+    Card, CardReader, Change, Groups, Region, RejectedCard, Source, UnreadableFile, WriteStamp,
+    csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
+    vcard::edit::{self, Holder},
+};
 use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, PartitionId, Role};
+use grapevine_store::{BatchWriter, StoreError, WriteError};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     task::spawn_blocking,
 };
 
 use crate::{
-    api::{CardReport, CardStatus, ImportCounts, InvalidField},
-    contacts::{
-        Card, CardReader, Change, Groups, Region, RejectedCard, Source, UnreadableFile, WriteStamp,
-        csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
-        search::holder_of,
-        vcard::edit::{self, Holder},
-    },
-    model::{Collection, EntityId, PartitionId, Role},
-    service::{Caller, Service, ServiceError, Session, Writes, Written, audit::Audited},
-    store::{BatchWriter, StoreError, WriteError},
+    Caller, Service, ServiceError, Session, Writes, Written, audit::Audited, search::holder_of,
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
 pub const MAX_CARDS_PER_IMPORT: usize = 500_000;
 /// The maximum number of imports that run at once.
-pub(in crate::service) const MAX_IMPORTS: usize = 4;
+pub(crate) const MAX_IMPORTS: usize = 4;
 /// The number of cards in a batch: enough to share a commit, and few enough to let other writes through.
 const CARDS_AT_ONCE: usize = 512;
 /// A batch ends when its cards reach this size.
@@ -58,7 +57,6 @@ pub enum ImportFormat {
 
 /// Why an import ended. The cards before the error are imported.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ImportError {
     /// The file cannot be read at all.
     #[error(transparent)]

@@ -2,20 +2,16 @@
 
 use std::ops::ControlFlow;
 
+use grapevine_api::Duplicates;
+use grapevine_contacts::{Contact, ContactOrder, ContactQuery, SortBy, SortLocale, read_contact};
 use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId};
+use grapevine_util::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    api::Duplicates,
-    codec,
-    contacts::{
-        Contact, ContactOrder, ContactQuery, SortBy, SortLocale,
-        search::{Taken, list_contacts, list_duplicates, search},
-    },
-    model::{Collection, EntityId},
-    service::{
-        Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
-    },
+    Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
+    search::{Taken, list_contacts, list_duplicates, search},
 };
 
 /// A page of the address book that a client asks for.
@@ -142,7 +138,7 @@ impl Service {
         let contacts = ContactList::new(caller, request, self.sort_locale)?;
         let reader = self.read(caller, session).await?;
         let show = move |id: &EntityId, entity: &Entity| {
-            let contact = Contact::read(id.key(), entity);
+            let contact = read_contact(id.key(), entity);
             contact.as_ref().map(&show).transpose()
         };
         let list = contacts.list;

@@ -1,27 +1,25 @@
 //! Changes of contacts by address book programs, which send whole cards.
 
+use grapevine_contacts::{
+    Change, Region,
+    cards::{CardRead, CardTag, SentCard, SentGroup, has_uid, put_card, put_group_card},
+};
 use grapevine_crdt::{Entity, FieldCell};
+use grapevine_model::EntityId;
+use grapevine_store::Edit;
 
 use super::{Reply, contacts::stamp};
-use crate::{
-    contacts::{
-        Change, Region,
-        cards::{CardRead, CardTag, SentCard, SentGroup, has_uid, put_card, put_group_card},
-    },
-    model::EntityId,
-    service::{Preconditions, ServiceError, Tag, Tags},
-    store::Edit,
-};
+use crate::{Preconditions, ServiceError, Tag, Tags};
 
 /// Adds or replaces a card.
 #[derive(Debug)]
 pub struct PutCard {
     /// The name of the card.
-    pub(in crate::service) name: String,
+    pub(crate) name: String,
     /// The card.
-    pub(in crate::service) sent: SentCard,
+    pub(crate) sent: SentCard,
     /// Whether an edit of an earlier version is merged. Otherwise it is refused, as RFC 9110 says.
-    pub(in crate::service) merges: bool,
+    pub(crate) merges: bool,
 }
 
 impl PutCard {
@@ -65,7 +63,7 @@ impl PutCard {
 
     /// Returns the tag that the program sent. The one in the card comes first, because it belongs to the text from which
     /// the program made the card. A program that resolves conflicts itself sends the newest one as the precondition.
-    pub(in crate::service) fn tag(&self, preconditions: &Preconditions) -> Option<CardTag> {
+    pub(crate) fn tag(&self, preconditions: &Preconditions) -> Option<CardTag> {
         let own = self.sent.tag().cloned();
         own.or_else(|| sent_tag(preconditions))
     }
@@ -75,11 +73,11 @@ impl PutCard {
 #[derive(Debug)]
 pub struct PutGroupCard {
     /// The name of the card.
-    pub(in crate::service) name: String,
+    pub(crate) name: String,
     /// The group.
-    pub(in crate::service) group: SentGroup,
+    pub(crate) group: SentGroup,
     /// The `UID`s of members that no contact has yet.
-    pub(in crate::service) awaited: Vec<String>,
+    pub(crate) awaited: Vec<String>,
 }
 
 impl PutGroupCard {
@@ -98,7 +96,7 @@ impl PutGroupCard {
 }
 
 /// Returns the tag of a card in a precondition.
-pub(in crate::service) fn sent_tag(preconditions: &Preconditions) -> Option<CardTag> {
+pub(crate) fn sent_tag(preconditions: &Preconditions) -> Option<CardTag> {
     let tags = match &preconditions.if_match {
         Some(Tags::Listed(tags)) => tags.as_slice(),
         Some(Tags::Any) | None => &[],

@@ -1,13 +1,12 @@
 //! The writes that clients ask for, and the rights that they need.
 
+use grapevine_model::{Collection, EntityId, Role, read_topic_key};
+
 use super::{
     ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, OfflineCommand, Reply,
     SetCommand, TopicCommand, Writer,
 };
-use crate::{
-    model::{Collection, EntityId, Role, read_topic_key},
-    service::{Caller, Preconditions, ServiceError, audit::Audited, fencing},
-};
+use crate::{Caller, Preconditions, ServiceError, audit::Audited, fencing};
 
 /// A change that a client asks for.
 #[derive(Debug)]

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use grapevine_model::{Fate, PartitionId, Role};
+
 use super::{
     Reply, SharedCommits, Write,
     joined::{authorize_and_join, reply_to_all},
     request::{Made, run_all},
     writer::Context,
 };
-use crate::{
-    model::{Fate, PartitionId, Role},
-    service::{Caller, Service, ServiceError, Session, Writes, audit::Audited},
-};
+use crate::{Caller, Service, ServiceError, Session, Writes, audit::Audited};
 
 impl Service {
     /// Makes one write, and returns its reply and the new session token once the write is durable.
@@ -101,7 +100,7 @@ impl Service {
     }
 
     /// Makes authorized writes in one durable commit, until it is full.
-    pub(in crate::service) async fn commit(
+    pub(crate) async fn commit(
         &self,
         caller: &Caller,
         writes: Vec<Result<Write, ServiceError>>,

@@ -1,21 +1,19 @@
 //! Changes of contacts.
 
+use grapevine_contacts::{
+    Change, Contact, ContactDraft, ContactVersion, Creation, ElementKind, NewPhoto, PhotoContent,
+    Region, Settlement, WriteStamp, cards::name_book, conflicts, edits, has_merged, history,
+    merge_into, photo, read_contact,
+};
 use grapevine_crdt::{Entity, FieldCell};
+use grapevine_model::{EntityId, Role, merged};
+use grapevine_store::Edit;
 use serde_json::Value;
 
 use super::{Command, EntryCommand, PutCard, PutGroupCard, Reply, Write, Writer, cards::card_tag};
 use crate::{
-    contacts::{
-        Change, Contact, ContactDraft, ContactVersion, Creation, ElementKind, NewPhoto,
-        PhotoContent, Region, Settlement, WriteStamp, cards::name_book, conflicts, edits,
-        has_merged, history, merge_into, photo,
-    },
-    model::{EntityId, Role, merged},
-    service::{
-        Caller, IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Session, Tag,
-        address_book::contacts::{no_contact, no_photo},
-    },
-    store::Edit,
+    Caller, IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Session, Tag,
+    address_book::contacts::{no_contact, no_photo},
 };
 
 /// A change of a contact.
@@ -127,7 +125,7 @@ impl ContactCommand {
         let region = writer.context.region;
         let check = |entity: &Entity| {
             preconditions.check_write(|| {
-                Contact::read(id.key(), entity)
+                read_contact(id.key(), entity)
                     .as_ref()
                     .map(Tag::of)
                     .transpose()
@@ -254,7 +252,7 @@ pub(super) fn stamp<'a>(edit: &Edit<'a>, region: Option<Region>) -> WriteStamp<'
 }
 
 pub(super) fn shown(id: &EntityId, edit: &Edit<'_>) -> Result<Contact, ServiceError> {
-    Contact::read(id.key(), edit.entity).ok_or_else(no_contact)
+    read_contact(id.key(), edit.entity).ok_or_else(no_contact)
 }
 
 /// Deletes the contact.
@@ -346,7 +344,7 @@ fn set_photo(
 ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
     let cells = photo::set(edit.entity, photo, stamp(edit, region))?;
     let after = merged(edit.entity, &cells);
-    let photo = Contact::read(id.key(), &after).and_then(|contact| contact.photo);
+    let photo = read_contact(id.key(), &after).and_then(|contact| contact.photo);
     let (Some(photo), Some(content)) = (photo, photo::content(&after)) else {
         return Err(ServiceError::internal(
             "a photo is missing after it was set",

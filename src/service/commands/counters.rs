@@ -1,12 +1,10 @@
 //! Changes of counters.
 
 use grapevine_crdt::{CounterError, Entity, KeyedCount, PnCounter, RequestKey, Timestamp};
+use grapevine_model::{CountKey, Direction, EntityId, counter};
 
 use super::{Reply, Writer};
-use crate::{
-    model::{CountKey, Counter, Direction, EntityId, Tally},
-    service::{Preconditions, ServiceError, Tag},
-};
+use crate::{Preconditions, ServiceError, Tag};
 
 /// A key that would be good for longer than this comes from a wrong clock. It takes a place of the keys that stay for ever.
 const MAX_KEY_LIFETIME_MS: u64 = 60 * 60 * 1_000;
@@ -70,10 +68,10 @@ impl CounterCommand {
             let cells = match self {
                 Self::RaiseTally { writer, value } => {
                     preconditions.check_write(|| {
-                        let tally = Tally::read(entity, &writer);
+                        let tally = counter::tally(entity, &writer);
                         tally.as_ref().map(Tag::of).transpose()
                     })?;
-                    let raised = Tally::raise(entity, &writer, value, dot);
+                    let raised = counter::raise_tally(entity, &writer, value, dot);
                     let (cells, tally) = raised.map_err(|error| match error {
                         CounterError::OutOfRange => {
                             ServiceError::conflict(Some("value"), error.to_string())
@@ -85,7 +83,7 @@ impl CounterCommand {
                 Self::Count { direction, by, key } => {
                     preconditions.check_write(|| tag(id, entity))?;
                     match key {
-                        None => Counter::count(entity, direction, by, dot),
+                        None => counter::count(entity, direction, by, dot),
                         Some(CountKey { name, until }) => {
                             let request = RequestKey::new(name, token);
                             let is_brief =
@@ -102,11 +100,11 @@ impl CounterCommand {
                 }
                 Self::Reset => {
                     preconditions.check_write(|| tag(id, entity))?;
-                    Counter::reset(entity, dot)
+                    counter::reset(entity, dot)
                 }
                 Self::Delete => {
                     preconditions.check_write(|| tag(id, entity))?;
-                    let cells = Counter::delete(entity, dot);
+                    let cells = counter::delete(entity, dot);
                     if cells.is_empty() {
                         return Err(ServiceError::NotFound(
                             "there is no counter with this name".to_owned(),
@@ -115,7 +113,7 @@ impl CounterCommand {
                     return Ok((cells, Reply::Deleted));
                 }
             };
-            let counter = Counter::after(id.key(), entity, &cells);
+            let counter = counter::after(id.key(), entity, &cells);
             Ok((cells, Reply::Counter(counter)))
         })
     }
@@ -123,5 +121,5 @@ impl CounterCommand {
 
 /// Returns the tag of a counter. One that was never changed has a tag too: it stands at 0.
 fn tag(id: &EntityId, entity: &Entity) -> Result<Option<Tag>, ServiceError> {
-    Tag::of(&Counter::read(id.key(), entity)).map(Some)
+    Tag::of(&counter::read(id.key(), entity)).map(Some)
 }

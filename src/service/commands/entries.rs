@@ -1,20 +1,18 @@
 //! Changes of single entries of a contact: phone numbers, e-mail, web and postal addresses.
 
+use grapevine_contacts::{
+    Contact, ContactDraft, ElementDraft, ElementKind, Entry, Region, edits, entries,
+};
 use grapevine_crdt::FieldCell;
+use grapevine_model::EntityId;
+use grapevine_store::Edit;
 use serde_json::Value;
 
 use super::{
     Reply, Writer,
     contacts::{shown, stamp},
 };
-use crate::{
-    contacts::{Contact, ContactDraft, ElementDraft, ElementKind, Entry, Region, edits},
-    model::EntityId,
-    service::{
-        IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, address_book::contacts::no_entry,
-    },
-    store::Edit,
-};
+use crate::{IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, address_book::contacts::no_entry};
 
 /// A change of an entry.
 #[derive(Debug)]
@@ -77,7 +75,7 @@ impl EntryCommand {
 }
 
 fn find(contact: &Contact, kind: ElementKind, id: &str) -> Option<Entry> {
-    let mut entries = contact.entries(kind).into_iter();
+    let mut entries = entries(contact, kind).into_iter();
     entries.find(|entry| entry.id() == id)
 }
 
@@ -95,7 +93,7 @@ fn put(
     let after = edits::after(&contact.id, edit.entity, &cells);
     let made = after.and_then(|after| match name {
         Some(name) => find(&after, kind, &name),
-        None => after.entries(kind).pop(),
+        None => entries(&after, kind).pop(),
     });
     let entry =
         made.ok_or_else(|| ServiceError::internal("an entry is missing after it was written"))?;

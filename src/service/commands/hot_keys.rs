@@ -7,14 +7,13 @@
 
 use std::collections::BTreeMap;
 
+use grapevine_model::{EntityId, kv::EncodedValue};
+use grapevine_store::BatchWriter;
+
 use super::{
     Command, KeyOperation, KeyReply, KeysCommand, Reply, Write, request::Outcome, writer::Context,
 };
-use crate::{
-    model::{EntityId, kv::EncodedValue},
-    service::{Preconditions, ServiceError},
-    store::BatchWriter,
-};
+use crate::{Preconditions, ServiceError};
 
 /// A longer value is written at once, so that it counts for the size of its commit.
 const MAX_VALUE_BYTES: usize = 4 * 1_024;

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use grapevine_model::{Direction, EntityId};
+
 use super::{Command, CounterCommand, Replies, Reply, Write};
-use crate::{
-    model::{Direction, EntityId},
-    service::{Caller, ServiceError},
-};
+use crate::{Caller, ServiceError};
 
 /// A count that was added to an earlier one.
 pub(super) struct Joined {

@@ -9,24 +9,24 @@ mod listing;
 mod operation;
 mod query;
 
-use bytes::Bytes;
 use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use grapevine_model::{
+    Collection, EntityId, Role,
+    kv::{AddError, EncodedValue},
+    map::{self, FieldValue},
+    set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
+};
 
 use self::{
     found::{Found, Needed, Reading},
     operation::encode,
 };
-pub use self::{listing::KEY_COLLECTIONS, query::KeyQuery};
 use super::{Reply, Writer};
-use crate::{
-    model::{
-        Collection, EntityId, Role,
-        kv::{AddError, EncodedValue},
-        map::{self, FieldValue},
-        set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
-    },
-    service::{Caller, Reader, ServiceError},
-};
+use crate::{Caller, Reader, ServiceError};
+
+pub use self::{listing::KEY_COLLECTIONS, query::KeyQuery};
 
 /// The approximate size limit for all values that one command returns.
 const MAX_RETURNED_BYTES: usize = 16 * 1_024 * 1_024;

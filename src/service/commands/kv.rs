@@ -1,18 +1,16 @@
 //! Changes of key-values.
 
+use grapevine_api::Number;
 use grapevine_crdt::{Dot, Entity};
+use grapevine_model::{
+    EntityId,
+    kv::{self, EncodedValue, KeyValue},
+    merged,
+};
 use uuid::Uuid;
 
 use super::{Reply, Writer};
-use crate::{
-    api::Number,
-    model::{
-        EntityId,
-        kv::{self, EncodedValue, KeyValue},
-        merged,
-    },
-    service::{Preconditions, Service, ServiceError, Tag},
-};
+use crate::{Preconditions, Service, ServiceError, Tag};
 
 /// The maximum lifetime of a value: a hundred years, in seconds.
 pub const MAX_TTL_S: u64 = 3_153_600_000;

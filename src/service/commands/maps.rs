@@ -1,18 +1,19 @@
 //! Changes of maps.
 
+use grapevine_api::FieldNumber;
 use grapevine_crdt::{Entity, FieldCell};
+use grapevine_model::{
+    EntityId,
+    map::{self, FieldChanges, FieldValue, Map, MapEdit},
+    merged,
+};
+use grapevine_store::Edit;
 use serde_json::{Map as Object, Value};
 
 use super::{Reply, Writer};
 use crate::{
-    api::FieldNumber,
-    model::{
-        EntityId,
-        map::{self, FieldChanges, FieldValue, Map, MapEdit},
-        merged,
-    },
-    service::{Preconditions, ServiceError, Tag, maps::no_field, maps::no_map},
-    store::Edit,
+    Preconditions, ServiceError, Tag,
+    maps::{no_field, no_map},
 };
 
 /// A change of a map.

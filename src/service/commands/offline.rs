@@ -6,22 +6,20 @@ use std::{
 };
 
 use grapevine_crdt::{Dot, Rank, Timestamp};
+use grapevine_model::{EntityId, Meeting, OfflineEdit};
 
 use super::{Reply, Writer};
-use crate::{
-    model::{EntityId, Meeting, OfflineEdit},
-    service::ServiceError,
-};
+use crate::ServiceError;
 
 /// An edit that merges as if a replica had made it at the time `wanted`. [`Meeting`] explains the times.
 #[derive(Debug)]
 pub struct OfflineCommand {
-    pub(in crate::service) edit: OfflineEdit,
-    pub(in crate::service) wanted: Timestamp,
-    pub(in crate::service) forgotten: Rank,
-    pub(in crate::service) until: Timestamp,
+    pub(crate) edit: OfflineEdit,
+    pub(crate) wanted: Timestamp,
+    pub(crate) forgotten: Rank,
+    pub(crate) until: Timestamp,
     /// The writes of the earlier edits of this request to the same entity. The client had seen them.
-    pub(in crate::service) own: Arc<Mutex<BTreeSet<Dot>>>,
+    pub(crate) own: Arc<Mutex<BTreeSet<Dot>>>,
 }
 
 impl OfflineCommand {

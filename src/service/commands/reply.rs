@@ -1,12 +1,11 @@
 //! The replies to writes.
 
+use grapevine_api::{FieldNumber, Message, Number, SetChange, TopicSettings};
+use grapevine_contacts::{Contact, Entry, Photo};
+use grapevine_model::{Collection, Counter, EntityId, EntityVersion, Fate, GROUP_SEPARATOR, Tally};
+
 use super::KeyReply;
-use crate::{
-    api::{FieldNumber, Message, Number, SetChange, TopicSettings},
-    contacts::{Contact, Entry, Photo},
-    model::{Collection, Counter, EntityId, EntityVersion, Fate, GROUP_SEPARATOR, Tally},
-    service::Tag,
-};
+use crate::Tag;
 
 /// The reply to a write.
 #[derive(Clone, Debug, PartialEq)]
@@ -106,7 +105,7 @@ impl Reply {
     }
 
     /// Returns the approximate size of the reply in bytes. Replies that are always small count as 0.
-    pub(in crate::service) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Message(message) => message.author.len() + message.body.len(),
             Self::Contact { contact, .. } => {

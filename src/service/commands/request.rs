@@ -1,13 +1,12 @@
 //! The writes of one request, as the writer runs them.
 
+use grapevine_store::{BatchWriter, StoreError};
+
 use super::{
     Reply, Write,
     writer::{Context, MAX_READ_BYTES, Writer, check_holder},
 };
-use crate::{
-    service::{ServiceError, Written},
-    store::{BatchWriter, StoreError},
-};
+use crate::{ServiceError, Written};
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes are refused before
 /// they run, because even a small write may return a large entity.
@@ -79,11 +78,11 @@ impl Write {
 }
 
 /// The result of a commit.
-pub(in crate::service) struct Made {
+pub(crate) struct Made {
     /// The replies.
-    pub(in crate::service) replies: Vec<Outcome>,
+    pub(crate) replies: Vec<Outcome>,
     /// The writes that were not tried.
-    pub(in crate::service) rest: Vec<Result<Write, ServiceError>>,
+    pub(crate) rest: Vec<Result<Write, ServiceError>>,
     /// The reason why they were not tried.
     pub(super) full: Option<Full>,
     /// The approximate size of the replies and of the entities that were read.

@@ -1,11 +1,10 @@
 //! Changes of sets.
 
+use grapevine_api::SetChange;
+use grapevine_model::set::{self, SetKey};
+
 use super::{Reply, Writer};
-use crate::{
-    api::SetChange,
-    model::set::{self, SetKey},
-    service::ServiceError,
-};
+use crate::ServiceError;
 
 /// A change of a set.
 #[derive(Debug)]

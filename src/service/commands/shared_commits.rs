@@ -4,6 +4,7 @@
 //! disk (`docs/decisions/redis-commits.md`). It hands a large one to the writer thread. The requests can share the
 //! writes of [hot keys](super::hot_keys). Each request still has its own limits, and nothing comes between its writes.
 
+use grapevine_store::{BatchWriter, CommitThread, Store, StoreError};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -12,10 +13,7 @@ use super::{
     request::{Made, run_all},
     writer::Context,
 };
-use crate::{
-    service::ServiceError,
-    store::{BatchWriter, CommitThread, Store, StoreError},
-};
+use crate::ServiceError;
 
 /// The greatest number of requests in a commit, and in the queue. Further clients wait.
 const MAX_REQUESTS: usize = 1_024;
@@ -31,7 +29,7 @@ type Request = (Vec<Result<Write, ServiceError>>, Context);
 type Client = oneshot::Sender<Result<Made, ServiceError>>;
 
 /// The queue of the task that commits. The task ends when this is dropped.
-pub(in crate::service) struct SharedCommits(mpsc::Sender<(Request, Client)>);
+pub(crate) struct SharedCommits(mpsc::Sender<(Request, Client)>);
 
 impl SharedCommits {
     pub(super) fn start(store: Store) -> Self {

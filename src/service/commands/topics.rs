@@ -4,17 +4,14 @@
 //! With an idempotency key, the node first stores the id in a record for the key, where a retry finds it. Two nodes
 //! that do not know of each other's record may each post a message; then the record decides which one is listed.
 
+use grapevine_api::{Message, MessageBody, RetentionBody};
 use grapevine_crdt::LwwMap;
+use grapevine_model::{
+    EntityId, MessageDraft, MessageId, PostedUnder, Retention, Topic, TopicEntity, read_topic_key,
+};
 
 use super::{Command, Reply, Write, Writer};
-use crate::{
-    api::{Message, MessageBody, RetentionBody},
-    model::{
-        EntityId, MessageDraft, MessageId, PostedUnder, Retention, Topic, TopicEntity,
-        read_topic_key,
-    },
-    service::{IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Tag},
-};
+use crate::{IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Tag};
 
 /// A change of a topic.
 #[derive(Debug)]
@@ -205,7 +202,7 @@ fn message_id(id: &EntityId) -> Result<(Topic, MessageId), ServiceError> {
     }
 }
 
-pub(in crate::service) fn no_message() -> ServiceError {
+pub(crate) fn no_message() -> ServiceError {
     ServiceError::NotFound("there is no message with this id in this topic".to_owned())
 }
 

@@ -1,14 +1,12 @@
 //! Makes the writes of one command.
 
+use grapevine_contacts::Region;
 use grapevine_crdt::{Entity, Fence, FieldCell, FieldKey, Value};
+use grapevine_model::{Collection, EntityId, register_cell};
+use grapevine_store::{BatchWriter, Edit};
 
 use super::maps::write_of;
-use crate::{
-    contacts::Region,
-    model::{Collection, EntityId, register_cell},
-    service::{ServiceError, Written, fencing},
-    store::{BatchWriter, Edit},
-};
+use crate::{ServiceError, Written, fencing};
 
 /// The approximate size limit for all entities that one request reads to change them. All other writes wait meanwhile,
 /// because there is only one writer.

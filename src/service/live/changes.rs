@@ -2,21 +2,19 @@
 
 use std::{sync::Arc, time::Duration};
 
+use grapevine_api::{Change, ChangesPage};
+use grapevine_contacts::read_contact;
 use grapevine_crdt::Entity;
+use grapevine_model::{
+    Collection, EntityId, EntityVersion, MessageDraft, Origin, Retention, Since, TopicEntity,
+    counter, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
+};
+use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
 
 use crate::{
-    api::{Change, ChangesPage},
-    contacts::Contact,
-    model::{
-        Collection, Counter, EntityId, EntityVersion, MessageDraft, Origin, Retention, Since,
-        TopicEntity, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
-    },
-    service::{
-        Caller, Filter, PositionError, Positions, Service, ServiceError, Session, long_read,
-        maps::map_entry,
-    },
-    store::{DeltaBudget, Snapshot},
+    Caller, Filter, PositionError, Positions, Service, ServiceError, Session, long_read,
+    maps::map_entry,
 };
 
 /// A page ends after the entity with which it reaches this size.
@@ -65,7 +63,7 @@ impl Service {
 
     /// Waits until this node holds what the client has already seen. Otherwise the client would get older data, and
     /// would never learn that something it saw was lost.
-    pub(in crate::service) async fn wait_for_position(
+    pub(crate) async fn wait_for_position(
         &self,
         caller: &Caller,
         since: &Since,
@@ -121,17 +119,17 @@ const fn is_listed(collection: Collection) -> bool {
 
 /// Returns the change of an entity, with its current value. A key-value with more than `max_value_bytes` is shown
 /// without its bytes. Returns `None` if the entity is not for users.
-pub(in crate::service) fn change(
+pub(crate) fn change(
     id: &EntityId,
     entity: &Entity,
     now_ms: u64,
     max_value_bytes: usize,
 ) -> Option<Change> {
     let value = match id.collection() {
-        Collection::Contacts => Contact::read(id.key(), entity).map(|contact| json!(contact)),
+        Collection::Contacts => read_contact(id.key(), entity).map(|contact| json!(contact)),
         Collection::Counters => entity
             .is_visible()
-            .then(|| Counter::read(id.key(), entity).to_json()),
+            .then(|| counter::read(id.key(), entity).to_json()),
         Collection::Kv => kv_json(entity, now_ms, max_value_bytes),
         Collection::Maps => map_entry(id.key(), entity, now_ms).map(|map| json!(map)),
         Collection::Sets => {

@@ -6,13 +6,11 @@ use std::{
     ops::ControlFlow,
 };
 
-use crate::{
-    model::{
-        Checkpoint, Collection, Cut, EntityId, HeldWrites, Horizon, Keeping, Kept, Moment, Origin,
-        PartitionId,
-    },
-    store::{Range, Rows, State, StoreError, list_within, read_entity},
+use grapevine_model::{
+    Checkpoint, Collection, Cut, EntityId, HeldWrites, Horizon, Keeping, Kept, Moment, Origin,
+    PartitionId,
 };
+use grapevine_store::{Range, Rows, State, StoreError, list_within, read_entity};
 
 /// Returns what an incarnation held at a moment, or a little earlier. `None` if deletions since then may have
 /// been garbage-collected.
@@ -101,9 +99,7 @@ pub fn horizon<R: Rows + ?Sized>(rows: &R) -> Result<Horizon, StoreError> {
 }
 
 /// Returns the stored horizons, each with its entity.
-pub(in crate::service) fn horizons<R: Rows + ?Sized>(
-    rows: &R,
-) -> Result<Vec<(EntityId, Horizon)>, StoreError> {
+pub(crate) fn horizons<R: Rows + ?Sized>(rows: &R) -> Result<Vec<(EntityId, Horizon)>, StoreError> {
     let [from, to] = Horizon::KEYS;
     let mut horizons = Vec::new();
     for id in held(rows, from, to)? {

@@ -9,22 +9,22 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use grapevine_cluster::MemberList;
 use grapevine_crdt::{FieldCell, ReplicaId};
+use grapevine_model::{
+    Checkpoint, Collection, EntityId, Horizon, Keeping, Kept, Moment, Origin, Position,
+    SessionToken, remove_checkpoint,
+};
+use grapevine_store::{Edit, Snapshot, State, Store, StoreError, WriteError};
+use grapevine_util::clock::WallClock;
 use tokio::sync::{Mutex, Notify};
 
 use crate::{
-    clock::WallClock,
-    cluster::MemberList,
-    model::{
-        Checkpoint, Collection, EntityId, Horizon, Keeping, Kept, Moment, Origin, Position,
-        SessionToken, remove_checkpoint,
+    activity::Activity,
+    live::{
+        checkpoint_rows::{Tidying, horizons},
+        positions::Positions,
     },
-    service::{
-        activity::Activity,
-        live::checkpoint_rows::{Tidying, horizons},
-        live::positions::Positions,
-    },
-    store::{Edit, Snapshot, State, Store, StoreError, WriteError},
 };
 
 /// A checkpoint lists an incarnation in full if its writes arrived within this time, because more of them may

@@ -12,8 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-
-use crate::model::EntityId;
+use grapevine_model::EntityId;
 
 /// The maximum size in bytes of all waiting events.
 const MAX_WAITING_BYTES: usize = 64 * 1_024 * 1_024;
@@ -51,14 +50,14 @@ pub struct Changes {
 pub struct ChangeItem {
     /// The changed entity.
     pub id: EntityId,
-    /// The JSON of an [`api::Change`](crate::api::Change), or of an [`api::Message`](crate::api::Message).
+    /// The JSON of an [`api::Change`](grapevine_api::Change), or of an [`api::Message`](grapevine_api::Message).
     pub json: Bytes,
     /// The commit after which the entity was read.
     pub(super) group: u64,
 }
 
 impl Changes {
-    pub(in crate::service) fn new(items: Vec<ChangeItem>, position: Option<String>) -> Self {
+    pub(crate) fn new(items: Vec<ChangeItem>, position: Option<String>) -> Self {
         Self {
             items,
             position,
@@ -66,7 +65,7 @@ impl Changes {
         }
     }
 
-    pub(in crate::service) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.items.is_empty() && self.position.is_none()
     }
 
@@ -89,15 +88,15 @@ impl Changes {
 
 /// An event that waits for its listeners.
 #[derive(Debug)]
-pub(in crate::service) struct WaitingEvent {
+pub(crate) struct WaitingEvent {
     /// The number of the last commit in the event.
-    pub(in crate::service) group: u64,
+    pub(crate) group: u64,
     held: Mutex<Held>,
 }
 
 impl WaitingEvent {
     /// Returns the event, or [`Event::Overflow`] if it waited too long.
-    pub(in crate::service) fn event(&self) -> Event {
+    pub(crate) fn event(&self) -> Event {
         self.held.lock().expect(NOT_POISONED).event.clone()
     }
 }
@@ -130,14 +129,14 @@ impl Drop for Held {
 
 /// All waiting events.
 #[derive(Debug, Default)]
-pub(in crate::service) struct WaitingEvents {
+pub(crate) struct WaitingEvents {
     all: Arc<AtomicUsize>,
     events: VecDeque<Weak<WaitingEvent>>,
 }
 
 impl WaitingEvents {
     /// Keeps an event until every listener has it. `group` is the number of its last commit.
-    pub(in crate::service) fn keep(&mut self, group: u64, event: Event) -> Arc<WaitingEvent> {
+    pub(crate) fn keep(&mut self, group: u64, event: Event) -> Arc<WaitingEvent> {
         let held = Mutex::new(Held::new(event, &self.all));
         let event = Arc::new(WaitingEvent { group, held });
         self.events.push_back(Arc::downgrade(&event));
@@ -162,8 +161,9 @@ impl WaitingEvents {
 
 #[cfg(test)]
 mod tests {
+    use grapevine_model::Collection;
+
     use super::*;
-    use crate::model::Collection;
 
     #[test]
     fn the_oldest_waiting_events_are_dropped_at_the_limit() {

@@ -17,6 +17,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use grapevine_model::{Collection, EntityId, Since, Topic, TopicEntity, read_topic_key};
+use grapevine_store::{Commit, Snapshot};
+use grapevine_util::clock::WallClock;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, broadcast, mpsc},
     time::{Instant, MissedTickBehavior, interval, sleep_until},
@@ -24,16 +27,13 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    clock::WallClock,
-    model::{Collection, EntityId, Since, Topic, TopicEntity, read_topic_key},
-    service::{
-        Caller, Positions, Service, ServiceError,
-        live::changes::change,
-        live::events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
-        places::{Places, pause_for},
-        topics::listed_message,
+    Caller, Positions, Service, ServiceError,
+    live::{
+        changes::change,
+        events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
     },
-    store::{Commit, Snapshot},
+    places::{Places, pause_for},
+    topics::listed_message,
 };
 
 /// The maximum number of commits that wait for the task.
@@ -56,10 +56,10 @@ const MAX_CATCHING_UP: usize = 128;
 const KEPT_PLACE_OF: usize = 10;
 
 /// The receiver of the events for one listener.
-pub(in crate::service) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
+pub(crate) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
 
 /// The place of one listener.
-pub(in crate::service) type Place = OwnedSemaphorePermit;
+pub(crate) type Place = OwnedSemaphorePermit;
 
 /// The channels of the running task.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ pub struct Feed {
     channels: Arc<Mutex<Option<Channels>>>,
     places: Arc<Semaphore>,
     /// The places for large pages of missed changes.
-    pub(in crate::service) catching_up: Places,
+    pub(crate) catching_up: Places,
     max_listeners: usize,
     heartbeat: Duration,
     /// Set when a client was refused because all places were taken.
@@ -123,7 +123,7 @@ impl Feed {
 
     /// Returns a place for a listener. If all are taken, the feed looks for listeners whose connection is dead, so that
     /// a place becomes free soon.
-    pub(in crate::service) fn place(&self, caller: &Caller) -> Result<Place, ServiceError> {
+    pub(crate) fn place(&self, caller: &Caller) -> Result<Place, ServiceError> {
         let place = self.places.clone().try_acquire_owned();
         let kept = self.max_listeners / KEPT_PLACE_OF;
         let is_allowed = !caller.is_public() || self.places.available_permits() >= kept;
@@ -136,12 +136,12 @@ impl Feed {
     }
 
     /// Subscribes to all changes of `service` from now on.
-    pub(in crate::service) fn watch(&self, service: &Service) -> Events {
+    pub(crate) fn watch(&self, service: &Service) -> Events {
         self.with_channels(service, |channels| channels.watchers.subscribe())
     }
 
     /// Subscribes to the messages of a topic from now on.
-    pub(in crate::service) fn listen(&self, service: &Service, topic: &Topic) -> Events {
+    pub(crate) fn listen(&self, service: &Service, topic: &Topic) -> Events {
         self.with_channels(service, |channels| {
             let channel = channels.topics.entry(topic.clone());
             let channel = channel.or_insert_with(|| broadcast::Sender::new(TOPIC_EVENTS));
@@ -335,7 +335,7 @@ fn position_at(positions: &Positions, snapshot: &Snapshot) -> Option<String> {
 }
 
 /// Returns a message as the listeners of its topic get it. Returns `None` if there is none, or if it cannot be read.
-pub(in crate::service) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeItem> {
+pub(crate) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()??;
     let message = listed_message(snapshot, id, &entity).ok()??;
     Some(ChangeItem {
@@ -347,11 +347,7 @@ pub(in crate::service) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Op
 
 /// Returns a change as watching clients get it, with the entity as it is in `snapshot`. Returns `None` if the entity is
 /// not for users, or if it cannot be read.
-pub(in crate::service) fn change_item(
-    snapshot: &Snapshot,
-    id: &EntityId,
-    now_ms: u64,
-) -> Option<ChangeItem> {
+pub(crate) fn change_item(snapshot: &Snapshot, id: &EntityId, now_ms: u64) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()?.unwrap_or_default();
     let mut change = change(id, &entity, now_ms, MAX_INLINE_BYTES)?;
     let mut json = serde_json::to_vec(&change).ok()?;

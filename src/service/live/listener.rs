@@ -7,17 +7,17 @@
 use std::{collections::VecDeque, mem, ops::ControlFlow, sync::Arc};
 
 use grapevine_crdt::{Timestamp, VersionVector};
+use grapevine_model::{Collection, EntityId, MessageId, Position, Role, Since, Topic};
+use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_within};
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::{
-    model::{Collection, EntityId, MessageId, Position, Role, Since, Topic},
-    service::{
-        Caller, PositionError, Service, ServiceError,
-        live::events::{ChangeItem, Changes, Event},
-        live::feed::{Events, Place, change_item, message_item},
-        long_read, places,
+    Caller, PositionError, Service, ServiceError,
+    live::{
+        events::{ChangeItem, Changes, Event},
+        feed::{Events, Place, change_item, message_item},
     },
-    store::{DeltaBudget, Range, Snapshot, StoreError, list_within},
+    long_read, places,
 };
 
 /// The size of a page of missed changes.
@@ -416,13 +416,13 @@ impl Listener {
 
 impl Filter {
     /// Refuses a collection that the access token of `caller` does not allow.
-    pub(in crate::service) fn check(&self, caller: &Caller) -> Result<(), ServiceError> {
+    pub(crate) fn check(&self, caller: &Caller) -> Result<(), ServiceError> {
         let collection = self.collection;
         collection.map_or(Ok(()), |collection| caller.check_collection(collection))
     }
 
     /// Returns a function that says whether `caller` asked for an entity and may see it.
-    pub(in crate::service) fn takes(&self, caller: &Caller) -> impl Fn(&EntityId) -> bool {
+    pub(crate) fn takes(&self, caller: &Caller) -> impl Fn(&EntityId) -> bool {
         move |id| {
             self.collection
                 .is_none_or(|collection| collection == id.collection())

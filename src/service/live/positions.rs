@@ -12,14 +12,12 @@ use std::{
 };
 
 use grapevine_crdt::ReplicaId;
+use grapevine_model::{Cut, EntityId, Horizon, Moment, Origin, PartitionId, Position, Since};
+use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError};
 
-use crate::{
-    model::{Cut, EntityId, Horizon, Moment, Origin, PartitionId, Position, Since},
-    service::{
-        live::checkpoint_rows::{covered_moment, cut_at, holds, horizon, knows, retains_deletions},
-        live::reading::{ChangesRead, PositionError, read_since},
-    },
-    store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError},
+use crate::live::{
+    checkpoint_rows::{covered_moment, cut_at, holds, horizon, knows, retains_deletions},
+    reading::{ChangesRead, PositionError, read_since},
 };
 
 /// The maximum number of moments that are remembered in memory. Above this limit, every other moment of the older half
@@ -56,12 +54,12 @@ impl Positions {
     }
 
     /// Returns the incarnation for which positions are given, if it has a checkpoint.
-    pub(in crate::service) fn incarnation(&self) -> Option<ReplicaId> {
+    pub(crate) fn incarnation(&self) -> Option<ReplicaId> {
         self.moments().incarnation.map(|(replica, _)| replica)
     }
 
     /// Starts to give positions for `replica`, which has a checkpoint of the commit `group`.
-    pub(in crate::service) fn begin(&self, replica: ReplicaId, group: u64) {
+    pub(crate) fn begin(&self, replica: ReplicaId, group: u64) {
         let mut moments = self.moments();
         if moments
             .incarnation

@@ -6,12 +6,14 @@
 //! unsent. Every other entity comes with the next reading. The cursor continues on any node.
 
 use grapevine_crdt::Entity;
-
-use crate::{
-    model::{Cut, EntityId, LogPlace, Moment, PartitionId, Position, Reading, Since, vector_term},
-    service::live::checkpoint_rows::covered_moment,
-    store::{ChangesPage, ChangesPlace, DeltaBudget, Rows, State, StoreError, read_changes},
+use grapevine_model::{
+    Cut, EntityId, LogPlace, Moment, PartitionId, Position, Reading, Since, vector_term,
 };
+use grapevine_store::{
+    ChangesPage, ChangesPlace, DeltaBudget, Rows, State, StoreError, read_changes,
+};
+
+use crate::live::checkpoint_rows::covered_moment;
 
 /// The reason why a position cannot be used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]

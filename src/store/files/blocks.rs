@@ -11,14 +11,15 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::{Rank, ReplicaId, Seq, VersionVector};
+use grapevine_model::Frontier;
+use grapevine_util::codec;
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
-use crate::store::StoreError;
-use crate::{codec, model::Frontier};
+use crate::StoreError;
 
 /// The name of the table of numbers.
-pub(in crate::store) const REPLICAS_NAME: &str = "replicas_v1";
+pub(crate) const REPLICAS_NAME: &str = "replicas_v1";
 
 const FORMAT: u8 = 1;
 
@@ -34,7 +35,7 @@ struct StoredFrontier {
 
 /// The incarnations and their numbers.
 #[derive(Debug, Default)]
-pub(in crate::store) struct Replicas {
+pub(crate) struct Replicas {
     ids: Vec<ReplicaId>,
     /// The number of incarnations that are already in the table.
     stored: usize,
@@ -43,7 +44,7 @@ pub(in crate::store) struct Replicas {
 
 impl Replicas {
     /// Reads the whole table.
-    pub(in crate::store) fn read(
+    pub(crate) fn read(
         table: &impl ReadableTable<&'static [u8], &'static [u8]>,
     ) -> Result<Self, StoreError> {
         let mut replicas = Self::default();
@@ -67,7 +68,7 @@ impl Replicas {
     }
 
     /// Writes the numbers that were given after the table was read.
-    pub(in crate::store) fn write(
+    pub(crate) fn write(
         &self,
         table: &mut redb::Table<'_, &'static [u8], &'static [u8]>,
     ) -> Result<(), StoreError> {
@@ -82,15 +83,12 @@ impl Replicas {
         Ok(())
     }
 
-    pub(in crate::store) fn encode_vector(
-        &mut self,
-        vector: &VersionVector,
-    ) -> Result<Vec<u8>, StoreError> {
+    pub(crate) fn encode_vector(&mut self, vector: &VersionVector) -> Result<Vec<u8>, StoreError> {
         let stored = self.number(vector);
         Ok(codec::encode_versioned(FORMAT, &stored)?)
     }
 
-    pub(in crate::store) fn decode_vector(
+    pub(crate) fn decode_vector(
         &self,
         table: &'static str,
         bytes: &[u8],
@@ -100,10 +98,7 @@ impl Replicas {
         self.name(table, stored)
     }
 
-    pub(in crate::store) fn encode_frontier(
-        &mut self,
-        frontier: &Frontier,
-    ) -> Result<Vec<u8>, StoreError> {
+    pub(crate) fn encode_frontier(&mut self, frontier: &Frontier) -> Result<Vec<u8>, StoreError> {
         let stored = StoredFrontier {
             vector: self.number(&frontier.vector),
             rank: frontier.rank,
@@ -111,7 +106,7 @@ impl Replicas {
         Ok(codec::encode_versioned(FORMAT, &stored)?)
     }
 
-    pub(in crate::store) fn decode_frontier(
+    pub(crate) fn decode_frontier(
         &self,
         table: &'static str,
         bytes: &[u8],

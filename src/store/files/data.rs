@@ -7,6 +7,8 @@ use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::{ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_model::{PartitionId, Schema};
+use grapevine_util::codec;
 use redb::{
     AccessGuard, Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
     WriteTransaction,
@@ -21,14 +23,10 @@ use super::{
     memtable::Generation,
     packs::Merger,
 };
-use crate::store::{
+use crate::{
     PartitionState, State, StoreError, Table, layout,
     rows::Order,
     upkeep::alarm::{Alarm, FileNumber},
-};
-use crate::{
-    codec,
-    model::{PartitionId, index_rows, index_version, is_indexed},
 };
 
 type Bytewise = TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -55,13 +53,13 @@ const FORMAT: u8 = 1;
 
 /// The position of `data.redb` in the sequence of groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::store) struct Mark {
+pub(crate) struct Mark {
     /// The last group whose rows the file holds; 0 before the first.
-    pub(in crate::store) number: u64,
+    pub(crate) number: u64,
     /// The chain of the write-ahead log after that group.
-    pub(in crate::store) chain: u128,
+    pub(crate) chain: u128,
     /// The high-water mark of the clock after that group.
-    pub(in crate::store) clock: Timestamp,
+    pub(crate) clock: Timestamp,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -84,25 +82,28 @@ struct StoredPartition {
 
 /// The open file.
 #[derive(Debug)]
-pub(in crate::store) struct Data {
+pub(crate) struct Data {
     database: Database,
     alarm: Arc<Alarm>,
     number: FileNumber,
+    schema: &'static Schema,
 }
 
 impl Data {
     /// Uses an open database. In a new one it creates the tables and stores `new_store_id`. Readers raise
     /// `alarm` if the file fails.
-    pub(in crate::store) fn new(
+    pub(crate) fn new(
         database: Database,
         new_store_id: Uuid,
         alarm: Arc<Alarm>,
+        schema: &'static Schema,
     ) -> Result<Self, StoreError> {
         let number = alarm.next_file();
         let data = Self {
             database,
             alarm,
             number,
+            schema,
         };
         let transaction = data.begin()?;
         for table in transaction.list_tables().map_err(StoreError::storage)? {
@@ -142,7 +143,7 @@ impl Data {
             };
             put_meta(&transaction, IDENTITY, &identity)?;
             put_meta(&transaction, MARK, &mark)?;
-            put_meta(&transaction, SEARCH, &index_version())?;
+            put_meta(&transaction, SEARCH, &schema.index_version())?;
             transaction.commit().map_err(StoreError::storage)?;
         } else {
             transaction.abort().map_err(StoreError::storage)?;
@@ -151,13 +152,13 @@ impl Data {
     }
 
     /// Returns the store id.
-    pub(in crate::store) fn store_id(&self) -> Result<Uuid, StoreError> {
+    pub(crate) fn store_id(&self) -> Result<Uuid, StoreError> {
         let identity: StoredIdentity = self.meta(IDENTITY)?;
         Ok(Uuid::from_bytes(identity.store_id))
     }
 
     /// Adds one to the number of starts, durably, and returns it.
-    pub(in crate::store) fn count_boot(&self) -> Result<u64, StoreError> {
+    pub(crate) fn count_boot(&self) -> Result<u64, StoreError> {
         let mut identity: StoredIdentity = self.meta(IDENTITY)?;
         identity.boots += 1;
         let transaction = self.begin()?;
@@ -169,7 +170,7 @@ impl Data {
     /// Writes the mark again, durably. If the last commit failed, reads may show a mark that the disk does
     /// not have, and the write-ahead log must not be trimmed up to it. The rows are safe: with quick repair,
     /// a commit syncs them before the page that refers to them.
-    pub(in crate::store) fn settle(&self) -> Result<(), StoreError> {
+    pub(crate) fn settle(&self) -> Result<(), StoreError> {
         let mark: Mark = self.meta(MARK)?;
         let transaction = self.begin()?;
         put_meta(&transaction, MARK, &mark)?;
@@ -177,17 +178,17 @@ impl Data {
     }
 
     /// Returns true if the search index exists in the format of this version.
-    pub(in crate::store) fn has_current_search(&self) -> Result<bool, StoreError> {
+    pub(crate) fn has_current_search(&self) -> Result<bool, StoreError> {
         let transaction = self.database.begin_read().map_err(StoreError::storage)?;
         let meta = transaction.open_table(META).map_err(StoreError::storage)?;
         let row = meta.get(SEARCH).map_err(StoreError::storage)?;
         let found: Option<Vec<u8>> = row.map(|row| decode(META_NAME, row.value())).transpose()?;
-        Ok(found == Some(index_version()))
+        Ok(found == Some(self.schema.index_version()))
     }
 
     /// Builds the search index from the entities, unless a current one exists. It uses many transactions to
     /// limit the memory. After an interruption, the next start builds the index from the beginning.
-    pub(in crate::store) fn make_search(&self) -> Result<(), StoreError> {
+    pub(crate) fn make_search(&self) -> Result<(), StoreError> {
         if self.has_current_search()? {
             return Ok(());
         }
@@ -214,11 +215,11 @@ impl Data {
             let Ok(id) = layout::parse_entity_key(row.key) else {
                 continue;
             };
-            if !is_indexed(&id) {
+            if !self.schema.is_indexed(&id) {
                 continue;
             }
             if let Ok(stored) = layout::decode_entity(&row.value()?) {
-                batch.extend(index_rows(&id, &stored.entity));
+                batch.extend(self.schema.index_rows(&id, &stored.entity));
                 entities_read += 1;
             }
             if batch.len() >= SEARCH_BATCH_ROWS {
@@ -238,13 +239,13 @@ impl Data {
             rows.iter().try_for_each(|key| put(key, Some(&value)))
         })?;
         if is_complete {
-            put_meta(&transaction, SEARCH, &index_version())?;
+            put_meta(&transaction, SEARCH, &self.schema.index_version())?;
         }
         transaction.commit().map_err(StoreError::storage)
     }
 
     /// Reads the mark and the state at the mark.
-    pub(in crate::store) fn load(&self) -> Result<(Mark, State), StoreError> {
+    pub(crate) fn load(&self) -> Result<(Mark, State), StoreError> {
         let mark: Mark = self.meta(MARK)?;
         let transaction = self.database.begin_read().map_err(StoreError::storage)?;
         let mut partitions: Vec<PartitionState> = PartitionId::all()
@@ -311,7 +312,7 @@ impl Data {
 
     /// Writes `rows`, the difference between the states `before` and `after`, and `mark`, in one durable
     /// transaction.
-    pub(in crate::store) fn apply(
+    pub(crate) fn apply(
         &self,
         rows: &Generation,
         before: &State,
@@ -328,7 +329,7 @@ impl Data {
     }
 
     /// Returns a view of the current rows. Only the code that publishes snapshots may call it.
-    pub(in crate::store) fn view(&self) -> Result<Arc<DataView>, StoreError> {
+    pub(crate) fn view(&self) -> Result<Arc<DataView>, StoreError> {
         let transaction = self.database.begin_read().map_err(StoreError::storage)?;
         let open_table = |table| transaction.open_table(table).map_err(StoreError::storage);
         let tables = Table::ALL
@@ -344,7 +345,7 @@ impl Data {
     }
 
     /// Compacts the file. Nobody may read it at the same time.
-    pub(in crate::store) fn compact(&mut self) -> Result<(), StoreError> {
+    pub(crate) fn compact(&mut self) -> Result<(), StoreError> {
         self.database
             .compact()
             .map(drop)
@@ -352,7 +353,7 @@ impl Data {
     }
 
     /// Returns the free share of the file in percent.
-    pub(in crate::store) fn free_percent(&self, path: &Path) -> Result<u64, StoreError> {
+    pub(crate) fn free_percent(&self, path: &Path) -> Result<u64, StoreError> {
         let transaction = self.begin()?;
         let stats = transaction.stats().map_err(StoreError::storage)?;
         transaction.abort().map_err(StoreError::storage)?;
@@ -363,7 +364,7 @@ impl Data {
 
     /// Returns true if the file can still be written to. After an error, redb refuses writes until the file
     /// is reopened.
-    pub(in crate::store) fn is_good(&self) -> bool {
+    pub(crate) fn is_good(&self) -> bool {
         self.begin()
             .and_then(|transaction| transaction.abort().map_err(StoreError::storage))
             .is_ok()

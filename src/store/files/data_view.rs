@@ -13,7 +13,7 @@ use super::{
     long_values,
     packs::{self, Opened, Value},
 };
-use crate::store::{
+use crate::{
     StoreError, Table,
     rows::Order,
     upkeep::alarm::{Alarm, FileNumber},
@@ -22,7 +22,7 @@ use crate::store::{
 type OpenTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 /// The rows of `data.redb` at one mark: the open tables of one read transaction.
-pub(in crate::store) struct DataView {
+pub(crate) struct DataView {
     /// In the order of [`Table::ALL`].
     pub(super) tables: Vec<OpenTable>,
     pub(super) long_values: OpenTable,
@@ -44,11 +44,7 @@ impl DataView {
         &self.tables[table.index()]
     }
 
-    pub(in crate::store) fn get(
-        &self,
-        table: Table,
-        key: &[u8],
-    ) -> Result<Option<Bytes>, StoreError> {
+    pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         if table == Table::Entities && !self.may_have_entity(key)? {
             return Ok(None);
         }
@@ -102,7 +98,7 @@ impl DataView {
         read.map(Cow::Owned).map_err(|error| self.failed(error))
     }
 
-    pub(in crate::store) fn range(
+    pub(crate) fn range(
         &self,
         table: Table,
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
@@ -140,7 +136,7 @@ impl DataView {
 }
 
 /// Rows of `data.redb` in ascending or descending order.
-pub(in crate::store) struct StoredRange<'a> {
+pub(crate) struct StoredRange<'a> {
     packs: redb::Range<'a, &'static [u8], &'static [u8]>,
     table: Table,
     order: Order,
@@ -154,7 +150,7 @@ pub(in crate::store) struct StoredRange<'a> {
 }
 
 impl StoredRange<'_> {
-    pub(in crate::store) fn next(&mut self) -> Result<Option<StoredRow<'_>>, StoreError> {
+    pub(crate) fn next(&mut self) -> Result<Option<StoredRow<'_>>, StoreError> {
         while self.left.is_empty() {
             let pack = self.order.next_of(&mut self.packs).transpose();
             let Some((first, pack)) = pack.map_err(|error| self.view.failed(error))? else {
@@ -179,8 +175,8 @@ impl StoredRange<'_> {
 }
 
 /// One row of `data.redb`.
-pub(in crate::store) struct StoredRow<'a> {
-    pub(in crate::store) key: &'a [u8],
+pub(crate) struct StoredRow<'a> {
+    pub(crate) key: &'a [u8],
     value: &'a Value,
     pack: &'a [u8],
     table: Table,
@@ -189,11 +185,11 @@ pub(in crate::store) struct StoredRow<'a> {
 
 impl<'a> StoredRow<'a> {
     /// Returns true if the value is long, and therefore not read yet.
-    pub(in crate::store) const fn is_long(&self) -> bool {
+    pub(crate) const fn is_long(&self) -> bool {
         self.value.is_long()
     }
 
-    pub(in crate::store) fn value(&self) -> Result<Cow<'a, [u8]>, StoreError> {
+    pub(crate) fn value(&self) -> Result<Cow<'a, [u8]>, StoreError> {
         self.view.value(self.table, self.key, self.value, self.pack)
     }
 }

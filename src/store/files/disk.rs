@@ -11,7 +11,7 @@ use redb::{Database, DatabaseError, StorageBackend, backends::FileBackend};
 use super::{reserve, write_back::WriteBack};
 
 /// Opens the files of a store.
-pub(in crate::store) trait Disk: Send + Sync + 'static {
+pub(crate) trait Disk: Send + Sync + 'static {
     /// Opens or creates the write-ahead log at `path`. Returns [`ErrorKind::WouldBlock`] if it is open
     /// already.
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, std::io::Error>;
@@ -36,7 +36,7 @@ const PROBE: &str = "room.probe";
 
 /// The file system.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::store) struct FileSystem;
+pub(crate) struct FileSystem;
 
 impl Disk for FileSystem {
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, std::io::Error> {
@@ -87,7 +87,7 @@ fn probe(path: &Path, longest: u64) -> Result<(), std::io::Error> {
 
 /// Empties a file whose creation was interrupted by a crash. redb writes the magic number last, and does not
 /// open a file without one, although such a file cannot hold data.
-pub(in crate::store) fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
+pub(crate) fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
     let mut file = match OpenOptions::new().read(true).write(true).open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -117,7 +117,7 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), std::io::Error> {
 }
 
 /// Syncs the entries of the directory, so that a power failure does not lose a new file.
-pub(in crate::store) fn sync_directory(path: &Path) -> Result<(), std::io::Error> {
+pub(crate) fn sync_directory(path: &Path) -> Result<(), std::io::Error> {
     if cfg!(unix) {
         File::open(path)?.sync_all()?;
     }

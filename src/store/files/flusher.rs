@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::data::Data;
-use crate::store::{
+use crate::{
     State, StoreError,
     error::Fault,
     upkeep::alarm::Alarm,
@@ -20,23 +20,23 @@ use crate::store::{
 
 /// The running thread. If this handle is dropped, the thread flushes everything and then ends.
 #[derive(Debug)]
-pub(in crate::store) struct Flusher {
+pub(crate) struct Flusher {
     publication: Arc<Publication>,
     thread: Option<JoinHandle<Ended>>,
 }
 
 /// The result of a flusher that has ended.
 #[derive(Debug)]
-pub(in crate::store) struct Ended {
-    pub(in crate::store) data: Data,
+pub(crate) struct Ended {
+    pub(crate) data: Data,
     /// True if the file failed and must be reopened.
-    pub(in crate::store) failed: bool,
+    pub(crate) failed: bool,
 }
 
 impl Flusher {
     /// Starts the thread over `data`, which is in the state `state`. If the file fails, the thread raises
     /// `alarm`.
-    pub(in crate::store) fn start(
+    pub(crate) fn start(
         publication: Arc<Publication>,
         data: Data,
         state: State,
@@ -62,7 +62,7 @@ impl Flusher {
 
     /// Ends the thread, after it has flushed everything if `drain` is true. Returns `None` if the thread has
     /// panicked.
-    pub(in crate::store) fn end(mut self, drain: bool) -> Option<Ended> {
+    pub(crate) fn end(mut self, drain: bool) -> Option<Ended> {
         self.publication.end_flusher(drain);
         self.thread.take()?.join().ok()
     }

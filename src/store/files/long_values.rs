@@ -6,7 +6,7 @@
 use redb::{ReadableTable, StorageError, TableDefinition};
 
 use super::packs::MAX_PACK_BYTES;
-use crate::store::{MAX_MERGED_BYTES, Table};
+use crate::{MAX_MERGED_BYTES, Table};
 
 type Key = &'static [u8];
 

@@ -21,10 +21,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use grapevine_model::PARTITIONS;
 
 use super::shard::Shard;
-use crate::model::PARTITIONS;
-use crate::store::{RowChange, StoreError, Table, options::BatchLimits, rows::Order};
+use crate::{RowChange, StoreError, Table, options::BatchLimits, rows::Order};
 
 /// The memory that a row takes besides its key and its value.
 const ENTRY_BYTES: usize = 64;
@@ -36,7 +36,7 @@ const NOT_POISONED: &str = "no thread panics while it holds the lock";
 
 /// The result of a look-up in a generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::store) enum Lookup {
+pub(crate) enum Lookup {
     /// The generation does not have the row. The layer below may have it.
     Absent,
     /// The row was deleted.
@@ -46,11 +46,11 @@ pub(in crate::store) enum Lookup {
 }
 
 /// A row of a scan; `None` if it was deleted.
-pub(in crate::store) type ScannedRow = (Bytes, Option<Bytes>);
+pub(crate) type ScannedRow = (Bytes, Option<Bytes>);
 
 /// Versioned rows by table and key.
 #[derive(Debug)]
-pub(in crate::store) struct Generation {
+pub(crate) struct Generation {
     tables: [Vec<RwLock<Shard>>; Table::ALL.len()],
     versions: AtomicUsize,
     bytes: AtomicUsize,
@@ -69,7 +69,7 @@ impl Default for Generation {
 
 impl Generation {
     /// Looks up a row as a reader up to `group` sees it.
-    pub(in crate::store) fn get(&self, table: Table, key: &[u8], group: u64) -> Lookup {
+    pub(crate) fn get(&self, table: Table, key: &[u8], group: u64) -> Lookup {
         let shard = self.shard(table, shard_of(key));
         let rows = shard.read().expect(NOT_POISONED);
         match rows
@@ -84,7 +84,7 @@ impl Generation {
 
     /// Returns the rows between the bounds in `order`, including deleted ones, as a reader up to `group` sees
     /// them. Rows are read only when the iterator needs them.
-    pub(in crate::store) fn range(
+    pub(crate) fn range(
         &self,
         table: Table,
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
@@ -105,7 +105,7 @@ impl Generation {
     }
 
     /// Adds the rows of `group`, which must be newer than all groups before.
-    pub(in crate::store) fn put(&self, rows: Vec<RowChange>, group: u64) {
+    pub(crate) fn put(&self, rows: Vec<RowChange>, group: u64) {
         let (mut versions, mut bytes) = (0, 0);
         for ((table, key), value) in rows {
             versions += 1;
@@ -119,7 +119,7 @@ impl Generation {
 
     /// Calls `take` with the newest version of every row of a table, in order. Only for a generation that
     /// gets no more groups.
-    pub(in crate::store) fn newest(
+    pub(crate) fn newest(
         &self,
         table: Table,
         mut take: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), StoreError>,
@@ -134,23 +134,23 @@ impl Generation {
     }
 
     /// Returns the number of row versions.
-    pub(in crate::store) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.versions.load(Ordering::Relaxed)
     }
 
     /// Returns true if the generation is large enough to be written to `data.redb`.
-    pub(in crate::store) fn is_full(&self, limits: &BatchLimits) -> bool {
+    pub(crate) fn is_full(&self, limits: &BatchLimits) -> bool {
         self.percent(limits) >= 100
     }
 
     /// Returns how full the generation is.
-    pub(in crate::store) fn percent(&self, limits: &BatchLimits) -> usize {
+    pub(crate) fn percent(&self, limits: &BatchLimits) -> usize {
         let of = |used: usize, limit: usize| used.saturating_mul(100) / limit;
         of(self.len(), limits.rows).max(of(self.bytes(), limits.bytes))
     }
 
     /// Returns the memory that the rows take, in bytes.
-    pub(in crate::store) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
@@ -177,7 +177,7 @@ fn shard_of(key: &[u8]) -> usize {
 
 /// An ordered scan of a generation that copies its rows page by page.
 #[derive(Debug)]
-pub(in crate::store) struct RangeScan<'a> {
+pub(crate) struct RangeScan<'a> {
     generation: &'a Generation,
     table: Table,
     group: u64,

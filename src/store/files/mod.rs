@@ -1,15 +1,15 @@
 //! The files of a store, and the memtable above them.
 
-pub(in crate::store) mod blocks;
-pub(in crate::store) mod data;
-pub(in crate::store) mod data_view;
-pub(in crate::store) mod disk;
-pub(in crate::store) mod flusher;
+pub(crate) mod blocks;
+pub(crate) mod data;
+pub(crate) mod data_view;
+pub(crate) mod disk;
+pub(crate) mod flusher;
 mod long_values;
-pub(in crate::store) mod memtable;
+pub(crate) mod memtable;
 mod packs;
-pub(in crate::store) mod recovery;
-pub(in crate::store) mod reserve;
+pub(crate) mod recovery;
+pub(crate) mod reserve;
 mod shard;
-pub(in crate::store) mod wal;
+pub(crate) mod wal;
 mod write_back;

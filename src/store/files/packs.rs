@@ -15,7 +15,7 @@ use std::{
 use redb::{AccessGuard, ReadableTable, StorageError};
 
 use super::long_values::{LongValues, MAX_SHORT_BYTES};
-use crate::store::rows::between;
+use crate::rows::between;
 
 /// The greatest length of a pack and its key, unless a single row is longer. It fills a page of redb, which
 /// needs 12 bytes for itself.

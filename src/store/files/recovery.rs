@@ -14,13 +14,13 @@ use super::{
     memtable::Generation,
     wal::Wal,
 };
-use crate::store::{
+use crate::{
     Snapshot, State, StoreError, StoreOptions, WriteBatch, upkeep::alarm::Alarm,
     writing::publication::Held,
 };
 
-pub(in crate::store) const WAL: &str = "wal.log";
-pub(in crate::store) const DATA: &str = "data.redb";
+pub(crate) const WAL: &str = "wal.log";
+pub(crate) const DATA: &str = "data.redb";
 
 /// The names of the store's files. The write-ahead log comes last, because a store does not open without it.
 pub const STORE_FILES: [&str; 2] = [DATA, WAL];
@@ -40,29 +40,29 @@ const FULLEST_PERCENT: usize = 200;
 const COMPACT_ABOVE_FREE_PERCENT: u64 = 50;
 
 /// Opens the files of one store, as often as needed.
-pub(in crate::store) struct Opener {
-    pub(in crate::store) options: StoreOptions,
-    pub(in crate::store) disk: Box<dyn Disk>,
-    pub(in crate::store) alarm: Arc<Alarm>,
+pub(crate) struct Opener {
+    pub(crate) options: StoreOptions,
+    pub(crate) disk: Box<dyn Disk>,
+    pub(crate) alarm: Arc<Alarm>,
 }
 
 /// Both files, open and checked to belong together.
-pub(in crate::store) struct Files {
-    pub(in crate::store) wal: Wal,
-    pub(in crate::store) data: Data,
+pub(crate) struct Files {
+    pub(crate) wal: Wal,
+    pub(crate) data: Data,
 }
 
 /// The data of the store, as read from the files.
-pub(in crate::store) struct Recovered {
-    pub(in crate::store) held: Held,
+pub(crate) struct Recovered {
+    pub(crate) held: Held,
     /// The state of `data.redb` alone.
-    pub(in crate::store) base: State,
+    pub(crate) base: State,
 }
 
 impl Opener {
     /// Opens both files, or creates them. The write-ahead log comes first: its lock decides between two
     /// processes.
-    pub(in crate::store) fn open(&self) -> Result<Files, StoreError> {
+    pub(crate) fn open(&self) -> Result<Files, StoreError> {
         let directory = &self.options.directory;
         make_directory(directory).map_err(|source| self.directory_error(source))?;
         let is_there = |name| {
@@ -107,7 +107,7 @@ impl Opener {
     }
 
     /// Opens both files, and returns an error if one does not exist.
-    pub(in crate::store) fn open_existing(&self) -> Result<Files, StoreError> {
+    pub(crate) fn open_existing(&self) -> Result<Files, StoreError> {
         let directory = &self.options.directory;
         let is_there = |name| {
             let there = directory.join(name).try_exists();
@@ -131,10 +131,7 @@ impl Opener {
 
     /// Reopens the write-ahead log, and `data.redb` too if `data` is `None`. On an error it returns `data`, so that
     /// reads can go on.
-    pub(in crate::store) fn reopen(
-        &self,
-        data: Option<Data>,
-    ) -> Result<Files, (StoreError, Option<Data>)> {
+    pub(crate) fn reopen(&self, data: Option<Data>) -> Result<Files, (StoreError, Option<Data>)> {
         let Some(data) = data else {
             let opened = self.open().and_then(|files| {
                 files.data.settle()?;
@@ -153,7 +150,7 @@ impl Opener {
     }
 
     /// Opens only `data.redb`, so that reads can go on.
-    pub(in crate::store) fn open_for_reads(&self, store_id: Uuid) -> Result<Data, StoreError> {
+    pub(crate) fn open_for_reads(&self, store_id: Uuid) -> Result<Data, StoreError> {
         let data = self.open_data(Uuid::nil())?;
         let found = data.store_id()?;
         if found != store_id {
@@ -167,12 +164,12 @@ impl Opener {
 
     /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in `data.redb`
     /// yet. If nothing is left, it gives the reserve free for deletions.
-    pub(in crate::store) fn has_space(&self, pending: u64) -> bool {
+    pub(crate) fn has_space(&self, pending: u64) -> bool {
         self.disk.has_space(&self.options.directory, pending)
     }
 
     /// Checks that the files can grow again after the storage was full.
-    pub(in crate::store) fn check_space(&self) -> Result<(), StoreError> {
+    pub(crate) fn check_space(&self) -> Result<(), StoreError> {
         let directory = &self.options.directory;
         let length = |name| fs::metadata(directory.join(name)).map_or(0, |file| file.len());
         let longest = length(WAL).max(length(DATA));
@@ -183,7 +180,7 @@ impl Opener {
 
     /// Reads all data. The memtable gets what is only in the write-ahead log. It has space for all of it after a crash, so the
     /// start need not write to `data.redb`, which could take seconds.
-    pub(in crate::store) fn recover(&self, files: &mut Files) -> Result<Recovered, StoreError> {
+    pub(crate) fn recover(&self, files: &mut Files) -> Result<Recovered, StoreError> {
         let mut limits = self.options.batch();
         if !self.has_space(0) {
             limits.rows = limits.rows.min(ROWS_ON_A_FULL_DISK);
@@ -208,8 +205,9 @@ impl Opener {
                 data: view.clone(),
                 state: State::default(),
             };
-            let mut write_batch = WriteBatch::new(&snapshot, core::mem::take(&mut state))
-                .remembering(self.options.history);
+            let mut write_batch =
+                WriteBatch::new(&snapshot, core::mem::take(&mut state), self.options.schema)
+                    .remembering(self.options.history);
             write_batch.replay(group)?;
             let (_, changes) = write_batch.finish(number);
             active.put(changes.rows, number);
@@ -243,7 +241,7 @@ impl Opener {
     }
 
     /// Compacts `data.redb` if the options ask for it and more than half of the file is free.
-    pub(in crate::store) fn compact_if_asked(&self, files: &mut Files) -> Result<(), StoreError> {
+    pub(crate) fn compact_if_asked(&self, files: &mut Files) -> Result<(), StoreError> {
         if !self.options.compact_at_start {
             return Ok(());
         }
@@ -273,7 +271,12 @@ impl Opener {
             DatabaseError::DatabaseAlreadyOpen => self.in_use(),
             other => StoreError::storage(other),
         })?;
-        Data::new(database, new_store_id, self.alarm.clone())
+        Data::new(
+            database,
+            new_store_id,
+            self.alarm.clone(),
+            self.options.schema,
+        )
     }
 
     fn in_use(&self) -> StoreError {

@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashTable;
 
-use crate::store::rows::between;
+use crate::rows::between;
 
 /// A longer value is shared, and not copied into the buffer.
 const MAX_COPIED_BYTES: usize = 1_024;

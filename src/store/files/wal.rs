@@ -17,12 +17,13 @@
 
 use std::{ops::Range, path::Path};
 
+use grapevine_model::short_hash;
+use grapevine_util::codec;
 use redb::StorageBackend;
 use uuid::Uuid;
 
 use super::data::Mark;
-use crate::store::{Group, StoreError};
-use crate::{codec, model::short_hash};
+use crate::{Group, StoreError};
 
 const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
@@ -60,7 +61,7 @@ struct Record {
 
 /// The open file.
 #[derive(Debug)]
-pub(in crate::store) struct Wal {
+pub(crate) struct Wal {
     file: Box<dyn StorageBackend>,
     store_id: Uuid,
     marker: Marker,
@@ -80,7 +81,7 @@ pub(in crate::store) struct Wal {
 impl Wal {
     /// Uses the open file of the store in `directory`. If its creation is not finished, it becomes the file of
     /// the store `new_store_id`, if there is one.
-    pub(in crate::store) fn new(
+    pub(crate) fn new(
         file: Box<dyn StorageBackend>,
         new_store_id: Option<Uuid>,
         directory: &Path,
@@ -124,25 +125,25 @@ impl Wal {
     }
 
     /// Returns the store id.
-    pub(in crate::store) const fn store_id(&self) -> Uuid {
+    pub(crate) const fn store_id(&self) -> Uuid {
         self.store_id
     }
 
     /// Returns true if no group was ever written.
-    pub(in crate::store) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.segments.is_empty()
     }
 
     /// Returns the numbers and places of all records, in order, before they are replayed.
     #[cfg(test)]
-    pub(in crate::store) fn found(&self) -> Vec<(u64, usize)> {
+    pub(crate) fn found(&self) -> Vec<(u64, usize)> {
         let place_in_file = |(number, place): &(u64, usize)| (*number, HEADER_BYTES + place);
         self.found.iter().map(place_in_file).collect()
     }
 
     /// Appends a group, durably, and returns the chain after it. `before` is the chain of the group before, and
     /// `applied` the last group in `data.redb`.
-    pub(in crate::store) fn append(
+    pub(crate) fn append(
         &mut self,
         group: &Group,
         before: u128,
@@ -166,7 +167,7 @@ impl Wal {
 
     /// Calls `take` for every group after `mark`, in order, with the chain after it. Returns an error if a
     /// group is missing or damaged, and if one does not follow from `mark`. The next record goes after them.
-    pub(in crate::store) fn replay(
+    pub(crate) fn replay(
         &mut self,
         mark: &Mark,
         mut take: impl FnMut(Group, u128) -> Result<(), StoreError>,
@@ -199,7 +200,7 @@ impl Wal {
     /// Writes the header and the last record again, durably. After a failed sync, some kernels show bytes that
     /// the disk does not have, and never write them. All earlier records are durable, because each was synced
     /// before the next one was written.
-    pub(in crate::store) fn settle(&self) -> Result<(), StoreError> {
+    pub(crate) fn settle(&self) -> Result<(), StoreError> {
         let header = encode_header(self.store_id, &self.marker);
         self.file.write(0, &header).map_err(StoreError::storage)?;
         let mut last = vec![0; self.last.len()];
@@ -210,7 +211,7 @@ impl Wal {
 
     /// Gives the space of all segments but one back to the file system, unless the file has a group after
     /// `mark`.
-    pub(in crate::store) fn compact(&mut self, mark: &Mark) -> Result<(), StoreError> {
+    pub(crate) fn compact(&mut self, mark: &Mark) -> Result<(), StoreError> {
         for (number, place) in self.found.iter().rev() {
             if *number <= mark.number {
                 break;
@@ -378,7 +379,7 @@ fn places(found: &[(u64, usize)], number: u64) -> impl Iterator<Item = usize> {
 
 /// Writes the record of `group` into `record`, and returns its chain. `before` is the chain of the record
 /// before.
-pub(in crate::store) fn encode_record(
+pub(crate) fn encode_record(
     record: &mut Vec<u8>,
     marker: &Marker,
     group: &Group,

@@ -9,12 +9,10 @@
 use std::ops::AddAssign;
 
 use grapevine_crdt::{CausalContext, Cell, FieldCell, Value, VersionVector};
+use grapevine_model::{EntityId, Frontier, PartitionId, PartitionState};
 
 use super::{WriteBatch, merge::raise_frontier, replace::Old};
-use crate::{
-    model::{EntityId, Frontier, PartitionId, PartitionState},
-    store::{Rows, StoreError},
-};
+use crate::{Rows, StoreError};
 
 /// The number of garbage-collected cells of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,7 +71,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                 Err(StoreError::Row { .. }) => continue,
                 Err(error) => return Err(error),
             };
-            let old = Old::of(id, &stored);
+            let old = Old::of(id, &stored, self.schema);
             let mut entity = stored.entity;
             if !old.dots.iter().all(|dot| state.vector.covers(*dot)) {
                 continue;

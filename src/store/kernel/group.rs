@@ -1,12 +1,10 @@
 //! The input and the output of a group commit.
 
 use grapevine_crdt::{Dot, Entity, Timestamp, VersionVector};
+use grapevine_model::{Collection, Frontier, Op};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    model::{Collection, Frontier, Op},
-    store::{RowChange, State, Table, layout},
-};
+use crate::{RowChange, State, Table, layout};
 
 /// The content of one row in the write-ahead log: everything that a group commit applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,13 +10,11 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use grapevine_crdt::Timestamp;
+use grapevine_model::{EntityId, PartitionId};
 use serde::de::DeserializeOwned;
 
 use super::WriteBatch;
-use crate::{
-    model::{EntityId, PartitionId},
-    store::{Rows, StoreError, Table, layout},
-};
+use crate::{Rows, StoreError, Table, layout};
 
 /// The greatest number of expired versions that each new version deletes.
 const SWEPT_AT_ONCE: usize = 2;

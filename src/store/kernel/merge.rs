@@ -3,14 +3,12 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::{Dot, Entity, Fence, Field, FieldCell, ReplicaId, Seq, VersionVector};
+use grapevine_model::{Claim, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState};
 
 use super::{WriteBatch, replace::Old};
 use crate::{
-    model::{Claim, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState},
-    store::{
-        Rows, StoreError, Table,
-        layout::{self, StoredEntity},
-    },
+    Rows, StoreError, Table,
+    layout::{self, StoredEntity},
 };
 
 /// The greatest size of an entity's row that a local write may create, in bytes. An entity is never split,
@@ -23,7 +21,7 @@ pub const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
 pub const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;
 
 /// The reason for a refusal while the disk is nearly full.
-pub(in crate::store) const ONLY_DELETIONS: &str =
+pub(crate) const ONLY_DELETIONS: &str =
     "only deletions are accepted until the disk of the node has space again";
 
 /// The origin of the cells, which determines the checks on them.
@@ -103,10 +101,10 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         if cells.peek().is_none() {
             return Ok(false);
         }
-        let old = Old::of(id, &stored);
+        let old = Old::of(id, &stored, self.schema);
         let mut entity = stored.entity;
         let before_bytes = value_bytes(&entity);
-        let history = id.collection().rules().history;
+        let history = self.schema.hooks(id.collection()).history;
         let before = history
             .filter(|_| self.history.versions > 0)
             .map(|replaced| (replaced, entity.clone()));

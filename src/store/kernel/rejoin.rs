@@ -17,12 +17,12 @@ use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMap, MergeRule, Rank,
     ReplicaId, Seq, Timestamp, VersionVector,
 };
+use grapevine_model::{
+    CellName, EntityCells, EntityId, Frontier, PartitionId, PartitionState, Rejoin,
+};
 
 use super::{WriteBatch, merge::raise_frontier, replace::Old};
-use crate::{
-    model::{CellName, EntityCells, EntityId, Frontier, PartitionId, PartitionState, Rejoin},
-    store::{Rows, StoreError},
-};
+use crate::{Rows, StoreError};
 
 /// Issues dots and times, each once.
 #[derive(Debug)]
@@ -236,7 +236,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                 Err(StoreError::Row { .. }) => continue,
                 Err(error) => return Err(error),
             };
-            let old = Old::of(&id, &stored);
+            let old = Old::of(&id, &stored, self.schema);
             let mut entity = stored.entity.clone();
             if let Some(bounds) = issue.outside {
                 replace_wrong_times(&mut entity, &mut names, bounds)?;

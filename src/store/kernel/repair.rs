@@ -9,17 +9,12 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity, FieldCell};
+use grapevine_model::{Deleted, EntityCells, EntityId, PartitionId, PartitionState};
 
 use super::{WriteBatch, replace::Old};
 use crate::{
-    model::{
-        Deleted, EntityCells, EntityId, PartitionId, PartitionState, index_rows, indexed_entity,
-        is_indexed,
-    },
-    store::{
-        Rows, StoreError, Table,
-        layout::{self, StoredEntity},
-    },
+    Rows, StoreError, Table,
+    layout::{self, StoredEntity},
 };
 
 /// The stored row of an entity.
@@ -116,7 +111,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                 && old.dots == entity.dots()
                 && old.deleted == Deleted::of(id, &entity)
                 && old.has_conflicts == entity.has_conflicts()
-                && old.found_by == index_rows(id, &entity);
+                && old.found_by == self.schema.index_rows(id, &entity);
             if !right {
                 self.replace(partition, state, id, &old, &entity)?;
                 changed = true;
@@ -151,7 +146,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         let mut found_by = BTreeMap::new();
         for id in ids {
             logged.insert(layout::log_value(id), BTreeSet::new());
-            if is_indexed(id) {
+            if self.schema.is_indexed(id) {
                 found_by.insert(id.clone(), BTreeSet::new());
             }
         }
@@ -164,7 +159,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         })?;
         if !found_by.is_empty() {
             self.scan(Table::Search, &[], false, &[], &mut |key, _| {
-                if let Some(id) = indexed_entity(key)
+                if let Some(id) = self.schema.indexed_entity(key)
                     && let Some(rows) = found_by.get_mut(&id)
                 {
                     rows.insert(Bytes::copy_from_slice(key));

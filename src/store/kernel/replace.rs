@@ -5,14 +5,12 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity};
+use grapevine_model::{Deleted, EntityId, PartitionId, PartitionState, Schema};
 
 use super::WriteBatch;
 use crate::{
-    model::{Deleted, EntityId, PartitionId, PartitionState, index_rows},
-    store::{
-        Rows, StoreError, Table,
-        layout::{self, StoredEntity},
-    },
+    Rows, StoreError, Table,
+    layout::{self, StoredEntity},
 };
 
 /// The stored rows about an entity before it changes.
@@ -30,13 +28,13 @@ pub(super) struct Old {
 
 impl Old {
     /// Computes the rows that belong to a sound entity.
-    pub(super) fn of(id: &EntityId, stored: &StoredEntity) -> Self {
+    pub(super) fn of(id: &EntityId, stored: &StoredEntity, schema: &Schema) -> Self {
         Self {
             hash: stored.hash,
             dots: stored.entity.dots(),
             deleted: Deleted::of(id, &stored.entity),
             has_conflicts: stored.entity.has_conflicts(),
-            found_by: index_rows(id, &stored.entity),
+            found_by: schema.index_rows(id, &stored.entity),
         }
     }
 }
@@ -74,7 +72,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         if conflicts != old.has_conflicts {
             self.put(Table::Conflicts, key.clone(), index_value(conflicts));
         }
-        let found_by = index_rows(id, entity);
+        let found_by = self.schema.index_rows(id, entity);
         for row in old.found_by.difference(&found_by) {
             self.put(Table::Search, row.clone(), None);
         }

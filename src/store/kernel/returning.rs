@@ -17,7 +17,7 @@ use grapevine_crdt::{
 };
 
 use super::rejoin::{Names, Sides, Times, reissue};
-use crate::store::StoreError;
+use crate::StoreError;
 
 impl Sides<'_> {
     /// Like [`Sides::merge_entity`], for an evicted member. `deletions` are the peer's tombstones of

@@ -5,7 +5,7 @@ use std::ops::{Bound, ControlFlow};
 use bytes::Bytes;
 
 use super::WriteBatch;
-use crate::store::{Rows, StoreError, Table, Visit};
+use crate::{Rows, StoreError, Table, Visit};
 
 impl<R: Rows + ?Sized> Rows for WriteBatch<'_, R> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
@@ -60,10 +60,11 @@ impl<R: Rows + ?Sized> Rows for WriteBatch<'_, R> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use grapevine_contacts::SCHEMA;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::store::{MemoryRows, State};
+    use crate::{MemoryRows, State};
 
     /// Values of a few keys; `None` deletes the row.
     fn changes() -> impl Strategy<Value = BTreeMap<u8, Option<u8>>> {
@@ -100,7 +101,7 @@ mod tests {
             };
             let mut rows = MemoryRows::default();
             rows.apply(encode(stored));
-            let mut write_batch = WriteBatch::new(&rows, State::default());
+            let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
             for ((table, key), row) in encode(changed.clone()) {
                 write_batch.put(table, key, row);
             }

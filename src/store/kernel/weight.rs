@@ -1,8 +1,7 @@
 //! Estimates the size of an operation in the write-ahead log.
 
 use grapevine_crdt::{FieldCell, Value};
-
-use crate::model::{Claim, EntityCells, Op};
+use grapevine_model::{Claim, EntityCells, Op};
 
 const CELL_BYTES: usize = 64;
 const DOT_BYTES: usize = 24;

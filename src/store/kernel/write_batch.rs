@@ -9,21 +9,22 @@ use bytes::Bytes;
 use grapevine_crdt::{
     CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, ReplicaId, Seq, Timestamp, Value,
 };
+use grapevine_model::{
+    Claim, EntityCells, EntityId, Issue, Op, Outcome, PartitionId, PartitionState, Schema,
+};
 
 use super::{
     Changes, Collected, Edit, Group, HistoryLimits,
     merge::{Source, raise_frontier, without_known_entries},
     weight::op_bytes,
 };
-use crate::{
-    model::{Claim, EntityCells, EntityId, Issue, Op, Outcome, PartitionId, PartitionState},
-    store::{Rows, State, StoreError, Table, layout::StoredEntity},
-};
+use crate::{Rows, State, StoreError, Table, layout::StoredEntity};
 
 /// The stored rows and state, with the operations of one group on top.
 #[derive(Debug)]
 pub struct WriteBatch<'a, R: Rows + ?Sized> {
     pub(super) rows: &'a R,
+    pub(super) schema: &'static Schema,
     pub(super) dirty: [BTreeMap<Bytes, Option<Bytes>>; Table::ALL.len()],
     /// The changes of the current operation, or of all operations of the current unit, in a form that can be undone. An
     /// operation or a unit that fails leaves no trace.
@@ -70,9 +71,10 @@ enum Undo {
 impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     /// Creates a write batch over `rows`. `state` must be the state of these rows.
     #[must_use]
-    pub const fn new(rows: &'a R, state: State) -> Self {
+    pub const fn new(rows: &'a R, state: State, schema: &'static Schema) -> Self {
         Self {
             rows,
+            schema,
             dirty: [const { BTreeMap::new() }; Table::ALL.len()],
             undo: Vec::new(),
             unit: None,

@@ -5,8 +5,9 @@ use std::{
     ops::{AddAssign, ControlFlow},
 };
 
-use crate::model::{Collection, EntityId, PartitionId};
-use crate::store::{Rows, StoreError, Table, layout};
+use grapevine_model::{Collection, EntityId, PartitionId};
+
+use crate::{Rows, StoreError, Table, layout};
 
 /// The counts of one collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,7 +77,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::store::MemoryRows;
+    use crate::MemoryRows;
 
     #[test]
     fn pages_of_any_size_count_the_same() {

@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::{Dot, Entity, VersionVector};
+use grapevine_model::{Cut, EntityId, PartitionId};
 
 use super::delta::next_uncovered;
-use crate::model::{Cut, EntityId, PartitionId};
-use crate::store::{DeltaBudget, Rows, State, StoreError, read_entity};
+use crate::{DeltaBudget, Rows, State, StoreError, read_entity};
 
 /// A page examines at most this many log rows for each entity that it may hold. So it ends even if no row
 /// belongs in it.

@@ -10,11 +10,11 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::{Dot, Seq, VersionVector};
-
-use crate::model::{
+use grapevine_model::{
     Cursor, DeltaPage, EntityCells, EntityId, Frontier, PartitionId, PartitionState,
 };
-use crate::store::{
+
+use crate::{
     Rows, StoreError, Table,
     layout::{self, StoredEntity, parse_log_key, parse_log_value},
 };
@@ -131,7 +131,7 @@ fn read_with<R: Rows + ?Sized>(
 }
 
 /// Returns the first row of the log after `position` whose dot `base` does not cover.
-pub(in crate::store) fn next_uncovered<R: Rows + ?Sized>(
+pub(crate) fn next_uncovered<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
     base: &VersionVector,

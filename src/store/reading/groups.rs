@@ -4,9 +4,9 @@
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
 use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, PartitionId, Spread};
 
-use crate::model::{Collection, EntityId, PartitionId, Spread};
-use crate::store::{Rows, Snapshot, StoreError, Table, Visit, layout, rows::Order};
+use crate::{Rows, Snapshot, StoreError, Table, Visit, layout, rows::Order};
 
 /// The encoded row of an entity.
 #[derive(Clone, Copy, Debug)]
@@ -184,7 +184,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::store::MemoryRows;
+    use crate::MemoryRows;
 
     #[test]
     fn groups_are_listed_once_and_in_one_order_over_all_partitions() {

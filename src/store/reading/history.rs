@@ -3,12 +3,10 @@
 use std::ops::ControlFlow;
 
 use grapevine_crdt::Timestamp;
+use grapevine_model::EntityId;
 use serde::de::DeserializeOwned;
 
-use crate::{
-    model::EntityId,
-    store::{Rows, StoreError, Table, layout},
-};
+use crate::{Rows, StoreError, Table, layout};
 
 /// Returns the stored versions of an entity, the newest change first, each with the time when this node
 /// received the change. `V` is the type that the collection encodes for its history. The limits of the store

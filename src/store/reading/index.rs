@@ -2,8 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use crate::model::{EntityId, PartitionId};
-use crate::store::{Rows, StoreError, Table, layout};
+use grapevine_model::{EntityId, PartitionId};
+
+use crate::{Rows, StoreError, Table, layout};
 
 /// Returns the entities of `partition` that have a row in `table`, which is an index such as
 /// [`Table::Garbage`] or [`Table::Conflicts`]: the first `limit` after `after`, in the order of their keys.

@@ -5,9 +5,9 @@ use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, PartitionId, Spread};
 
-use crate::model::{Collection, EntityId, PartitionId, Spread};
-use crate::store::{Rows, StoreError, Table, layout};
+use crate::{Rows, StoreError, Table, layout};
 
 /// The entities to list.
 #[derive(Clone, Debug)]
@@ -81,7 +81,7 @@ fn list_rows<R: Rows + ?Sized>(
 ) -> Result<(), StoreError> {
     let mut heads = BinaryHeap::new();
     let partitions = match listing.collection.rules().spread {
-        Spread::OnePartition(number) => number..=number,
+        Spread::OnePartition(partition) => partition.get()..=partition.get(),
         Spread::Groups { .. } | Spread::Keys => 0..=u8::MAX,
     };
     for partition in partitions.map(PartitionId::new) {

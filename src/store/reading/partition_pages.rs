@@ -8,12 +8,12 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::VersionVector;
-
-use crate::model::{
+use grapevine_model::{
     CellName, EntityCells, EntityId, EntityState, Frontier, ListingPage, PartitionId,
     PartitionState, StatePage,
 };
-use crate::store::{
+
+use crate::{
     DeltaBudget, Rows, StoreError, Table, entity_hash,
     layout::{self, parse_entity_key},
 };

@@ -3,16 +3,15 @@
 
 use std::{collections::BTreeMap, convert::Infallible};
 
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Entity, LwwMap, ReplicaId};
+use grapevine_model::{Claim, Cut, EntityId, Op, PartitionId};
 use proptest::prelude::*;
 
 use super::fixture::kv;
 use crate::{
-    model::{Claim, Cut, EntityId, Op, PartitionId},
-    store::{
-        ChangesPage, ChangesPlace, DeltaBudget, MemoryRows, State, WriteBatch, read_changes,
-        read_delta, read_entity,
-    },
+    ChangesPage, ChangesPlace, DeltaBudget, MemoryRows, State, WriteBatch, read_changes,
+    read_delta, read_entity,
 };
 
 const NODES: usize = 2;
@@ -48,7 +47,7 @@ struct Node {
 
 impl Node {
     fn group(&mut self, act: impl FnOnce(&mut WriteBatch<'_, MemoryRows>)) {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone());
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
         act(&mut write_batch);
         self.groups += 1;
         let (_, changes) = write_batch.finish(self.groups);

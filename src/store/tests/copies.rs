@@ -9,7 +9,7 @@ use tempfile::{TempDir, tempdir};
 use super::fixture::{
     SetClock, TestResult, check_state, copy_files, get, open, open_wal, options, put,
 };
-use crate::store::{Store, StoreError, StoreOptions};
+use crate::{Store, StoreError, StoreOptions};
 
 /// Some of these values fill a segment of the write-ahead log.
 const VALUE: &[u8] = &[7; 60_000];

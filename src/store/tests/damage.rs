@@ -3,18 +3,17 @@
 use std::cell::Cell as Counter;
 
 use bytes::Bytes;
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };
+use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op, PartitionId};
 
 use super::fixture::{check_state, register};
 use crate::{
-    model::{Claim, Collection, EntityCells, EntityId, Op, PartitionId},
-    store::{
-        DeltaBudget, Listing, MemoryRows, Rows, State, StoreError, Table, Visit, WriteBatch,
-        list_entities, read_delta, read_entity, read_sound_delta, read_state,
-    },
+    DeltaBudget, Listing, MemoryRows, Rows, State, StoreError, Table, Visit, WriteBatch,
+    list_entities, read_delta, read_entity, read_sound_delta, read_state,
 };
 
 const PARTITION: PartitionId = PartitionId::new(3);
@@ -65,7 +64,7 @@ fn ids(count: usize) -> Vec<EntityId> {
 /// Creates `count` key-value entries of one partition, each with a value of two bytes.
 fn filled(count: usize) -> (MemoryRows, State, Vec<EntityId>) {
     let (mut rows, ids) = (MemoryRows::default(), ids(count));
-    let mut write_batch = WriteBatch::new(&rows, State::default());
+    let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
     for id in &ids {
         let written = write_batch.write(id, US, 1, |edit| {
             Ok::<_, core::convert::Infallible>(register(&edit, b"ok"))
@@ -128,7 +127,7 @@ fn many_damaged_rows_are_repaired_with_few_reads_of_the_log() {
             rows: &rows,
             log_rows: Counter::new(0),
         };
-        let mut write_batch = WriteBatch::new(&counting, state.clone());
+        let mut write_batch = WriteBatch::new(&counting, state.clone(), SCHEMA);
         let taken = write_batch.apply(op(claim, cells.clone()), Timestamp::MAX);
         taken.expect("the operation can be applied");
         let read = counting.log_rows.get();
@@ -179,7 +178,7 @@ fn damaged_cells_are_not_sent_to_peers() {
         assert_eq!(entity.cells.is_empty(), damaged_ids.contains(&entity.id));
     }
     // After a recount the entity is not reported as damaged again. It is still not sent.
-    let mut write_batch = WriteBatch::new(&rows, state.clone());
+    let mut write_batch = WriteBatch::new(&rows, state.clone(), SCHEMA);
     let entities = damaged_ids.iter().map(|id| EntityCells {
         id: id.clone(),
         fence: None,
@@ -214,7 +213,7 @@ fn of_two_cells_with_the_same_dot_one_stays() {
     let (lesser, greater) = (clearing(CausalContext::default()), clearing(own));
     assert!(greater.cell > lesser.cell);
     let rows = MemoryRows::default();
-    let mut write_batch = WriteBatch::new(&rows, State::default());
+    let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
     for cell in [&lesser, &greater] {
         let entities = vec![EntityCells {
             id: id.clone(),
@@ -236,7 +235,7 @@ fn of_two_cells_with_the_same_dot_one_stays() {
 #[test]
 fn large_rows_are_listed_in_order() {
     let mut rows = MemoryRows::default();
-    let mut write_batch = WriteBatch::new(&rows, State::default());
+    let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
     let keys: Vec<String> = (0..40).map(|number| format!("k{number:02}")).collect();
     let size = |number: usize| if number.is_multiple_of(3) { 10_000 } else { 10 };
     for (number, key) in keys.iter().enumerate() {

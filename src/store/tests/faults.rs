@@ -20,7 +20,7 @@ use super::{
     fixture::{SetClock, TestResult, check_state, get, kv, options, put, register, rows, until},
     group::hold_writer,
 };
-use crate::store::{Store, StoreError, StoreOptions, WriteError, files::disk::Disk};
+use crate::{Store, StoreError, StoreOptions, WriteError, files::disk::Disk};
 
 /// Decides when one of the two files fails.
 #[derive(Debug)]

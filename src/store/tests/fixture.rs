@@ -12,26 +12,24 @@ use std::{
 };
 
 use bytes::Bytes;
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{CausalContext, Cell, Entity, FieldCell, FieldKey, Rank, Timestamp, Value};
+use grapevine_model::{Collection, Deleted, EntityId, PartitionId};
+use grapevine_util::{clock::WallClock, codec};
 
 use crate::{
-    clock::WallClock,
-    codec,
-    model::{Collection, Deleted, EntityId, PartitionId, index_rows},
-    store::{
-        Edit, Group, MemoryRows, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
-        StoreOptions, Table, WriteBatch, WriteError, entity_hash,
-        files::{
-            data::Data,
-            disk::{Disk, FileSystem},
-            memtable::Generation,
-            wal::Wal,
-        },
-        layout,
-        rows::Order,
-        upkeep::alarm::Alarm,
-        vector_term,
+    Edit, Group, MemoryRows, Rows, STORE_FILES, Snapshot, State, Store, StoreError, StoreOptions,
+    Table, WriteBatch, WriteError, entity_hash,
+    files::{
+        data::Data,
+        disk::{Disk, FileSystem},
+        memtable::Generation,
+        wal::Wal,
     },
+    layout,
+    rows::Order,
+    upkeep::alarm::Alarm,
+    vector_term,
 };
 
 pub(super) type TestResult = Result<(), Box<dyn std::error::Error>>;
@@ -58,7 +56,7 @@ impl WallClock for SetClock {
 pub(super) fn options(directory: &Path) -> StoreOptions {
     StoreOptions {
         cache_bytes: 8 * 1024 * 1024,
-        ..StoreOptions::new(directory)
+        ..StoreOptions::new(directory, SCHEMA)
     }
 }
 
@@ -153,7 +151,7 @@ pub(super) fn apply_group<T>(
     state: &mut State,
     take: impl FnOnce(&mut WriteBatch<'_, MemoryRows>) -> Result<T, StoreError>,
 ) -> T {
-    let mut write_batch = WriteBatch::new(held, state.clone());
+    let mut write_batch = WriteBatch::new(held, state.clone(), SCHEMA);
     let answer = take(&mut write_batch).expect("rows in memory do not fail");
     assert_eq!(write_batch.clashes(), 0);
     if write_batch.is_empty() {
@@ -164,7 +162,7 @@ pub(super) fn apply_group<T>(
     let read: Group = codec::decode(&logged).expect("the group can be decoded");
     let again = codec::encode(&read).expect("the group can be encoded");
     assert_eq!(again, logged);
-    let mut again = WriteBatch::new(held, state.clone());
+    let mut again = WriteBatch::new(held, state.clone(), SCHEMA);
     again.replay(read).expect("the group can be replayed");
     let (_, repeated) = again.finish(1);
     let mut replayed = held.clone();
@@ -211,7 +209,7 @@ pub(super) fn check_state<R: Rows>(held: &R, state: &State) {
                     }
                     None => {}
                 }
-                found_by_held.extend(index_rows(&id, &stored.entity));
+                found_by_held.extend(SCHEMA.index_rows(&id, &stored.entity));
                 if stored.entity.has_conflicts() {
                     conflicts_held.insert(key.clone());
                 }
@@ -302,7 +300,7 @@ pub(super) fn open_data(directory: &Path) -> Result<Data, Box<dyn std::error::Er
     let database = redb::Database::create(directory.join("data.redb"))?;
     let (queue, _nobody) = tokio::sync::mpsc::channel(1);
     let alarm = Arc::new(Alarm::new(queue.downgrade()));
-    Ok(Data::new(database, uuid::Uuid::nil(), alarm)?)
+    Ok(Data::new(database, uuid::Uuid::nil(), alarm, SCHEMA)?)
 }
 
 /// Returns all rows of a table in `data.redb`.

@@ -3,15 +3,13 @@
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
 };
+use grapevine_model::{Claim, EntityCells, Op};
 
 use super::fixture::{TestResult, kv};
 use crate::{
-    model::{Claim, EntityCells, Op},
-    store::{
-        Group, entity_hash,
-        files::{data::Mark, wal::encode_record},
-        layout,
-    },
+    Group, entity_hash,
+    files::{data::Mark, wal::encode_record},
+    layout,
 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -101,7 +99,7 @@ fn the_stored_bytes_of_the_mark_stay_the_same() -> TestResult {
         clock: Timestamp::from_u64(0x0102_0304_0506),
     };
     assert_eq!(
-        hex(&crate::codec::encode_versioned(1, &mark)?),
+        hex(&grapevine_util::codec::encode_versioned(1, &mark)?),
         "0107fb0201fd0605040302010000"
     );
     Ok(())

@@ -7,17 +7,15 @@ use std::collections::BTreeMap;
 use grapevine_crdt::{
     Dot, Entity, FieldCell, FieldKey, LwwMap, ReplicaId, Timestamp, Value, VersionVector,
 };
+use grapevine_model::{
+    Claim, Collection, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState, Rejoin,
+};
 use proptest::prelude::*;
 
 use super::fixture::{apply_group, rows};
 use crate::{
-    model::{
-        Claim, Collection, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState, Rejoin,
-    },
-    store::{
-        DeltaBudget, Edit, MemoryRows, State, StoreError, Table, WriteBatch, indexed, read_delta,
-        read_entity,
-    },
+    DeltaBudget, Edit, MemoryRows, State, StoreError, Table, WriteBatch, indexed, read_delta,
+    read_entity,
 };
 
 const PARTITION: PartitionId = PartitionId::new(3);
@@ -155,9 +153,9 @@ impl Node {
             if table != Table::Entities {
                 continue;
             }
-            let id = crate::store::layout::parse_entity_key(&key).expect("a valid key");
+            let id = crate::layout::parse_entity_key(&key).expect("a valid key");
             let entity = from.entity(&id);
-            held.push((id.clone(), crate::model::CellName::all(&entity)));
+            held.push((id.clone(), grapevine_model::CellName::all(&entity)));
             let cells = entity.delta(&ours.vector);
             if !cells.is_empty() {
                 entities.push(EntityCells {
@@ -199,7 +197,7 @@ impl Node {
             .into_iter()
             .filter(|(table, _, _)| *table == Table::Entities)
             .map(|(_, key, _)| {
-                let id = crate::store::layout::parse_entity_key(&key).expect("a valid key");
+                let id = crate::layout::parse_entity_key(&key).expect("a valid key");
                 let cells = from.entity(&id).delta(&nothing);
                 EntityCells {
                     id,

@@ -8,16 +8,14 @@ use std::{
 };
 
 use grapevine_crdt::{Seq, Timestamp, VersionVector};
+use grapevine_model::{Claim, Frontier, Op};
 use tempfile::tempdir;
 use tokio::{task::JoinHandle, time::timeout};
 
 use super::fixture::{
     TestResult, check_state, get, kv, open, options, put, register, rows, shown, until,
 };
-use crate::{
-    model::{Claim, Frontier, Op},
-    store::{CommitThread, Outcome, Store, StoreError, StoreOptions, WriteError},
-};
+use crate::{CommitThread, Outcome, Store, StoreError, StoreOptions, WriteError};
 
 /// Blocks the writer inside an edit until the sender is dropped. All writes that arrive in the meantime are
 /// in the same group.

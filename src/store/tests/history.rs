@@ -1,14 +1,12 @@
 //! The history of contacts: its limits, and its replay after a crash.
 
+use grapevine_contacts::ContactVersion;
 use grapevine_crdt::LwwMap;
+use grapevine_model::{Collection, EntityId};
 use tempfile::tempdir;
 
 use super::fixture::{SetClock, TestResult, copy_files, open, options, rows};
-use crate::{
-    contacts::ContactVersion,
-    model::{Collection, EntityId},
-    store::{HistoryLimits, Rows, Store, StoreOptions, Table, WriteError},
-};
+use crate::{HistoryLimits, Rows, Store, StoreOptions, Table, WriteError};
 
 const NOW_MS: u64 = 1_000_000;
 

@@ -2,16 +2,15 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Rank, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_model::{Claim, Frontier, Op, PartitionId};
+use grapevine_util::codec;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, kv, open, options, register, until};
-use crate::{
-    codec,
-    model::{Claim, Frontier, Op, PartitionId},
-    store::{MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch},
-};
+use crate::{MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch};
 
 /// More incarnations than a vector keeps as recent entries.
 const INCARNATIONS: u32 = 200;
@@ -128,7 +127,7 @@ async fn a_group_without_row_changes_is_written_to_data_redb() -> TestResult {
 fn a_logged_operation_names_only_new_incarnations() -> TestResult {
     let rows = MemoryRows::default();
     let partition = PartitionId::new(9);
-    let begin = |state: &State| WriteBatch::new(&rows, state.clone());
+    let begin = |state: &State| WriteBatch::new(&rows, state.clone(), SCHEMA);
     let mut write_batch = begin(&State::default());
     let all = incarnations(INCARNATIONS);
     write_batch.apply(

@@ -4,22 +4,20 @@
 
 use std::collections::BTreeMap;
 
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, PnCounter, Rank, ReplicaId,
     Timestamp, Value, VersionVector,
+};
+use grapevine_model::{
+    Claim, Collection, CommitRecord, Cursor, DeltaPage, EntityCells, EntityId, Frontier, Op,
+    PartitionId,
 };
 use proptest::prelude::*;
 
 use super::fixture::{apply_group, rows};
 use crate::{
-    model::{
-        Claim, Collection, CommitRecord, Cursor, DeltaPage, EntityCells, EntityId, Frontier, Op,
-        PartitionId,
-    },
-    store::{
-        DeltaBudget, Edit, MemoryRows, Outcome, State, StoreError, WriteBatch, read_delta,
-        read_entity,
-    },
+    DeltaBudget, Edit, MemoryRows, Outcome, State, StoreError, WriteBatch, read_delta, read_entity,
 };
 
 const NODES: usize = 3;
@@ -416,8 +414,8 @@ fn a_failed_operation_changes_nothing() {
     let mut node = Node::new(0);
     node.write(&keys[0], Kind::Register(1), 1);
     // The row of the second entity cannot be read.
-    let broken = crate::store::layout::entity_key(PARTITIONS[0], &keys[1]);
-    let key = (crate::store::Table::Entities, broken);
+    let broken = crate::layout::entity_key(PARTITIONS[0], &keys[1]);
+    let key = (crate::Table::Entities, broken);
     node.rows
         .apply([(key, Some(bytes::Bytes::from_static(&[9])))]);
     let other = ReplicaId::from_bytes([1; 16]);
@@ -454,7 +452,7 @@ fn a_failed_operation_changes_nothing() {
             frontier: Frontier::default(),
         },
     };
-    let mut write_batch = WriteBatch::new(&node.rows, node.state.clone());
+    let mut write_batch = WriteBatch::new(&node.rows, node.state.clone(), SCHEMA);
     assert!(matches!(
         write_batch.apply(op, Timestamp::MAX),
         Err(StoreError::Row { .. })
@@ -472,7 +470,7 @@ fn a_unit_that_does_not_stay_changes_nothing() {
     };
     let (rows, replica) = (MemoryRows::default(), ReplicaId::from_bytes([1; 16]));
     let finished = |has_failed_unit: bool| {
-        let mut write_batch = WriteBatch::new(&rows, State::default());
+        let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
         let write = |batch: &mut WriteBatch<'_, _>, id: &EntityId, value: u8| {
             let decide = |edit: Edit<'_>| Ok::<_, ()>(cells(&edit, Kind::Attribute(value)));
             let written = batch.write(id, replica, 1, decide);

@@ -1,12 +1,10 @@
 //! Entities with many writes, and entities that grew by merging.
 
 use grapevine_crdt::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_model::{Collection, EntityId};
 
 use super::fixture::apply_group;
-use crate::{
-    model::{Collection, EntityId},
-    store::{DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, layout, read_delta},
-};
+use crate::{DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, layout, read_delta};
 
 const REPLICA: ReplicaId = ReplicaId::from_bytes([1; 16]);
 

@@ -3,18 +3,16 @@
 
 use std::collections::BTreeSet;
 
+use grapevine_contacts::SCHEMA;
+use grapevine_crdt::Timestamp;
+use grapevine_model::{Collection, PartitionId};
 use proptest::prelude::*;
 use tempfile::tempdir;
 
-use grapevine_crdt::Timestamp;
-
 use super::fixture::{check_state, kv, open, options, put, range, rows};
 use crate::{
-    model::{Collection, PartitionId},
-    store::{
-        Listing, MemoryRows, Rows, State, Store, StoreOptions, Table, WriteBatch, layout,
-        list_entities, rows::Order,
-    },
+    Listing, MemoryRows, Rows, State, Store, StoreOptions, Table, WriteBatch, layout,
+    list_entities, rows::Order,
 };
 
 #[derive(Clone, Debug)]
@@ -127,7 +125,7 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
                     .await
                     .expect("the write succeeds");
                 let records = commits.recv().await.expect("the commit is reported");
-                let mut write_batch = WriteBatch::new(&model.rows, model.state.clone());
+                let mut write_batch = WriteBatch::new(&model.rows, model.state.clone(), SCHEMA);
                 for record in records.iter() {
                     write_batch
                         .apply(record.clone().into_op(), Timestamp::ZERO)

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Seq, Timestamp, VersionVector};
+use grapevine_model::{Claim, EntityCells, Frontier, Op, PartitionId};
 use redb::{Database, TableDefinition};
 use tempfile::tempdir;
 
@@ -10,11 +12,8 @@ use super::fixture::{
     SetClock, TestResult, change_rows, check_state, get, kv, open, options, put, shown,
 };
 use crate::{
-    model::{Claim, EntityCells, Frontier, Op, PartitionId},
-    store::{
-        DeltaBudget, Outcome, Store, StoreError, StoreOptions, Table, WriteError, compact, indexed,
-        read_delta, repair_clock, scrub, verify,
-    },
+    DeltaBudget, Outcome, Store, StoreError, StoreOptions, Table, WriteError, compact, indexed,
+    read_delta, repair_clock, scrub, verify,
 };
 
 fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
@@ -23,6 +22,7 @@ fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
         directory,
         &mut |finding| found.push(finding.what),
         &mut |_| (),
+        SCHEMA,
     )?;
     Ok(found)
 }
@@ -71,7 +71,7 @@ async fn filled(directory: &Path) -> Result<Store, Box<dyn std::error::Error>> {
 }
 
 async fn delete(store: &Store, key: &str) -> Result<(), WriteError<String>> {
-    let deletion = |edit: crate::store::Edit<'_>| {
+    let deletion = |edit: crate::Edit<'_>| {
         let mut cells = super::fixture::register(&edit, b"");
         for cell in &mut cells {
             cell.cell.value = grapevine_crdt::Value::Tombstone;
@@ -257,7 +257,7 @@ async fn garbage_collection_and_compaction_keep_the_file_small() -> TestResult {
     store.close().await;
     assert_eq!(findings(directory.path())?, [""; 0]);
     let raw = (KEYS * 2_000 * 6) as u64;
-    let compacted = compact(directory.path())?;
+    let compacted = compact(directory.path(), SCHEMA)?;
     assert!(compacted.after < raw / 2, "{compacted:?}, {sizes:?}");
     assert!(compacted.after <= compacted.before);
     assert_eq!(findings(directory.path())?, [""; 0]);
@@ -288,12 +288,12 @@ async fn writes_from_a_clock_in_the_year_2100_can_be_repaired() -> TestResult {
     delete(&wrong, "gone").await?;
     wrong.close().await;
     let (earliest, latest) = (time(NOW - 1_000_000), time(NOW + 1_000_000));
-    let mended = repair_clock(directory.path(), earliest, latest, NOW)?;
+    let mended = repair_clock(directory.path(), earliest, latest, NOW, SCHEMA)?;
     assert_eq!(mended.entities, 2);
     assert!(mended.clock_before >= time(YEAR_2100));
     assert!(mended.clock_after < latest, "{mended:?}");
     assert_eq!(findings(directory.path())?, [""; 0]);
-    let again = repair_clock(directory.path(), earliest, latest, NOW)?;
+    let again = repair_clock(directory.path(), earliest, latest, NOW, SCHEMA)?;
     assert_eq!((again.entities, again.clock_after), (0, mended.clock_after));
 
     let mended = Store::open(options(directory.path()), SetClock::at(NOW + 2_000))?;

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use grapevine_contacts::SCHEMA;
+use grapevine_model::Collection;
 use proptest::prelude::*;
 use redb::{Database, ReadableDatabase, ReadableTableMetadata, TableDefinition};
 use tempfile::tempdir;
 
-use super::fixture::{StoredRows, TestResult, get, kv, open, open_data, options, put};
-use super::fixture::{read_rows, write_rows};
-use crate::{
-    model::Collection,
-    store::{Listing, Table, compact},
+use super::fixture::{
+    StoredRows, TestResult, get, kv, open, open_data, options, put, read_rows, write_rows,
 };
+use crate::{Listing, Table, compact};
 
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
@@ -92,7 +92,7 @@ async fn large_values_take_the_space_that_they_need() -> TestResult {
         put(&store, &format!("k{number}"), &value).await?;
     }
     store.close().await;
-    compact(directory.path())?;
+    compact(directory.path(), SCHEMA)?;
     let bytes = directory.path().join("data.redb").metadata()?.len();
     assert!(bytes < 8 * 2_100_000 * 11 / 10, "{bytes} bytes");
     // A list that ends after the first one finds all of them.

@@ -8,7 +8,7 @@ use std::sync::{
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, get, kv, open, options, put, range, rows};
-use crate::store::{Rows, Store, StoreOptions, Table, layout};
+use crate::{Rows, Store, StoreOptions, Table, layout};
 
 const KEYS: usize = 8;
 
@@ -66,7 +66,7 @@ async fn a_row_stays_visible_while_it_moves_to_data_redb() -> TestResult {
                     put(&store, &format!("k{index}"), &value.to_be_bytes()).await?;
                     acknowledged[index].store(value, Ordering::SeqCst);
                 }
-                Ok::<_, crate::store::WriteError<String>>(())
+                Ok::<_, crate::WriteError<String>>(())
             })
         })
         .collect();

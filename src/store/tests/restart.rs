@@ -5,7 +5,7 @@ use tempfile::tempdir;
 use super::fixture::{
     SetClock, TestResult, check_state, copy_files, get, open, options, put, rows, until,
 };
-use crate::store::{Store, StoreError, StoreOptions};
+use crate::{Store, StoreError, StoreOptions};
 
 #[tokio::test]
 async fn acknowledged_writes_survive_a_clean_close() -> TestResult {

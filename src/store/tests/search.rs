@@ -2,15 +2,14 @@
 
 use std::{collections::BTreeSet, path::Path};
 
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{LwwMap, Timestamp, VersionVector};
+use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op};
 use redb::{Database, TableDefinition};
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, change_rows, check_state, open, options, rows, until};
-use crate::{
-    model::{Claim, Collection, EntityCells, EntityId, Op},
-    store::{Outcome, Store, StoreError, Table, WriteError, verify},
-};
+use crate::{Outcome, Store, StoreError, Table, WriteError, verify};
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta_v1");
 
@@ -53,6 +52,7 @@ fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
         directory,
         &mut |finding| found.push(finding.what),
         &mut |_| (),
+        SCHEMA,
     )?;
     Ok(found)
 }
@@ -161,7 +161,7 @@ async fn repair_replaces_the_search_rows_of_a_damaged_contact() -> TestResult {
         .ok_or("the entity is stored")?;
     store.close().await;
     change_rows(directory.path(), Table::Entities, |rows| {
-        let key = crate::store::layout::entity_key(id.partition(), &id);
+        let key = crate::layout::entity_key(id.partition(), &id);
         let row = rows.get_mut(&key[..]).expect("the entity has a row");
         row.truncate(30);
     })?;

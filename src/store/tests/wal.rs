@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use grapevine_crdt::{Timestamp, VersionVector};
+use grapevine_model::{Claim, Op};
 use tempfile::tempdir;
 
 use super::{
@@ -10,14 +11,11 @@ use super::{
     fixture::{TestResult, check_state, get, kv, open, open_wal, options, put},
 };
 use crate::{
-    model::{Claim, Op},
-    store::{
-        Group, StoreError, StoreOptions,
-        files::{
-            data::Mark,
-            disk::{Disk, FileSystem},
-            wal::Wal,
-        },
+    Group, StoreError, StoreOptions,
+    files::{
+        data::Mark,
+        disk::{Disk, FileSystem},
+        wal::Wal,
     },
 };
 

@@ -12,7 +12,7 @@ use std::{
 
 use tokio::sync::mpsc::WeakSender;
 
-use crate::store::writing::writer_thread::Job;
+use crate::writing::writer_thread::Job;
 
 /// An open file has failed.
 const FAILED: u8 = 1;
@@ -21,7 +21,7 @@ const RETRY: u8 = 2;
 
 /// The alarm, shared by all threads of a store.
 #[derive(Debug)]
-pub(in crate::store) struct Alarm {
+pub(crate) struct Alarm {
     raised: AtomicU8,
     /// The number of files that were opened for readers so far.
     files: AtomicU64,
@@ -30,10 +30,10 @@ pub(in crate::store) struct Alarm {
 
 /// The number of a file for readers. Each reopened file gets a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::store) struct FileNumber(u64);
+pub(crate) struct FileNumber(u64);
 
 impl Alarm {
-    pub(in crate::store) const fn new(queue: WeakSender<Job>) -> Self {
+    pub(crate) const fn new(queue: WeakSender<Job>) -> Self {
         Self {
             raised: AtomicU8::new(0),
             files: AtomicU64::new(0),
@@ -42,18 +42,18 @@ impl Alarm {
     }
 
     /// Returns the number for a file that readers use from now on.
-    pub(in crate::store) fn next_file(&self) -> FileNumber {
+    pub(crate) fn next_file(&self) -> FileNumber {
         FileNumber(self.files.fetch_add(1, Ordering::AcqRel) + 1)
     }
 
     /// Wakes the writer, because an open file has failed.
-    pub(in crate::store) fn raise(&self) {
+    pub(crate) fn raise(&self) {
         self.rouse(FAILED | RETRY);
     }
 
     /// Wakes the writer because `file` cannot be read. If a newer file has replaced it, the open file has not
     /// failed.
-    pub(in crate::store) fn raise_of(&self, file: FileNumber) {
+    pub(crate) fn raise_of(&self, file: FileNumber) {
         if file.0 == self.files.load(Ordering::Acquire) {
             self.raise();
         } else {
@@ -62,7 +62,7 @@ impl Alarm {
     }
 
     /// Wakes the writer after `delay`, so that a failed storage is tried again even if nobody uses it.
-    pub(in crate::store) fn retry_after(self: &Arc<Self>, delay: Duration) {
+    pub(crate) fn retry_after(self: &Arc<Self>, delay: Duration) {
         let alarm = self.clone();
         let timer = thread::Builder::new().name("store-retry".to_owned());
         let started = timer.spawn(move || {
@@ -84,12 +84,12 @@ impl Alarm {
         }
     }
 
-    pub(in crate::store) fn is_raised(&self) -> bool {
+    pub(crate) fn is_raised(&self) -> bool {
         self.raised.load(Ordering::Acquire) != 0
     }
 
     /// Clears the alarm. Returns true if an open file has failed.
-    pub(in crate::store) fn lower(&self) -> bool {
+    pub(crate) fn lower(&self) -> bool {
         self.raised.swap(0, Ordering::AcqRel) & FAILED != 0
     }
 }

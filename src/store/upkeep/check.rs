@@ -8,9 +8,9 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Timestamp};
+use grapevine_model::{Deleted, EntityId, HashedVector, PartitionId, Schema};
 
-use crate::model::{Deleted, EntityId, HashedVector, PartitionId, index_rows};
-use crate::store::{Rows, State, StoreError, Table, layout};
+use crate::{Rows, State, StoreError, Table, layout};
 
 /// An error in a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,6 +155,7 @@ fn check_entity<R: Rows + ?Sized>(
 pub fn check_search<R: Rows + ?Sized>(
     rows: &R,
     find: &mut dyn FnMut(Finding),
+    schema: &Schema,
 ) -> Result<(), StoreError> {
     let mut present: u64 = 0;
     let mut failed = None;
@@ -165,7 +166,7 @@ pub fn check_search<R: Rows + ?Sized>(
             return ControlFlow::Continue(());
         };
         let mut lacking = 0;
-        for row in index_rows(&id, &stored.entity) {
+        for row in schema.index_rows(&id, &stored.entity) {
             match rows.get(Table::Search, &row) {
                 Ok(Some(_)) => present += 1,
                 Ok(None) => lacking += 1,
@@ -327,7 +328,7 @@ fn count<R: Rows + ?Sized>(
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scrubbed {
     /// The entities whose cells do not match their hashes. They need a recount
-    /// ([`Claim::Recount`](crate::model::Claim::Recount)).
+    /// ([`Claim::Recount`](grapevine_model::Claim::Recount)).
     pub damaged: Vec<EntityId>,
     /// The start of the next page; `None` after the last one.
     pub next: Option<EntityId>,

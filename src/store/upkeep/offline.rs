@@ -5,11 +5,11 @@
 use std::{path::Path, sync::Arc};
 
 use grapevine_crdt::{HybridClock, Rank, ReplicaId, Timestamp};
+use grapevine_model::{Claim, Frontier, Issue, Op, PartitionId, Rejoin, Schema};
 use uuid::Uuid;
 
 use super::alarm::Alarm;
-use crate::model::{Claim, Frontier, Issue, Op, PartitionId, Rejoin};
-use crate::store::{
+use crate::{
     Finding, Rows, Snapshot, State, StoreError, StoreOptions, Table, WriteBatch, check_partition,
     check_search,
     files::{
@@ -41,12 +41,12 @@ pub struct ClockRepair {
     pub clock_after: Timestamp,
 }
 
-fn open(directory: &Path) -> Result<(Opener, Files), StoreError> {
+fn open(directory: &Path, schema: &'static Schema) -> Result<(Opener, Files), StoreError> {
     let (queue, _) = tokio::sync::mpsc::channel(1);
     let opener = Opener {
         options: StoreOptions {
             cache_bytes: 64 * 1024 * 1024,
-            ..StoreOptions::new(directory)
+            ..StoreOptions::new(directory, schema)
         },
         disk: Box::new(FileSystem),
         alarm: Arc::new(Alarm::new(queue.downgrade())),
@@ -73,8 +73,9 @@ pub fn verify(
     directory: &Path,
     find: &mut dyn FnMut(Finding),
     progress: &mut dyn FnMut(PartitionId),
+    schema: &'static Schema,
 ) -> Result<u64, StoreError> {
-    let (_, Files { mut wal, data }) = open(directory)?;
+    let (_, Files { mut wal, data }) = open(directory, schema)?;
     let (mark, state) = data.load()?;
     let mut find_in_files = |what: String| {
         find(Finding {
@@ -94,13 +95,13 @@ pub fn verify(
     }
     // The next start rebuilds an index of another version.
     if data.has_current_search()? {
-        check_search(&snapshot, find)?;
+        check_search(&snapshot, find, schema)?;
     }
     Ok(entities)
 }
 
 /// Compacts both files of a closed store.
-pub fn compact(directory: &Path) -> Result<Compacted, StoreError> {
+pub fn compact(directory: &Path, schema: &'static Schema) -> Result<Compacted, StoreError> {
     let size = || -> Result<u64, StoreError> {
         let mut bytes = 0;
         for name in STORE_FILES {
@@ -113,7 +114,7 @@ pub fn compact(directory: &Path) -> Result<Compacted, StoreError> {
         }
         Ok(bytes)
     };
-    let (_, mut files) = open(directory)?;
+    let (_, mut files) = open(directory, schema)?;
     let before = size()?;
     files.data.compact()?;
     let (mark, _) = files.data.load()?;
@@ -135,8 +136,9 @@ pub fn repair_clock(
     earliest: Timestamp,
     latest: Timestamp,
     now_unix_ms: u64,
+    schema: &'static Schema,
 ) -> Result<ClockRepair, StoreError> {
-    let (opener, mut files) = open(directory)?;
+    let (opener, mut files) = open(directory, schema)?;
     let Recovered { held, base } = opener.recover(&mut files)?;
     let recovered = held.snapshot();
     let mut mark = held.mark();
@@ -155,7 +157,7 @@ pub fn repair_clock(
     let mut last = before;
     for partition in PartitionId::all() {
         let snapshot = view(&files.data, State::default(), mark)?;
-        let mut write_batch = WriteBatch::new(&snapshot, state.clone());
+        let mut write_batch = WriteBatch::new(&snapshot, state.clone(), schema);
         let mut clock = HybridClock::resume(state.clock());
         let time = clock.tick(now_unix_ms).map_err(|_| StoreError::Exhausted)?;
         let issue = Issue {

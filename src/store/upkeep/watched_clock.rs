@@ -5,18 +5,19 @@ use std::{
     time::Instant,
 };
 
-use crate::clock::WallClock;
-use crate::store::ClockWatch;
+use grapevine_util::clock::WallClock;
+
+use crate::ClockWatch;
 
 /// The time of day and the monotonic clock.
-pub(in crate::store) struct WatchedClock {
+pub(crate) struct WatchedClock {
     clock: Arc<dyn WallClock>,
     started: Instant,
     watch: Mutex<ClockWatch>,
 }
 
 impl WatchedClock {
-    pub(in crate::store) fn new(clock: Arc<dyn WallClock>) -> Self {
+    pub(crate) fn new(clock: Arc<dyn WallClock>) -> Self {
         let watched = Self {
             clock,
             started: Instant::now(),
@@ -28,7 +29,7 @@ impl WatchedClock {
 
     /// Returns the time of day in milliseconds since 1970-01-01T00:00:00Z, and whether it has jumped since
     /// the last call.
-    pub(in crate::store) fn unix_ms(&self) -> (u64, bool) {
+    pub(crate) fn unix_ms(&self) -> (u64, bool) {
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
         let unix_ms = self.clock.unix_ms();
         watch.look(unix_ms, self.monotonic_ms());
@@ -36,7 +37,7 @@ impl WatchedClock {
     }
 
     /// Compares both clocks.
-    pub(in crate::store) fn look(&self) {
+    pub(crate) fn look(&self) {
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
         watch.look(self.clock.unix_ms(), self.monotonic_ms());
     }

@@ -6,12 +6,13 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use grapevine_crdt::{Entity, Fence, FieldCell, Timestamp};
+use grapevine_model::EntityId;
+use grapevine_telemetry::traces::WriteSpans;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::queued_write::{Ended, Incarnation, QueuedWrite};
-use crate::store::{Edit, Rows, Snapshot, StoreError, WriteBatch, handle::WriteError};
-use crate::{model::EntityId, traces::WriteSpans};
+use crate::{Edit, Rows, Snapshot, StoreError, WriteBatch, handle::WriteError};
 
 /// A batch accepts no more writes once its operations and their rows have this many bytes.
 const MAX_BATCH_BYTES: usize = 16 * 1024 * 1024;
@@ -27,7 +28,7 @@ pub struct BatchWriter<'a, 'w> {
 
 impl BatchWriter<'_, '_> {
     /// Lets `write` use `write_batch` as `replica`, without a writer thread.
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     pub fn scope<T>(
         write_batch: &mut WriteBatch<'_, Snapshot>,
         replica: grapevine_crdt::ReplicaId,
@@ -91,7 +92,7 @@ impl BatchWriter<'_, '_> {
         result
     }
 
-    /// Makes one write, like [`Store::write`](crate::store::Store::write). It is durable when the whole batch is
+    /// Makes one write, like [`Store::write`](crate::Store::write). It is durable when the whole batch is
     /// answered.
     pub fn write<T, E>(
         &mut self,
@@ -130,7 +131,7 @@ impl BatchWriter<'_, '_> {
 }
 
 /// A batch in the writer's queue.
-pub(in crate::store) struct Batch<T, F> {
+pub(crate) struct Batch<T, F> {
     make: Option<F>,
     made: Result<T, StoreError>,
     reply: oneshot::Sender<Result<T, StoreError>>,
@@ -138,7 +139,7 @@ pub(in crate::store) struct Batch<T, F> {
 }
 
 impl<T, F> Batch<T, F> {
-    pub(in crate::store) const fn new(
+    pub(crate) const fn new(
         make: F,
         reply: oneshot::Sender<Result<T, StoreError>>,
         spans: WriteSpans,

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::model::EntityId;
-use crate::store::{Changes, Snapshot, Table, layout};
+use grapevine_model::EntityId;
+
+use crate::{Changes, Snapshot, Table, layout};
 
 /// One group commit.
 #[derive(Clone, Debug)]
@@ -16,7 +17,7 @@ pub struct Commit {
 }
 
 /// Returns the entities whose rows change, each once.
-pub(in crate::store) fn changed_ids(changes: &Changes) -> Vec<EntityId> {
+pub(crate) fn changed_ids(changes: &Changes) -> Vec<EntityId> {
     let rows = changes.rows.iter();
     rows.filter(|((table, _), _)| *table == Table::Entities)
         .filter_map(|((_, key), _)| layout::parse_entity_key(key).ok())

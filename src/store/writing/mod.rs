@@ -1,8 +1,8 @@
 //! The writer thread, and what waits for it.
 
-pub(in crate::store) mod batch;
-pub(in crate::store) mod commit;
-pub(in crate::store) mod publication;
-pub(in crate::store) mod queued_write;
-pub(in crate::store) mod writer;
+pub(crate) mod batch;
+pub(crate) mod commit;
+pub(crate) mod publication;
+pub(crate) mod queued_write;
+pub(crate) mod writer;
 pub(super) mod writer_thread;

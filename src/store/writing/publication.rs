@@ -13,11 +13,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use grapevine_crdt::ReplicaId;
+use grapevine_model::{CommitRecord, PartitionId};
 use tokio::sync::{mpsc, watch};
 
-use crate::model::CommitRecord;
-use crate::model::PartitionId;
-use crate::store::{
+use crate::{
     Changes, Commit, Snapshot, State,
     error::Fault,
     files::{data::Mark, data_view::DataView, memtable::Generation},
@@ -27,17 +26,17 @@ use crate::store::{
 
 /// A generation that is being written to `data.redb`.
 #[derive(Debug)]
-pub(in crate::store) struct Frozen {
-    pub(in crate::store) rows: Arc<Generation>,
+pub(crate) struct Frozen {
+    pub(crate) rows: Arc<Generation>,
     /// The state that includes these rows.
-    pub(in crate::store) state: State,
+    pub(crate) state: State,
     /// The last group in it.
-    pub(in crate::store) mark: Mark,
+    pub(crate) mark: Mark,
 }
 
 /// The current data, and the task of the flusher.
 #[derive(Debug)]
-pub(in crate::store) struct Held {
+pub(crate) struct Held {
     active: Arc<Generation>,
     frozen: Option<Arc<Frozen>>,
     view: Arc<DataView>,
@@ -68,7 +67,7 @@ enum Task {
 
 /// The next job of the flusher.
 #[derive(Debug)]
-pub(in crate::store) enum Work {
+pub(crate) enum Work {
     /// Write this generation.
     Apply(Arc<Frozen>),
     /// End the thread.
@@ -77,7 +76,7 @@ pub(in crate::store) enum Work {
 
 impl Held {
     /// Creates the data at `mark`. `view` holds everything up to the group `applied`, and `active` the rest.
-    pub(in crate::store) fn new(
+    pub(crate) fn new(
         active: Arc<Generation>,
         view: Arc<DataView>,
         state: State,
@@ -99,7 +98,7 @@ impl Held {
     }
 
     /// Returns the last published group.
-    pub(in crate::store) const fn mark(&self) -> Mark {
+    pub(crate) const fn mark(&self) -> Mark {
         self.mark
     }
 
@@ -112,7 +111,7 @@ impl Held {
     }
 
     /// Returns a snapshot of the current data.
-    pub(in crate::store) fn snapshot(&self) -> Arc<Snapshot> {
+    pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
         Arc::new(Snapshot {
             group: self.mark.number,
             changed: self.changed,
@@ -126,7 +125,7 @@ impl Held {
 
 /// The data that the threads of a store and its handles share.
 #[derive(Debug)]
-pub(in crate::store) struct Publication {
+pub(crate) struct Publication {
     held: Mutex<Held>,
     /// The flusher waits here for work.
     work: Condvar,
@@ -140,11 +139,11 @@ pub(in crate::store) struct Publication {
     subscribers: Mutex<Vec<mpsc::Sender<Arc<[CommitRecord]>>>>,
     watchers: Mutex<Vec<mpsc::Sender<Commit>>>,
     changes: watch::Sender<()>,
-    pub(in crate::store) counters: Counters,
+    pub(crate) counters: Counters,
 }
 
 impl Publication {
-    pub(in crate::store) fn new(held: Held, limits: BatchLimits) -> Self {
+    pub(crate) fn new(held: Held, limits: BatchLimits) -> Self {
         Self {
             snapshot: ArcSwap::new(held.snapshot()),
             changes: watch::Sender::new(()),
@@ -161,18 +160,18 @@ impl Publication {
     }
 
     /// Returns the latest snapshot.
-    pub(in crate::store) fn snapshot(&self) -> Arc<Snapshot> {
+    pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
         self.snapshot.load_full()
     }
 
     /// Returns the last published group, and the last one that is durable in `data.redb`.
-    pub(in crate::store) fn progress(&self) -> (Mark, u64) {
+    pub(crate) fn progress(&self) -> (Mark, u64) {
         let held = self.held();
         (held.mark, held.applied)
     }
 
     /// Returns the size of the rows that are not in `data.redb` yet.
-    pub(in crate::store) fn pending_bytes(&self) -> u64 {
+    pub(crate) fn pending_bytes(&self) -> u64 {
         let held = self.held();
         let frozen = held.frozen.as_ref();
         let frozen = frozen.map_or(0, |frozen| frozen.rows.bytes());
@@ -180,7 +179,7 @@ impl Publication {
     }
 
     /// Replaces all data after the files were reopened.
-    pub(in crate::store) fn replace(&self, new: Held) {
+    pub(crate) fn replace(&self, new: Held) {
         let mut held = self.held();
         *held = new;
         self.snapshot.store(held.snapshot());
@@ -193,7 +192,7 @@ impl Publication {
 
     /// Waits until the active generation has space for a group. While the flusher is behind, it also makes a short
     /// pause before each group. So writes become a little slower early, and do not stop later.
-    pub(in crate::store) fn wait_for_space(&self) -> Result<(), Fault> {
+    pub(crate) fn wait_for_space(&self) -> Result<(), Fault> {
         let mut held = self.held();
         let pause = self.pause(&held);
         if !pause.is_zero() || held.active.is_full(&self.limits) {
@@ -212,7 +211,7 @@ impl Publication {
     }
 
     /// Returns true if [`Self::wait_for_space`] would wait or fail now.
-    pub(in crate::store) fn delays_writes(&self) -> bool {
+    pub(crate) fn delays_writes(&self) -> bool {
         let held = self.held();
         !self.pause(&held).is_zero()
             || held.active.is_full(&self.limits)
@@ -227,12 +226,12 @@ impl Publication {
     }
 
     /// Returns the failure that ended the flusher, if there is one.
-    pub(in crate::store) fn fault(&self) -> Option<Fault> {
+    pub(crate) fn fault(&self) -> Option<Fault> {
         self.held().flusher_failed.clone()
     }
 
     /// Publishes a group that is durable in the write-ahead log.
-    pub(in crate::store) fn publish(&self, changes: Changes, mark: Mark) {
+    pub(crate) fn publish(&self, changes: Changes, mark: Mark) {
         let mut held = self.held();
         let was_idle = !held.has_unapplied();
         // A moment names one cut, so a vector that advances without new cells is a change too.
@@ -252,7 +251,7 @@ impl Publication {
     }
 
     /// Waits until there is something to write to `data.redb`, and freezes it.
-    pub(in crate::store) fn next_work(&self) -> Work {
+    pub(crate) fn next_work(&self) -> Work {
         let mut held = self.held();
         loop {
             let idle = held.committed_at.elapsed();
@@ -288,7 +287,7 @@ impl Publication {
     }
 
     /// Replaces the frozen generation by `view`, which includes it.
-    pub(in crate::store) fn applied(&self, view: Arc<DataView>) {
+    pub(crate) fn applied(&self, view: Arc<DataView>) {
         let mut held = self.held();
         if let Some(frozen) = held.frozen.take() {
             Counters::add(&self.counters.applied_batches, 1);
@@ -301,56 +300,53 @@ impl Publication {
 
     /// Replaces the view of a failed file. The new view holds at least as much, because `data.redb` may have
     /// received more of the memtable.
-    pub(in crate::store) fn replace_view(&self, view: Arc<DataView>) {
+    pub(crate) fn replace_view(&self, view: Arc<DataView>) {
         let mut held = self.held();
         held.view = view;
         self.snapshot.store(held.snapshot());
     }
 
     /// Records that the flusher ends without having written the frozen generation.
-    pub(in crate::store) fn flusher_failed(&self, fault: Fault) {
+    pub(crate) fn flusher_failed(&self, fault: Fault) {
         self.held().flusher_failed = Some(fault);
         self.space.notify_one();
     }
 
     /// Tells the flusher to end: after it has written everything if `drain` is true, otherwise at once.
-    pub(in crate::store) fn end_flusher(&self, drain: bool) {
+    pub(crate) fn end_flusher(&self, drain: bool) {
         self.held().task = if drain { Task::Drain } else { Task::Stop };
         self.work.notify_one();
     }
 
     /// Returns the replica id of this incarnation, once it has written.
-    pub(in crate::store) fn replica(&self) -> Option<ReplicaId> {
+    pub(crate) fn replica(&self) -> Option<ReplicaId> {
         *self.replica.lock().expect(NOT_POISONED)
     }
 
-    pub(in crate::store) fn set_replica(&self, replica: Option<ReplicaId>) {
+    pub(crate) fn set_replica(&self, replica: Option<ReplicaId>) {
         *self.replica.lock().expect(NOT_POISONED) = replica;
     }
 
     /// Returns the reason why writes are refused now, if they are.
-    pub(in crate::store) fn write_fault(&self) -> Option<String> {
+    pub(crate) fn write_fault(&self) -> Option<String> {
         self.write_fault.lock().expect(NOT_POISONED).clone()
     }
 
-    pub(in crate::store) fn set_write_fault(&self, fault: Option<String>) {
+    pub(crate) fn set_write_fault(&self, fault: Option<String>) {
         *self.write_fault.lock().expect(NOT_POISONED) = fault;
     }
 
     /// Returns a channel that changes after each commit.
-    pub(in crate::store) fn changes(&self) -> watch::Receiver<()> {
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
 
-    pub(in crate::store) fn send_change(&self) {
+    pub(crate) fn send_change(&self) {
         let _nobody_waits = self.changes.send(());
     }
 
     /// Subscribes to local commits. At most `capacity` of them wait in the channel.
-    pub(in crate::store) fn subscribe(
-        &self,
-        capacity: usize,
-    ) -> mpsc::Receiver<Arc<[CommitRecord]>> {
+    pub(crate) fn subscribe(&self, capacity: usize) -> mpsc::Receiver<Arc<[CommitRecord]>> {
         let (sender, receiver) = mpsc::channel(capacity);
         let mut subscribers = self.subscribers.lock().expect(NOT_POISONED);
         subscribers.retain(|subscriber| !subscriber.is_closed());
@@ -359,10 +355,7 @@ impl Publication {
     }
 
     /// Sends local commits to the subscribers, without waiting. A full channel misses them.
-    pub(in crate::store) fn send_to_subscribers(
-        &self,
-        records: impl FnOnce() -> Arc<[CommitRecord]>,
-    ) {
+    pub(crate) fn send_to_subscribers(&self, records: impl FnOnce() -> Arc<[CommitRecord]>) {
         let mut subscribers = self.subscribers.lock().expect(NOT_POISONED);
         let records = (!subscribers.is_empty()).then(records);
         let Some(records) = records.filter(|records| !records.is_empty()) else {
@@ -376,14 +369,14 @@ impl Publication {
 
     /// Subscribes to all commits. At most `capacity` of them wait in the channel. If it is full, or if a
     /// commit cannot be reported, the channel closes.
-    pub(in crate::store) fn watch(&self, capacity: usize) -> mpsc::Receiver<Commit> {
+    pub(crate) fn watch(&self, capacity: usize) -> mpsc::Receiver<Commit> {
         let (sender, receiver) = mpsc::channel(capacity);
         self.watchers.lock().expect(NOT_POISONED).push(sender);
         receiver
     }
 
     /// Sends a commit to the watchers, without waiting.
-    pub(in crate::store) fn send_to_watchers(&self, commit: &Commit) {
+    pub(crate) fn send_to_watchers(&self, commit: &Commit) {
         let mut watchers = self.watchers.lock().expect(NOT_POISONED);
         watchers.retain(|watcher| watcher.try_send(commit.clone()).is_ok());
     }

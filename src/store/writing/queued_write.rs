@@ -7,15 +7,15 @@
 use std::time::{Duration, Instant};
 
 use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{Claim, Op};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use crate::model::{Claim, Op};
-use crate::store::{Outcome, Snapshot, StoreError, WriteBatch};
+use crate::{Outcome, Snapshot, StoreError, WriteBatch};
 
 /// The incarnation under which this node writes. Its replica id is created at the first write.
 #[derive(Debug, Default)]
-pub(in crate::store) struct Incarnation {
+pub(crate) struct Incarnation {
     pub(super) replica: Option<ReplicaId>,
     /// True if the next write must begin a new incarnation.
     ends: bool,
@@ -28,7 +28,7 @@ const SHORTEST_INCARNATION: Duration = Duration::from_secs(10);
 
 impl Incarnation {
     /// Returns the replica id of this incarnation. Creates one if it has none yet, or if it has ended.
-    pub(in crate::store) fn begin(&mut self) -> ReplicaId {
+    pub(crate) fn begin(&mut self) -> ReplicaId {
         if self.ends {
             self.ends = false;
             self.replica = None;
@@ -40,7 +40,7 @@ impl Incarnation {
 
     /// Makes the next write begin a new incarnation. Until then, peers still see the old replica id: a node
     /// that does not write, or may not write because of its clock, must still identify itself.
-    pub(in crate::store) const fn end_at_next_write(&mut self) {
+    pub(crate) const fn end_at_next_write(&mut self) {
         self.ends = self.replica.is_some();
     }
 
@@ -60,16 +60,16 @@ impl Incarnation {
     }
 
     /// Returns the replica id of this incarnation, if it has one yet.
-    pub(in crate::store) const fn replica(&self) -> Option<ReplicaId> {
+    pub(crate) const fn replica(&self) -> Option<ReplicaId> {
         self.replica
     }
 }
 
 /// The result of a group commit. The error is a function that creates a new error for each queued write.
-pub(in crate::store) type Ended<'a> = Result<(), &'a dyn Fn() -> StoreError>;
+pub(crate) type Ended<'a> = Result<(), &'a dyn Fn() -> StoreError>;
 
 /// One write in the writer's queue.
-pub(in crate::store) trait QueuedWrite: Send {
+pub(crate) trait QueuedWrite: Send {
     /// Decides the write against the state that includes the earlier writes of the group.
     fn decide(
         &mut self,
@@ -86,7 +86,7 @@ pub(in crate::store) trait QueuedWrite: Send {
 }
 
 /// Ends the current incarnation, because another process has written under its replica id.
-pub(in crate::store) struct GiveUpIncarnation;
+pub(crate) struct GiveUpIncarnation;
 
 impl QueuedWrite for GiveUpIncarnation {
     fn decide(
@@ -106,7 +106,7 @@ impl QueuedWrite for GiveUpIncarnation {
 }
 
 /// An operation of a peer.
-pub(in crate::store) struct PeerOperation {
+pub(crate) struct PeerOperation {
     op: Option<Op>,
     announced: Timestamp,
     decided: Result<Outcome, StoreError>,
@@ -114,7 +114,7 @@ pub(in crate::store) struct PeerOperation {
 }
 
 impl PeerOperation {
-    pub(in crate::store) const fn new(
+    pub(crate) const fn new(
         op: Op,
         announced: Timestamp,
         reply: oneshot::Sender<Result<Outcome, StoreError>>,

@@ -14,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use grapevine_model::{Claim, CommitRecord, EntityId};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -22,8 +23,7 @@ use super::{
     publication::Publication,
     queued_write::{Incarnation, QueuedWrite},
 };
-use crate::model::{Claim, CommitRecord, EntityId};
-use crate::store::{
+use crate::{
     Commit, Group, StoreError, WriteBatch,
     error::Fault,
     files::{
@@ -51,25 +51,25 @@ const SHORTEST_RETRY: Duration = Duration::from_millis(1);
 const FAST_COMMIT: Duration = Duration::from_millis(1);
 
 /// The state of the writer.
-pub(in crate::store) struct Writer {
+pub(crate) struct Writer {
     /// The moving average of the time that the write-ahead log needs for a group.
-    pub(in crate::store) commit_time: Duration,
-    pub(in crate::store) publication: Arc<Publication>,
-    pub(in crate::store) clock: Arc<WatchedClock>,
-    pub(in crate::store) opener: Opener,
-    pub(in crate::store) storage: Storage,
-    pub(in crate::store) incarnation: Incarnation,
-    pub(in crate::store) store_id: Uuid,
+    pub(crate) commit_time: Duration,
+    pub(crate) publication: Arc<Publication>,
+    pub(crate) clock: Arc<WatchedClock>,
+    pub(crate) opener: Opener,
+    pub(crate) storage: Storage,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) store_id: Uuid,
     /// Whether the disk had space for new data when it was last checked.
-    pub(in crate::store) has_space: bool,
+    pub(crate) has_space: bool,
     /// The time when the files were last reopened.
-    pub(in crate::store) reopened_at: Option<Instant>,
+    pub(crate) reopened_at: Option<Instant>,
     /// Becomes `true` once the files are closed.
-    pub(in crate::store) closed: watch::Sender<bool>,
+    pub(crate) closed: watch::Sender<bool>,
 }
 
 /// The state of the files.
-pub(in crate::store) enum Storage {
+pub(crate) enum Storage {
     /// The files are open.
     Open(OpenStorage),
     /// The files failed and could not be reopened. `data.redb` may still serve reads.
@@ -81,13 +81,13 @@ pub(in crate::store) enum Storage {
 }
 
 /// The write-ahead log, and the flusher, which owns `data.redb`.
-pub(in crate::store) struct OpenStorage {
+pub(crate) struct OpenStorage {
     wal: Wal,
     flusher: Flusher,
 }
 
 impl OpenStorage {
-    pub(in crate::store) const fn new(wal: Wal, flusher: Flusher) -> Self {
+    pub(crate) const fn new(wal: Wal, flusher: Flusher) -> Self {
         Self { wal, flusher }
     }
 }
@@ -122,9 +122,13 @@ impl Writer {
         }
         let has_space = self.look_for_space();
         let snapshot = self.publication.snapshot();
-        let mut write_batch = WriteBatch::new(&*snapshot, snapshot.state().clone())
-            .remembering(self.opener.options.history)
-            .with_space(has_space);
+        let mut write_batch = WriteBatch::new(
+            &*snapshot,
+            snapshot.state().clone(),
+            self.opener.options.schema,
+        )
+        .remembering(self.opener.options.history)
+        .with_space(has_space);
         let (now, leapt) = self.clock.unix_ms();
         if leapt {
             tracing::warn!(
@@ -187,7 +191,7 @@ impl Writer {
 
     /// Makes the group durable and then visible. After an error it is not visible, and may or may not be
     /// durable.
-    fn commit<R: crate::store::Rows + ?Sized>(
+    fn commit<R: crate::Rows + ?Sized>(
         &mut self,
         write_batch: WriteBatch<'_, R>,
         local: Vec<bool>,

@@ -11,10 +11,10 @@ use std::{
 use tokio::sync::mpsc;
 
 use super::{queued_write::QueuedWrite, writer::Writer};
-use crate::store::StoreError;
+use crate::StoreError;
 
 /// An entry of the queue.
-pub(in crate::store) enum Job {
+pub(crate) enum Job {
     /// A write for the next group.
     QueuedWrite(Box<dyn QueuedWrite>),
     /// Wakes the writer, so that it checks the alarm for failed files.
@@ -25,14 +25,11 @@ pub(in crate::store) enum Job {
 
 /// The running thread. It owns the writer, which is `None` once it has ended.
 #[derive(Debug)]
-pub(in crate::store) struct WriterThread(Weak<Mutex<Option<Writer>>>);
+pub(crate) struct WriterThread(Weak<Mutex<Option<Writer>>>);
 
 impl WriterThread {
     /// Starts the thread. It ends when `queue` is closed and empty.
-    pub(in crate::store) fn start(
-        writer: Writer,
-        queue: mpsc::Receiver<Job>,
-    ) -> Result<Self, StoreError> {
+    pub(crate) fn start(writer: Writer, queue: mpsc::Receiver<Job>) -> Result<Self, StoreError> {
         let writer = Arc::new(Mutex::new(Some(writer)));
         let handle = Self(Arc::downgrade(&writer));
         thread::Builder::new()
@@ -43,7 +40,7 @@ impl WriterThread {
     }
 
     /// Commits `write` on the calling thread. Returns it instead if the writer is busy, or if the commit would take long.
-    pub(in crate::store) fn try_commit(
+    pub(crate) fn try_commit(
         &self,
         write: Box<dyn QueuedWrite>,
     ) -> Result<(), Box<dyn QueuedWrite>> {

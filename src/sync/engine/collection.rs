@@ -32,13 +32,13 @@ use std::{
 };
 
 use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_model::{PARTITIONS, PartitionId, PartitionState};
 
 use super::{
     Blocked, BlockedBy, CollectionStatus, Command, Evicted, Now, View,
     core::{Engine, Step},
     report::Report,
 };
-use crate::model::{PARTITIONS, PartitionId, PartitionState};
 
 /// A connected member is reported as behind if it lacks writes that this node has had for this long. It can take twice
 /// as long to notice.

@@ -1,6 +1,7 @@
 //! The engine: dispatches each event to the part that handles it.
 
 use grapevine_crdt::ReplicaId;
+use grapevine_model::{CompactVector, Cursor, HashedVector, PartitionId, PartitionSummary, Root};
 use rand::Rng;
 use uuid::Uuid;
 
@@ -19,10 +20,7 @@ use super::{
     tickets::Tickets,
     validate::{self, Violation},
 };
-use crate::{
-    model::{CompactVector, Cursor, HashedVector, PartitionId, PartitionSummary, Root},
-    sync::{Message, Terms},
-};
+use crate::{Message, Terms};
 
 /// The state of sync between this node and its peers.
 #[derive(Debug)]

@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::ReplicaId;
+use grapevine_model::PartitionId;
 
 use super::{Command, Divergence, Now, core::Step};
-use crate::model::PartitionId;
 
 /// The wait before the first retry of a repair, in milliseconds. It doubles with each retry.
 pub const MIN_REPAIR_RETRY_MS: u64 = 1_000;

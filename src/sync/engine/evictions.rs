@@ -22,6 +22,7 @@ use std::{
 };
 
 use grapevine_crdt::ReplicaId;
+use grapevine_model::{Frontier, PARTITIONS, PartitionId, PartitionSummary};
 use uuid::Uuid;
 
 use super::{
@@ -29,7 +30,6 @@ use super::{
     core::{Engine, Step},
     peer::Want,
 };
-use crate::model::{Frontier, PARTITIONS, PartitionId, PartitionSummary};
 
 /// One eviction of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

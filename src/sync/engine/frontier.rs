@@ -1,10 +1,11 @@
 //! Finds peers that are behind our GC frontier. This node exchanges no deltas and no pushes with them.
 //!
 //! A delta cannot show which data was garbage-collected. A peer that has not received the deletion would keep the
-//! deleted data, and bring it back here. Such a peer gets [`Message::Behind`](crate::sync::Message::Behind) and rejoins
+//! deleted data, and bring it back here. Such a peer gets [`Message::Behind`](crate::Message::Behind) and rejoins
 //! the partition ([`super::rejoin`]).
 
 use grapevine_crdt::VersionVector;
+use grapevine_model::{Frontier, PartitionId};
 
 use super::{
     PullRequest, View,
@@ -12,7 +13,6 @@ use super::{
     pull::Pull,
     validate::{self, Violation},
 };
-use crate::model::{Frontier, PartitionId};
 
 impl Engine {
     /// Returns true if a peer with this vector is behind our GC frontier.
@@ -25,7 +25,7 @@ impl Engine {
         !theirs.includes(&ours.frontier.vector)
     }
 
-    /// Answers a request for a page with [`Message::Behind`](crate::sync::Message::Behind).
+    /// Answers a request for a page with [`Message::Behind`](crate::Message::Behind).
     pub(super) fn send_behind(
         step: &mut Step<'_>,
         peer: grapevine_crdt::ReplicaId,

@@ -2,7 +2,7 @@
 //!
 //! A peer whose clock could damage ours is refused before any data is exchanged.
 
-use crate::sync::{PROTOCOL_VERSION, PeerInfo};
+use crate::{PROTOCOL_VERSION, PeerInfo};
 
 /// How far a hybrid logical clock may be ahead of our wall clock: 10 minutes, in milliseconds.
 pub const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
@@ -12,7 +12,6 @@ pub const MAX_HELLO_TEXT_BYTES: usize = 256;
 
 /// Why a peer is refused. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Refusal {
     /// It uses another version of the protocol.
     #[error("it speaks version {theirs} of the protocol, we speak {PROTOCOL_VERSION}")]

@@ -7,14 +7,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{
+    CommitRecord, Frontier, HashedVector, PARTITIONS, PartitionId, PartitionSummary, Root,
+};
 use uuid::Uuid;
 
 use super::{
     Now, PeerStatus, View,
     report::{Report, Told},
-};
-use crate::model::{
-    CommitRecord, Frontier, HashedVector, PARTITIONS, PartitionId, PartitionSummary, Root,
 };
 
 /// How many peers are remembered after they went down. The one that was silent for longest is forgotten

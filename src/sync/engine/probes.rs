@@ -2,13 +2,14 @@
 //! all data that this node wanted from it has arrived.
 
 use grapevine_crdt::ReplicaId;
+use grapevine_model::Root;
 use rand::{Rng, RngExt};
 
 use super::{
     Now,
     core::{Engine, Step},
 };
-use crate::{model::Root, sync::Message};
+use crate::Message;
 
 /// After a pull, a peer is probed again only if its last probe is at least this old, in milliseconds.
 pub const RECHECK_PERIOD_MS: u64 = 100;

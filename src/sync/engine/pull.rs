@@ -9,11 +9,11 @@
 //! Invariant: before the claim, cells are applied with [`Claim::Nothing`].
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
-
-use super::{Now, vector_encoding::Asking};
-use crate::model::{
+use grapevine_model::{
     Claim, Cursor, DeltaPage, EntityCells, Frontier, HashedVector, Op, PartitionId, PartitionState,
 };
+
+use super::{Now, vector_encoding::Asking};
 
 /// The most pages of one pull that wait to be committed. The next page is requested once one of them is
 /// durable.

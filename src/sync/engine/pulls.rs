@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{DeltaPage, PartitionId};
 
 use super::{
     Now, View,
@@ -23,10 +24,7 @@ use super::{
     validate::{self, Violation},
     vector_encoding,
 };
-use crate::{
-    model::{DeltaPage, PartitionId},
-    sync::{Message, ToldDelta},
-};
+use crate::{Message, ToldDelta};
 
 /// All running pulls, by id.
 #[derive(Debug, Default)]

@@ -7,6 +7,7 @@
 //! is behind.
 
 use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{CommitRecord, Outcome, PartitionId};
 
 use super::{
     core::{Engine, Step},
@@ -14,7 +15,6 @@ use super::{
     tickets::Purpose,
     validate::{self, Violation},
 };
-use crate::model::{CommitRecord, Outcome, PartitionId};
 
 pub(super) fn take(
     engine: &mut Engine,

@@ -18,6 +18,10 @@
 //! rejoin waits for [`REJOIN_RETRY_MS`].
 
 use grapevine_crdt::{FieldCell, FieldKey, ReplicaId, Timestamp, Value};
+use grapevine_model::{
+    CellName, Claim, CompactVector, EntityCells, EntityId, Frontier, HashedVector, Op, PartitionId,
+    Rejoin, StatePage,
+};
 
 use super::{
     Now, StateRequest,
@@ -29,13 +33,7 @@ use super::{
     validate::{self, Violation},
     vector_encoding::{self, Asking},
 };
-use crate::{
-    model::{
-        CellName, Claim, CompactVector, EntityCells, EntityId, Frontier, HashedVector, Op,
-        PartitionId, Rejoin, StatePage,
-    },
-    sync::{Message, Terms, ToldFrontier, ToldState},
-};
+use crate::{Message, Terms, ToldFrontier, ToldState};
 
 /// The most bytes of keys and dots that are collected for one partition. A partition with more cannot be
 /// rejoined.

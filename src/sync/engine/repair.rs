@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId};
 
 use super::{
     Command, Comparison, FetchRequest, ListRequest, Now, Request,
@@ -17,10 +18,7 @@ use super::{
     tickets::Purpose,
     validate::{self, Violation},
 };
-use crate::{
-    model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId},
-    sync::Message,
-};
+use crate::Message;
 
 /// The most entities in one request.
 pub const MAX_IDS_FETCHED: usize = 1_000;

@@ -7,8 +7,7 @@
 use std::sync::Arc;
 
 use grapevine_crdt::VersionVector;
-
-use crate::model::{HashedVector, PartitionState};
+use grapevine_model::{HashedVector, PartitionState};
 
 /// The writes of a partition that a peer has, as it reported them.
 #[derive(Clone, Debug)]

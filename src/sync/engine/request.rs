@@ -2,9 +2,9 @@
 //! so this node keeps no state for it.
 
 use grapevine_crdt::VersionVector;
+use grapevine_model::{Cursor, EntityId, PartitionId};
 
 use super::VectorEncoding;
-use crate::model::{Cursor, EntityId, PartitionId};
 
 /// Data to read from a new snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,7 @@
 //! The status that the engine reports to the layers above.
 
 use grapevine_crdt::ReplicaId;
-
-use crate::model::PartitionId;
+use grapevine_model::PartitionId;
 
 /// The state of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,17 +15,15 @@ use grapevine_crdt::{
     CausalContext, Cell, Dot, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
 };
+use grapevine_model::{
+    Claim, Collection, CommitRecord, CompactVector, Cursor, EntityCells, EntityId, Frontier,
+    HashedVector, Op, Outcome, PartitionId, PartitionState, PartitionSummary, Root,
+};
+use grapevine_store::State;
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::*;
-use crate::{
-    model::{
-        Claim, Collection, CommitRecord, CompactVector, Cursor, EntityCells, EntityId, Frontier,
-        HashedVector, Op, Outcome, PartitionId, PartitionState, PartitionSummary, Root,
-    },
-    store::State,
-    sync::{Message, PROTOCOL_VERSION, PeerInfo, Terms, ToldDelta, ToldFrontier, ToldState},
-};
+use crate::{Message, PROTOCOL_VERSION, PeerInfo, Terms, ToldDelta, ToldFrontier, ToldState};
 
 const US: ReplicaId = ReplicaId::from_bytes([1; 16]);
 const ANN: ReplicaId = ReplicaId::from_bytes([2; 16]);

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{Op, Outcome, PartitionId};
 
 use super::{
     Command, Ticket,
     core::{Engine, Step},
     push,
 };
-use crate::model::{Op, Outcome, PartitionId};
 
 /// The purpose of an operation.
 #[derive(Clone, Copy, Debug)]

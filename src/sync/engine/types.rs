@@ -3,15 +3,13 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_model::{
+    CommitRecord, EntityId, Op, Outcome, PartitionId, PartitionState, PartitionSummary, Root,
+};
 use uuid::Uuid;
 
 use super::{Comparison, Evicted, Evicting, Request, Rules};
-use crate::{
-    model::{
-        CommitRecord, EntityId, Op, Outcome, PartitionId, PartitionState, PartitionSummary, Root,
-    },
-    sync::{Message, PeerInfo},
-};
+use crate::{Message, PeerInfo};
 
 /// The time of a step. Only `monotonic_ms` is used for durations. The wall clock is only used to refuse
 /// timestamps that are too far ahead.
@@ -155,7 +153,7 @@ pub enum Command {
     Disconnect(ReplicaId, String),
     /// Two complete partitions with equal vectors have different digests. Repeated from time to time.
     Diverged(ReplicaId, PartitionId),
-    /// Garbage-collect this partition, with operations of [`Claim::Collect`](crate::model::Claim::Collect).
+    /// Garbage-collect this partition, with operations of [`Claim::Collect`](grapevine_model::Claim::Collect).
     /// Answer with `Collected`.
     Collect {
         /// The partition.

@@ -2,12 +2,12 @@
 //! such a message takes effect.
 
 use grapevine_crdt::{Dot, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
-
-use super::{MAX_CLOCK_AHEAD_MS, Now, View, frontier, pull::Pull};
-use crate::model::{
+use grapevine_model::{
     CellName, CommitRecord, CompactVector, DeltaPage, EntityCells, EntityId, EntityState, Invalid,
     InvalidCompactVector, PARTITIONS, PartitionId, PartitionSummary, Root, root_term,
 };
+
+use super::{MAX_CLOCK_AHEAD_MS, Now, View, frontier, pull::Pull};
 
 /// The most replicas in a vector: all incarnations that ever wrote to one partition.
 pub(super) const MAX_VECTOR_ENTRIES: usize = 65_536;

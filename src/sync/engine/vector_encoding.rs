@@ -18,6 +18,9 @@
 //! there are at most [`MAX_ATTEMPTS`] for a page.
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_model::{
+    CompactVector, DeltaPage, Frontier, HashedVector, PartitionId, PartitionState, StatePage, Table,
+};
 
 use super::{
     PullRequest, StateRequest, View,
@@ -25,13 +28,7 @@ use super::{
     report::Report,
     validate::{self, Violation},
 };
-use crate::{
-    model::{
-        CompactVector, DeltaPage, Frontier, HashedVector, PartitionId, PartitionState, StatePage,
-        Table,
-    },
-    sync::{Message, Terms, ToldDelta, ToldFrontier, ToldState},
-};
+use crate::{Message, Terms, ToldDelta, ToldFrontier, ToldState};
 
 /// The most attempts to send a vector for one page. The last attempt sends it in full.
 pub const MAX_ATTEMPTS: u8 = 3;

@@ -3,7 +3,6 @@
 use serde_json::json;
 
 use super::world::{World, token_of};
-
 use crate::support::{
     answers::{expect, send},
     wait::until,

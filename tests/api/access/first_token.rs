@@ -2,11 +2,12 @@
 
 use std::{net::SocketAddr, path::Path};
 
-use grapevine::{config::NodeConfig, node::Node, secret::Secrets};
+use grapevine_config::NodeConfig;
+use grapevine_node::Node;
+use grapevine_secret::Secrets;
 use serde_json::Value;
 
 use super::world::{World, token_of};
-
 use crate::support::{
     answers::{expect, send},
     nodes,

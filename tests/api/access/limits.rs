@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 
 use super::world::World;
-
 use crate::support::{
     answers::{expect, send},
     wait::until,

@@ -1,7 +1,6 @@
 //! The page of a node, and what web pages cannot do: use the browser of a user to change data on a node.
 
 use super::world::World;
-
 use crate::support::answers::send;
 
 const EVIL: &str = "https://evil.example";

@@ -1,6 +1,7 @@
 //! One or several nodes, and requests with tokens.
 
-use grapevine::{config::NodeConfig, node::Node};
+use grapevine_config::NodeConfig;
+use grapevine_node::Node;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -1,6 +1,6 @@
 //! Edits of address book programs, while somebody else changes the same contacts.
 
-use grapevine::service::ServiceOptions;
+use grapevine_service::ServiceOptions;
 use serde_json::json;
 
 use super::{BOOK, Program, between, card, status};

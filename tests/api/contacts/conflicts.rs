@@ -1,9 +1,7 @@
-use grapevine::{
-    cluster::MemberStatus,
-    contacts::{ContactDraft, WriteStamp, edits},
-    model::{Collection, EntityId},
-};
+use grapevine_cluster::MemberStatus;
+use grapevine_contacts::{ContactDraft, WriteStamp, edits};
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_model::{Collection, EntityId};
 use serde_json::{Value, json};
 
 use crate::support::{

@@ -1,8 +1,6 @@
-use grapevine::{
-    contacts::{ContactDraft, WriteStamp, edits},
-    model::{Claim, Collection, EntityId, Op},
-};
+use grapevine_contacts::{ContactDraft, WriteStamp, edits};
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_model::{Claim, Collection, EntityId, Op};
 use serde_json::{Value, json};
 
 use crate::support::{

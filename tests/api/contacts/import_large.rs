@@ -29,8 +29,7 @@ async fn many_cards_are_imported_and_reported_in_order() {
 
 #[tokio::test]
 async fn a_large_file_is_imported_and_one_above_the_limit_is_refused() {
-    let limited =
-        |limits: &mut grapevine::http::HttpLimits| limits.max_import_bytes = 1_024 * 1_024;
+    let limited = |limits: &mut grapevine_http::HttpLimits| limits.max_import_bytes = 1_024 * 1_024;
     let server = TestServer::start_limited(|_| {}, limited).await;
     let note = format!("FN:Ada\r\nNOTE:{}", "x".repeat(60_000));
     let file: String = (0..10).map(|n| card(&format!("{note}{n}"))).collect();

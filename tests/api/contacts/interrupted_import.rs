@@ -1,13 +1,15 @@
 //! An import ends when its client may not write any more.
 
-use std::{io::Write as _, sync::Arc, sync::atomic::Ordering};
-
-use grapevine::{
-    clock::SystemClock,
-    secret::Keyring,
-    service::{Import, ImportFormat, RequestSource, Service, ServiceOptions, Session},
-    store::{Store, StoreOptions},
+use std::{
+    io::Write as _,
+    sync::{Arc, atomic::Ordering},
 };
+
+use grapevine_contacts::SCHEMA;
+use grapevine_secret::Keyring;
+use grapevine_service::{Import, ImportFormat, RequestSource, Service, ServiceOptions, Session};
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::SystemClock;
 use tempfile::TempDir;
 
 use crate::support::{nodes, server::FakeCluster};
@@ -24,7 +26,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        let options = StoreOptions::new(directory.path());
+        let options = StoreOptions::new(directory.path(), SCHEMA);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let cluster = Arc::new(FakeCluster::default());
         let options = ServiceOptions {

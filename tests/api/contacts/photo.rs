@@ -1,11 +1,9 @@
 //! The photo of a contact: it keeps its bytes, bad ones are refused, and a browser does not run it as a page.
 
-use grapevine::{
-    contacts::{MAX_PHOTO_BYTES, NewPhoto, WriteStamp, photo},
-    http::HttpLimits,
-    model::{Collection, EntityId},
-};
+use grapevine_contacts::{MAX_PHOTO_BYTES, NewPhoto, WriteStamp, photo};
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_http::HttpLimits;
+use grapevine_model::{Collection, EntityId};
 use reqwest::Response;
 use serde_json::{Value, json};
 

@@ -2,16 +2,17 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use grapevine::{
-    codec,
-    model::{Claim, EntityId, Frontier, Op, PartitionId, PartitionState, PartitionSummary, Root},
-    store::{DeltaBudget, Edit, MemoryRows, State, WriteBatch, read_delta, read_state},
-    sync::{
-        Message, PROTOCOL_VERSION, PeerInfo,
-        engine::{Command, Engine, EngineConfig, Event, Now, Request, View},
-    },
-};
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_model::{
+    Claim, EntityId, Frontier, Op, PartitionId, PartitionState, PartitionSummary, Root,
+};
+use grapevine_store::{DeltaBudget, Edit, MemoryRows, State, WriteBatch, read_delta, read_state};
+use grapevine_sync::{
+    Message, PROTOCOL_VERSION, PeerInfo,
+    engine::{Command, Engine, EngineConfig, Event, Now, Request, View},
+};
+use grapevine_util::codec;
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::{TestResult, UNIX_MS, name};
@@ -87,7 +88,7 @@ impl Side {
     }
 
     fn change<T>(&mut self, change: impl FnOnce(&mut WriteBatch<'_, MemoryRows>) -> T) -> T {
-        let mut write_batch = WriteBatch::new(&self.rows, self.held.0.clone());
+        let mut write_batch = WriteBatch::new(&self.rows, self.held.0.clone(), SCHEMA);
         let answer = change(&mut write_batch);
         let (_, changes) = write_batch.finish(1);
         self.rows.apply(changes.rows);

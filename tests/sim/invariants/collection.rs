@@ -3,11 +3,9 @@
 //! cell that keeps its fence. No shown cell of a visible entity is collected. Of a counter, only records of requests
 //! are collected, and its value stays.
 
-use grapevine::{
-    model::{Claim, Collection, EntityId},
-    store::read_entity,
-};
 use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter};
+use grapevine_model::{Claim, Collection, EntityId};
+use grapevine_store::read_entity;
 
 use super::{Invariant, Observed, fault_test::assert_finds};
 use crate::{fault::Fault, world::World};
@@ -21,7 +19,7 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
     else {
         return Ok(());
     };
-    let collects = |op: &&grapevine::model::Op| matches!(op.claim, Claim::Collect { .. });
+    let collects = |op: &&grapevine_model::Op| matches!(op.claim, Claim::Collect { .. });
     // If a group has several operations, the other invariants check them.
     let [op] = group.ops.as_slice() else {
         return Ok(());

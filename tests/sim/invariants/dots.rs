@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use grapevine::model::{Claim, Op, PartitionId};
 use grapevine_crdt::{Dot, FieldCell, FieldKey, ReplicaId, Seq};
+use grapevine_model::{Claim, Op, PartitionId};
 
 use super::Observed;
 use crate::{history::is_local, world::World};
@@ -83,7 +83,7 @@ fn check_foreign(world: &World, op: &Op) -> Result<(), String> {
 
 #[test]
 fn the_check_finds_an_old_copy_that_goes_on_under_its_old_replica_id() {
-    use grapevine::model::Collection;
+    use grapevine_model::Collection;
 
     use crate::{client, fault::Fault, settings::Settings, world::World};
 

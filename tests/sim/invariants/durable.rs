@@ -1,7 +1,7 @@
 //! Invariant 6: a write is durable before clients or peers hear of it, and everything that was shown survives
 //! a crash.
 
-use grapevine::model::PartitionState;
+use grapevine_model::PartitionState;
 
 use super::Observed;
 use crate::{held::Held, world::World};

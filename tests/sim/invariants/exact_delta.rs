@@ -4,11 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use grapevine::{
-    model::{Cursor, EntityId},
-    sync::engine::PullRequest,
-};
 use grapevine_crdt::{Dot, FieldCell};
+use grapevine_model::{Cursor, EntityId};
+use grapevine_sync::engine::PullRequest;
 
 use super::Observed;
 use crate::{held::Held, world::World};

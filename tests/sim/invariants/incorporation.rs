@@ -1,8 +1,9 @@
 //! Invariant 1: if a vector covers a dot, the node holds every cell of that write, or holds a cell that
 //! replaces it, or has collected it.
 
-use grapevine::{model::PartitionId, store::read_entity};
 use grapevine_crdt::{Entity, FieldCell, FieldKey, VersionVector};
+use grapevine_model::PartitionId;
+use grapevine_store::read_entity;
 
 use super::{Observed, to_check};
 use crate::{

@@ -1,10 +1,8 @@
 //! Invariant 5: applying a delta is a join: a cell with a covered dot is ignored, and any other cell merges.
 
-use grapevine::{
-    model::{Claim, EntityId, Op},
-    store::{Group, read_entity},
-};
 use grapevine_crdt::{Entity, VersionVector};
+use grapevine_model::{Claim, EntityId, Op};
+use grapevine_store::{Group, read_entity};
 
 use super::Observed;
 use crate::{world::World, writer::Before};

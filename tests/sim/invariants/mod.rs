@@ -14,12 +14,10 @@ mod rejoin;
 mod time;
 mod together;
 
-use grapevine::{
-    model::{CommitRecord, DeltaPage, PartitionId},
-    store::{Group, State},
-    sync::engine::PullRequest,
-};
 use grapevine_crdt::Dot;
+use grapevine_model::{CommitRecord, DeltaPage, PartitionId};
+use grapevine_store::{Group, State};
+use grapevine_sync::engine::PullRequest;
 
 use crate::{offline_client::DecidedEdit, world::World, writer::Before};
 

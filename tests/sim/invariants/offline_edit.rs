@@ -3,8 +3,8 @@
 //! register with a later value ignores it. If the edit arrives again at a node that knows it, it changes
 //! nothing.
 
-use grapevine::model::Fate;
 use grapevine_crdt::{Cell, Dot, FieldCell, FieldKey, Rank, Value};
+use grapevine_model::Fate;
 
 use super::Observed;
 use crate::{offline_client::DecidedEdit, world::World};

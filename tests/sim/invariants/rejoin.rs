@@ -2,8 +2,8 @@
 //! only this node had is shown only under new dots, because a tombstone that another node still holds could
 //! win over a cell with an old dot.
 
-use grapevine::model::{CellName, Claim, Collection, Rejoin};
 use grapevine_crdt::FieldKey;
+use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
 use super::{Invariant, Observed, fault_test::assert_finds};
 use crate::{fault::Fault, held::Held, rules::deleted_meanwhile, world::World};

@@ -1,8 +1,8 @@
 //! Invariant 7: the timestamps of a node rise strictly, also over its restarts, and no held rank is above the
 //! node's clock.
 
-use grapevine::model::{EntityCells, EntityId};
 use grapevine_crdt::{FieldCell, Timestamp};
+use grapevine_model::{EntityCells, EntityId};
 
 use super::Observed;
 use crate::{history::is_local, world::World};

@@ -1,11 +1,9 @@
 //! Invariant 3: data and vector change together, in one row of the write-ahead log, and the index, the digest
 //! and the count of unclaimed cells follow from them.
 
-use grapevine::{
-    model::{Claim, PartitionId},
-    store::Group,
-};
 use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_model::{Claim, PartitionId};
+use grapevine_store::Group;
 
 use super::{Observed, to_check};
 use crate::{held::Held, world::World};

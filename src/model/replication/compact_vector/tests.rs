@@ -109,14 +109,14 @@ fn entries_that_both_sides_hold_are_not_sent() {
     let mut ann = past.clone();
     ann.join(&vector(&[(77, 9), (20_000, 1)]));
     let bytes = |compact_vector: &CompactVector| {
-        crate::codec::encode(compact_vector)
+        grapevine_util::codec::encode(compact_vector)
             .expect("it is below the size limit")
             .len()
     };
     assert!(bytes(&CompactVector::against(&ann, &past)) < 100);
     let table = Table::of(&past.vector, []);
     assert!(
-        crate::codec::encode(&table)
+        grapevine_util::codec::encode(&table)
             .expect("it is below the size limit")
             .len()
             < 4_000

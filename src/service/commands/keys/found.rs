@@ -1,16 +1,14 @@
 //! Looks for a key in all collections, and says which type it has.
 
 use grapevine_crdt::{Entity, Timestamp};
+use grapevine_model::{Collection, EntityId, counter, kv::KeyValue, map::Map, set::SetKey};
+use grapevine_store::{Rows, size_of_group};
 
 use super::{KeyType, at};
 use crate::{
-    model::{Collection, Counter, EntityId, kv::KeyValue, map::Map, set::SetKey},
-    service::{
-        Reader, ServiceError,
-        commands::{Writer, writer::bytes_of},
-        first_members,
-    },
-    store::{Rows, size_of_group},
+    Reader, ServiceError,
+    commands::{Writer, writer::bytes_of},
+    first_members,
 };
 
 /// What a command reads: a snapshot, or the batch that it is a part of.
@@ -196,7 +194,7 @@ impl Found {
         match latest {
             Some(shown) => shown,
             None if self.counter.is_visible() => {
-                Shown::Counter(Counter::read("", &self.counter).value)
+                Shown::Counter(counter::read("", &self.counter).value)
             }
             None => Shown::Nothing,
         }

@@ -1,13 +1,12 @@
 //! Lists of keys, and of the members of a set.
 
+use grapevine_model::{Collection, EntityId, set::SetKey};
+
 use super::{
     KeyType, at,
     found::{Found, Needed, Reading},
 };
-use crate::{
-    model::{Collection, EntityId, set::SetKey},
-    service::{Page, PageRequest, Reader, ServiceError},
-};
+use crate::{Page, PageRequest, Reader, ServiceError};
 
 /// The collections whose entities are keys, in the order in which they are listed.
 pub const KEY_COLLECTIONS: [Collection; 4] = [

@@ -1,22 +1,20 @@
 //! Changes of a key.
 
 use grapevine_crdt::{CounterError, OrMap};
+use grapevine_model::{
+    Collection, Direction, EntityId, counter,
+    kv::{self, AddError, DEFAULT_CONTENT_TYPE, EncodedValue, InvalidValue},
+    map, set,
+};
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType, at,
     found::{Found, Needed, Shown},
 };
 use crate::{
-    model::{
-        Collection, Counter, Direction, EntityId,
-        kv::{self, AddError, DEFAULT_CONTENT_TYPE, EncodedValue, InvalidValue},
-        map, set,
-    },
-    service::{
-        ServiceError,
-        commands::{Writer, kv::delete, maps::write_of, sets},
-        first_members,
-    },
+    ServiceError,
+    commands::{Writer, kv::delete, maps::write_of, sets},
+    first_members,
 };
 
 /// The content type of a value that is a text. All others are bytes.
@@ -199,11 +197,11 @@ fn count(id: &EntityId, by: i64, writer: &mut Writer<'_, '_, '_, '_>) -> Result<
         _ => Direction::Decrement,
     };
     let counted = writer.write(id, |edit| {
-        let cells = match Counter::count(edit.entity, direction, by.unsigned_abs(), edit.dot) {
+        let cells = match counter::count(edit.entity, direction, by.unsigned_abs(), edit.dot) {
             Err(CounterError::OutOfRange) => return Ok((Vec::new(), None)),
             cells => cells?,
         };
-        let after = Counter::after(id.key(), edit.entity, &cells).value;
+        let after = counter::after(id.key(), edit.entity, &cells).value;
         match i64::try_from(after) {
             Ok(after) => Ok((cells, Some(after))),
             Err(_) => Ok((Vec::new(), None)),
@@ -275,7 +273,7 @@ impl Found {
         }
         if self.counter.is_visible() {
             writer.write(&at(id, Collection::Counters), |edit| {
-                Ok((Counter::delete(edit.entity, edit.dot), ()))
+                Ok((counter::delete(edit.entity, edit.dot), ()))
             })?;
         }
         if kept != Some(KeyType::Hash) && OrMap::new(&self.map).has_data() {

@@ -1,16 +1,14 @@
 //! Reads of a key.
 
 use bytes::Bytes;
+use grapevine_model::{Collection, map::Map, set::SetKey};
+use grapevine_store::group_size;
 
 use super::{
     KeyReply, KeyType, check_returned,
     found::{Found, Shown, Source},
 };
-use crate::{
-    model::{Collection, map::Map, set::SetKey},
-    service::ServiceError,
-    store::group_size,
-};
+use crate::ServiceError;
 
 /// What a command reads of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Rank, Timestamp, VersionVector};
+use grapevine_model::{EntityVersion, OfflineEdit};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -10,10 +12,7 @@ use super::{
     node::{KEY, NAMES, Node, Protocol},
     reference::{DataType, Event, EventSet, History, NEVER, Name, Operation},
 };
-use crate::{
-    model::{EntityVersion, OfflineEdit},
-    service::{Command, OfflineCommand},
-};
+use crate::{Command, OfflineCommand};
 
 /// A lifetime that ends in a [`Step::Wait`].
 pub(super) const SHORT_MS: u64 = 1_000;
@@ -127,7 +126,7 @@ impl Cluster {
                 }
             }
             Step::EditOffline(node, has_version, ref requests) => {
-                self.edit_offline(node, has_version, requests)
+                self.edit_offline(node, has_version, requests);
             }
             Step::Merge(node) => self.merge(node),
         }
@@ -300,7 +299,7 @@ impl Cluster {
             json["collection"] = json!(node.id("").collection().name());
             (json["at"], json["key"]) = (json!(at_ms), json!(KEY));
             json["version"] = json!(client.versions[member].to_text());
-            let edit = OfflineEdit::from_json(&json).expect("a valid edit");
+            let edit = OfflineEdit::from_json(&json, SCHEMA).expect("a valid edit");
             let (id, time) = (edit.target.clone(), Timestamp::from_unix_ms(at_ms));
             let command = OfflineCommand {
                 edit,

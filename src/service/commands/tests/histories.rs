@@ -201,7 +201,8 @@ fn a_rate_limiter_does_not_grow_while_a_member_is_away_and_is_collected_in_the_e
                 Step::Wait,
             ]);
             let mut row = Vec::new();
-            crate::codec::encode_into(&cluster.nodes[0].entity(""), &mut row).expect("a small row");
+            grapevine_util::codec::encode_into(&cluster.nodes[0].entity(""), &mut row)
+                .expect("a small row");
             sizes.push(row.len());
         }
         // Numbers get a few digits longer.
@@ -265,5 +266,5 @@ fn a_pushed_put_waits_for_the_delete_that_its_node_had_observed() {
     let outcome = cluster.nodes[1]
         .batch
         .apply(group.ops.pop().expect("the put"), group.clock);
-    assert_eq!(outcome.ok(), Some(crate::model::Outcome::Gap));
+    assert_eq!(outcome.ok(), Some(grapevine_model::Outcome::Gap));
 }

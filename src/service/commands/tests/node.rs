@@ -5,22 +5,22 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use grapevine_contacts::{ContactDraft, SCHEMA, conflicts::conflicts, read_contact};
 use grapevine_crdt::{Entity, OrMap, ReplicaId, VersionVector};
+use grapevine_model::{
+    Claim, Collection, Direction, EntityId, Op, counter, kv::KeyValue, map::Map, set::SetKey,
+};
+use grapevine_store::{
+    BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta,
+};
+use grapevine_util::clock::SystemClock;
 use serde_json::{Value, json};
 
 use super::reference::{DataType, EventSet, NEVER, Name, Operation, Visible};
 use crate::{
-    clock::SystemClock,
-    contacts::{Contact, ContactDraft, conflicts::conflicts},
-    model::{
-        Claim, Collection, Counter, Direction, EntityId, Op, kv::KeyValue, map::Map, set::SetKey,
-    },
-    service::{
-        Command, ContactCommand, CounterCommand, ExpiryCondition, KeyOperation, KeyReply,
-        KeysCommand, KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCommand, Write,
-        commands::writer::Context,
-    },
-    store::{BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta},
+    Command, ContactCommand, CounterCommand, ExpiryCondition, KeyOperation, KeyReply, KeysCommand,
+    KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCommand, Write,
+    commands::writer::Context,
 };
 
 pub(super) const KEY: &str = "k";
@@ -30,7 +30,10 @@ pub(super) const NAMES: [Name; 2] = ["title", "note"];
 /// An empty store. Each node is a write batch on top of it that is never committed.
 static EMPTY: LazyLock<Arc<Snapshot>> = LazyLock::new(|| {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let store = Store::open(StoreOptions::new(directory.path()), Arc::new(SystemClock));
+    let store = Store::open(
+        StoreOptions::new(directory.path(), SCHEMA),
+        Arc::new(SystemClock),
+    );
     Box::leak(Box::new(store.expect("a new store opens"))).snapshot()
 });
 
@@ -59,7 +62,7 @@ fn set_key() -> SetKey {
 
 impl Node {
     pub(super) fn new(data_type: DataType, replica: u8) -> Self {
-        let batch = WriteBatch::new(&**EMPTY, EMPTY.state().clone());
+        let batch = WriteBatch::new(&**EMPTY, EMPTY.state().clone(), SCHEMA);
         Self {
             data_type,
             batch,
@@ -230,13 +233,13 @@ impl Node {
                 visible.values.first_key_value()?;
             }
             DataType::Counter => {
-                let counter = entity.is_visible().then(|| Counter::read(KEY, &entity))?;
+                let counter = entity.is_visible().then(|| counter::read(KEY, &entity))?;
                 visible
                     .values
                     .insert(String::new(), counter.value.to_string());
             }
             DataType::Contact => {
-                let contact = json!(Contact::read(KEY, &entity)?);
+                let contact = json!(read_contact(KEY, &entity)?);
                 let field = |name: &str, value: &Value| {
                     NAMES
                         .contains(&name)
@@ -271,7 +274,7 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
     Some(match (data_type, operation.clone()) {
         (DataType::KeyValue, Operation::Put(values, deadline)) => {
             let encoded =
-                crate::model::kv::encode("a/b", values[0].1.as_bytes(), expires_ms(deadline));
+                grapevine_model::kv::encode("a/b", values[0].1.as_bytes(), expires_ms(deadline));
             KvCommand::Put(encoded.expect("a valid value")).into()
         }
         (DataType::KeyValue, Operation::Add(_, by)) => KvCommand::Add(by).into(),

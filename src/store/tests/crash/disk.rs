@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 use redb::{Database, DatabaseError, StorageBackend};
 
 use super::medium::Medium;
-use crate::store::files::disk::Disk;
+use crate::files::disk::Disk;
 
 /// One of this many writes is a moment of power failure, in addition to every sync.
 const WRITES_A_CRASH: u32 = 24;

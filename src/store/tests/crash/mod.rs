@@ -19,7 +19,7 @@ use tempfile::tempdir;
 
 use self::disk::{CrashDisk, Image, Known, Ledger, Sink};
 use super::fixture::{SetClock, TestResult, check_state, get, options, put, rows};
-use crate::store::{Store, StoreOptions};
+use crate::{Store, StoreOptions};
 
 /// The time after which the test has seen enough crashes. `CRASH_SECONDS` sets another one.
 const ENOUGH_AFTER: Duration = Duration::from_secs(6);

@@ -1,7 +1,8 @@
 //! Compact vectors from peers with other data than expected, and from peers that lie.
 
+use grapevine_model::Table;
+
 use super::*;
-use crate::model::Table;
 
 const INCARNATIONS: u64 = 100;
 

@@ -1,7 +1,8 @@
 //! Rejoining a partition.
 
+use grapevine_model::{CellName, EntityState, Rejoin};
+
 use super::*;
-use crate::model::{CellName, EntityState, Rejoin};
 
 fn behind(theirs: &[(ReplicaId, u64)], collected: &[(ReplicaId, u64)]) -> Message {
     Message::Behind {

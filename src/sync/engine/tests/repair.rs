@@ -1,7 +1,8 @@
 //! Divergences: partitions that must not differ, and their repair.
 
+use grapevine_model::ListingPage;
+
 use super::*;
-use crate::model::ListingPage;
 
 fn diverged() -> Bench {
     let mut bench = Bench::with_peers(&[ANN]);

@@ -1,0 +1,72 @@
+//! The shapes of the API: one type for each request and response.
+//!
+//! The server, the client and the API description all use them. They only hold data: the service decides what the
+//! fields mean.
+
+mod batch;
+mod bundles;
+mod cluster;
+mod contacts;
+mod counters;
+mod duplicates;
+mod export;
+mod import;
+mod invalid_field;
+mod kv;
+mod leases;
+mod live;
+mod maps;
+mod offline;
+mod problem_kind;
+pub mod session;
+mod sets;
+mod tokens;
+mod topics;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+pub use batch::{BatchBody, BatchResults, WriteBody, WriteResult};
+pub use bundles::{BundleImported, BundleToken, ExportBody};
+pub use cluster::{
+    Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health, Left,
+    LogLevel, Member, Namesakes, NodeStatus, RefusedPeer,
+};
+pub use contacts::{
+    AddressBody, ChangeKind, Conflict, Contact, ContactBody, ContactChange, Email, EmailBody,
+    Entry, FieldChange, FieldVersion, NameParts, Phone, PhoneBody, Photo, PostalAddress, Url,
+    UrlBody,
+};
+pub use counters::{CountBody, Counter, Tally, TallyBody};
+pub use duplicates::{DuplicateReason, Duplicates, Named};
+pub use export::ExportFormat;
+pub use import::{
+    CardReport, CardStatus, ImportCounts, ImportLine, ImportReport, RejectedProperty,
+};
+pub use invalid_field::InvalidField;
+pub use kv::{AddBody, KeyEntry, Number};
+pub use leases::{
+    AcquireBody, DEFAULT_LEASE_TTL_S, Lease, LeaseState, TokenBody, Voter, Voters, VotersBody,
+};
+pub use live::{Change, ChangesPage};
+pub use maps::{FieldNumber, LostField, MapEntry};
+pub use offline::{Later, MergeBody, MergeResult, MergeResults};
+pub use problem_kind::ProblemKind;
+pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry};
+pub use tokens::{NewToken, Ticket, TokenDraft, TokenInfo};
+pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
+
+/// A page of a list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Page<T> {
+    /// The items of this page. An empty page may have a next page.
+    pub items: Vec<T>,
+    /// The `cursor` of the next page; null on the last page.
+    #[schema(required)]
+    pub next: Option<String>,
+}
+
+/// No body, or an empty object.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Nothing {}

@@ -1,0 +1,200 @@
+//! A session token: it names what a client has written. The client takes it from node to node, and only a
+//! node that holds all of these writes answers.
+//!
+//! The token has the highest `seq` for each partition and incarnation. By the law of incorporation, a node
+//! whose vector covers a write holds it, or what replaced it. When the token would grow too long, it names
+//! *moments* instead: everything that an incarnation held at one of its commits. Another node finds that in
+//! the next checkpoint of that incarnation.
+
+use std::collections::BTreeMap;
+
+use grapevine_crdt::{Dot, Origin, VersionVector};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Moment, PartitionId,
+    token_text::{self, InvalidToken, Packed, Vectors},
+};
+
+const FORMAT: u8 = 1;
+
+/// The greatest length of a session token, in bytes before base64. These are 500 characters, so that an
+/// answer fits the buffer of every proxy.
+pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
+
+/// The writes of a session.
+///
+/// ```
+/// use grapevine_api::session::{PartitionId, SessionToken};
+/// use grapevine_crdt::{Dot, ReplicaId, Seq, VersionVector};
+///
+/// let (partition, replica) = (PartitionId::new(7), ReplicaId::from_bytes([1; 16]));
+/// let mut token = SessionToken::default();
+/// token.insert(partition, Dot::new(replica, Seq::new(3)));
+/// let read = SessionToken::from_text(&token.to_text())?;
+/// assert_eq!(read, token);
+/// let behind: VersionVector = [(replica, Seq::new(1))].into_iter().collect();
+/// assert_eq!(read.lacking(|_| &behind), 2);
+/// # Ok::<(), grapevine_api::session::InvalidToken>(())
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SessionToken {
+    writes: Vectors,
+    moments: BTreeMap<Origin, Moment>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    writes: Packed,
+    moments: Vec<Moment>,
+}
+
+impl SessionToken {
+    /// Reads the text that [`Self::to_text`] writes.
+    pub fn from_text(text: &str) -> Result<Self, InvalidToken> {
+        let stored: Stored = token_text::read(FORMAT, text, MAX_SESSION_TOKEN_BYTES)?;
+        let mut writes = stored.writes.unpack()?;
+        writes.retain(|_, vector| !vector.is_empty());
+        let moments = stored.moments.into_iter();
+        Ok(Self {
+            writes,
+            moments: moments.map(|moment| (moment.origin, moment)).collect(),
+        })
+    }
+
+    /// Writes the token as text, in visible ASCII that needs no escaping in a URL.
+    #[must_use]
+    pub fn to_text(&self) -> String {
+        let stored = Stored {
+            writes: Packed::pack(&self.writes),
+            moments: self.moments().collect(),
+        };
+        token_text::write(FORMAT, &stored)
+    }
+
+    /// Returns the text of the token, unless it is too long.
+    #[must_use]
+    pub fn to_short_text(&self) -> Option<String> {
+        Some(self.to_text()).filter(|text| text.len() <= MAX_SESSION_TOKEN_BYTES / 3 * 4)
+    }
+
+    /// Adds one write.
+    pub fn insert(&mut self, partition: PartitionId, dot: Dot) {
+        let vector = self.writes.entry(partition).or_default();
+        vector.advance(dot.replica, dot.seq);
+    }
+
+    /// Adds everything that an incarnation held at a moment.
+    pub fn insert_moment(&mut self, moment: Moment) {
+        let held = self.moments.entry(moment.origin).or_insert(moment);
+        held.group = held.group.max(moment.group);
+    }
+
+    /// Returns the moments. The node must hold everything that was held at them.
+    pub fn moments(&self) -> impl Iterator<Item = Moment> + '_ {
+        self.moments.values().copied()
+    }
+
+    /// Removes the moment of this incarnation.
+    pub fn forget_moment(&mut self, origin: Origin) {
+        self.moments.remove(&origin);
+    }
+
+    /// Adds the writes of another session.
+    pub fn join(&mut self, other: &Self) {
+        for (partition, vector) in &other.writes {
+            self.writes.entry(*partition).or_default().join(vector);
+        }
+        other
+            .moments()
+            .for_each(|moment| self.insert_moment(moment));
+    }
+
+    /// Counts the named writes that the partitions' vectors do not cover.
+    pub fn lacking<'a>(&self, vector: impl Fn(PartitionId) -> &'a VersionVector) -> u64 {
+        self.writes
+            .keys()
+            .map(|partition| self.lacking_in(*partition, vector(*partition)))
+            .fold(0, u64::saturating_add)
+    }
+
+    /// Counts the named writes to this partition that `vector` does not cover.
+    #[must_use]
+    pub fn lacking_in(&self, partition: PartitionId, vector: &VersionVector) -> u64 {
+        let wanted = self.writes.get(&partition);
+        wanted.map_or(0, |wanted| vector.lag_behind(wanted))
+    }
+
+    /// Removes the writes that `vector` covers, because something else in the token covers them.
+    pub fn forget<'a>(&mut self, vector: impl Fn(PartitionId) -> &'a VersionVector) {
+        for (partition, writes) in &mut self.writes {
+            let held = vector(*partition);
+            *writes = writes
+                .iter()
+                .filter(|(replica, seq)| held.get(*replica) < *seq)
+                .collect();
+        }
+        self.writes.retain(|_, vector| !vector.is_empty());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::{ReplicaId, Seq};
+
+    use super::*;
+
+    fn dot(replica: u8, seq: u64) -> Dot {
+        Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(seq))
+    }
+
+    #[test]
+    fn the_text_format_of_a_token_does_not_change() {
+        let mut token = SessionToken::default();
+        token.insert(PartitionId::new(7), dot(1, 3));
+        token.insert(PartitionId::new(200), dot(2, 300));
+        token.insert_moment(Moment {
+            origin: Origin::from(dot(3, 1).replica),
+            group: 9,
+        });
+        let text = token.to_text();
+        assert_eq!(
+            text,
+            "AQIBAQEBAQEBAQEBAQEBAQEBAgICAgICAgICAgICAgICAgIHAQADyAEB-ywBAQMDAwMDAwAAAAAACQ"
+        );
+        assert_eq!(SessionToken::from_text(&text), Ok(token));
+    }
+
+    #[test]
+    fn invalid_tokens_are_refused() {
+        let long = "A".repeat(501);
+        for text in ["", "A", "????", "AgAA", "AQABBwEAAQ", "AQAAAAA", &long] {
+            assert!(SessionToken::from_text(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_token_keeps_only_the_latest_moment_of_an_incarnation() {
+        let origin = Origin::from(dot(1, 1).replica);
+        let mut token = SessionToken::default();
+        for group in [3, 9, 4] {
+            token.insert_moment(Moment { origin, group });
+        }
+        assert_eq!(token.moments().map(|moment| moment.group).sum::<u64>(), 9);
+        token.forget_moment(origin);
+        assert_eq!(token, SessionToken::default());
+    }
+
+    #[test]
+    fn only_covered_writes_are_forgotten() {
+        let mut token = SessionToken::default();
+        token.insert(PartitionId::new(7), dot(1, 3));
+        token.insert(PartitionId::new(7), dot(2, 3));
+        token.insert(PartitionId::new(8), dot(1, 1));
+        let held: VersionVector = [(dot(1, 1).replica, Seq::new(5))].into_iter().collect();
+        token.forget(|_| &held);
+        let mut left = SessionToken::default();
+        left.insert(PartitionId::new(7), dot(2, 3));
+        assert_eq!(token, left);
+    }
+}

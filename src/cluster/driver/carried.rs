@@ -1,0 +1,60 @@
+//! Gossip messages that are too large for a datagram. They are sent over the link to the peer, if there is
+//! one.
+//!
+//! Invariants: at most [`MAX_CARRIED_WAITING`] of them wait to be read, each of at most
+//! [`MAX_CARRIED_BYTES`]. Others are dropped, as datagrams can be. This module does not know their content.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use grapevine_sync::Message;
+use tokio::sync::mpsc;
+
+use super::event_loop::EventLoop;
+use crate::transport::Frame;
+
+/// The most bytes of a gossip message that is sent over a link: 1 MiB.
+pub const MAX_CARRIED_BYTES: usize = 1024 * 1024;
+
+/// The most received gossip messages that wait to be read.
+pub(super) const MAX_CARRIED_WAITING: usize = 16;
+
+impl EventLoop {
+    /// Sends a gossip message to the peer that listens at `to`, if there is a link to it.
+    pub(super) fn carry(&self, to: SocketAddr, message: Bytes) {
+        let Some(sender) = self.peers.sender_at(&to.to_string()) else {
+            tracing::debug!(%to, "dropped a large gossip message: there is no link to the peer");
+            return;
+        };
+        match Frame::encode(&Message::Gossip { message }) {
+            Ok(frame) => {
+                if sender.reply(frame) {
+                    self.shared.counters().carried += 1;
+                }
+            }
+            Err(error) => self
+                .shared
+                .warn(&format!("cannot send a large gossip message: {error}")),
+        }
+    }
+
+    /// Passes a gossip message from a peer to gossip.
+    pub(super) fn take_carried(&self, from: &str, message: Bytes) {
+        let Ok(from) = from.parse() else {
+            return;
+        };
+        if message.len() > MAX_CARRIED_BYTES {
+            self.shared.warn(&format!(
+                "dropped a gossip message of {} bytes from {from}: at most {MAX_CARRIED_BYTES} are allowed",
+                message.len()
+            ));
+            return;
+        }
+        match self.shared.carried.try_send((from, message)) {
+            Ok(()) => {}
+            Err(mpsc::error::TrySendError::Full(_) | mpsc::error::TrySendError::Closed(_)) => {
+                tracing::debug!(%from, "dropped a large gossip message: too many wait");
+            }
+        }
+    }
+}

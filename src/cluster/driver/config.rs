@@ -1,0 +1,65 @@
+//! The settings of the driver.
+
+use std::time::Duration;
+
+use grapevine_secret::Keyring;
+use grapevine_sync::engine::EngineConfig;
+
+use crate::transport::LinkConfig;
+
+/// How this node introduces itself to peers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalPeer {
+    /// The name of its cluster.
+    pub cluster: String,
+    /// The name of the node.
+    pub name: String,
+    /// The address at which others reach its HTTP server (`host:port`).
+    pub http: String,
+    /// The address at which others reach it for sync (`host:port`).
+    pub peer: String,
+}
+
+/// The settings of a driver.
+#[derive(Clone, Debug)]
+pub struct DriverConfig {
+    /// How this node introduces itself to peers.
+    pub local: LocalPeer,
+    /// The keys of the cluster secret. Without any, every node on the network can connect.
+    pub keyring: Keyring,
+    /// The greatest difference allowed between a peer's wall clock and ours, in milliseconds.
+    pub max_clock_skew_ms: u64,
+    /// The engine's settings.
+    pub engine: EngineConfig,
+    /// The limits of each link.
+    pub link: LinkConfig,
+    /// The time limit for connecting.
+    pub connect_timeout: Duration,
+    /// The time limit for each part of the handshake: proving the secret, and introducing oneself.
+    pub handshake_timeout: Duration,
+    /// The longest wait before the first retry of an address. It doubles with each retry.
+    pub min_redial_period: Duration,
+    /// The longest wait before any retry of an address.
+    pub max_redial_period: Duration,
+    /// The pause of the scrub after each partition; `None` turns the scrub off.
+    pub scrub_pause: Option<Duration>,
+}
+
+impl DriverConfig {
+    /// Returns the default settings with these values.
+    #[must_use]
+    pub fn new(local: LocalPeer, max_clock_skew_ms: u64) -> Self {
+        Self {
+            local,
+            keyring: Keyring::open(),
+            max_clock_skew_ms,
+            engine: EngineConfig::default(),
+            link: LinkConfig::default(),
+            connect_timeout: Duration::from_secs(5),
+            handshake_timeout: Duration::from_secs(5),
+            min_redial_period: Duration::from_millis(100),
+            max_redial_period: Duration::from_secs(5),
+            scrub_pause: None,
+        }
+    }
+}

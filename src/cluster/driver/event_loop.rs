@@ -1,0 +1,543 @@
+//! The event loop: the one task that owns the engine.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_model::{CommitRecord, PartitionId, PartitionState, PartitionSummary, Root};
+use grapevine_store::Snapshot;
+use grapevine_sync::{
+    Message,
+    engine::{Command, Engine, Event, Evicted, View},
+};
+use rand::rngs::StdRng;
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::{MissedTickBehavior, interval},
+};
+
+use super::{
+    Health, PeerReport,
+    apply::PendingOp,
+    clocks::base_ms,
+    peers::Peers,
+    probed::Probed,
+    serve::PageRequest,
+    shared::{Inbound, MemoryPermits, Shared},
+    tasks::{Task, TaskQueue},
+};
+use crate::transport::{Frame, FrameError};
+
+/// The time between two tick events for the engine.
+const TICK_PERIOD: Duration = Duration::from_millis(50);
+
+/// Clocks are measured again only if ours moved by at least this much, in milliseconds.
+const LEAST_MOVE_MS: u64 = 1_000;
+
+/// The approximate size of a frame of pushes. A larger group commit is split.
+const PUSH_FRAME_BYTES: usize = 256 * 1024;
+
+/// The most local commits that wait to be pushed, each of at most about 4 MiB. Peers get the others by pulls.
+const MAX_COMMITS_WAITING: usize = 512;
+
+/// Requests from the layers above.
+#[derive(Debug)]
+pub(super) enum Control {
+    Peers(oneshot::Sender<Vec<PeerReport>>),
+    ProbeAll,
+    Gossiped(Vec<(ReplicaId, Root)>),
+    Carry(SocketAddr, Bytes),
+    MemberList(MemberListRead),
+    HorizonRose,
+    Health(oneshot::Sender<Health>),
+}
+
+/// The content of the member list when it was last read.
+#[derive(Clone, Debug, Default)]
+pub struct MemberListRead {
+    /// The incarnations in the list.
+    pub members: Arc<BTreeSet<ReplicaId>>,
+    /// The evicted stores that have not rejoined yet.
+    pub evicted: Arc<Evicted>,
+    /// The version vector of the member list's partition at the time of reading.
+    pub read: VersionVector,
+    /// True if this node has no seeds.
+    pub alone: bool,
+}
+
+/// The channels from which the event loop receives its events.
+#[derive(Debug)]
+pub(super) struct Sources {
+    pub(super) control: mpsc::Receiver<Control>,
+    pub(super) inbound: mpsc::Receiver<Inbound>,
+    pub(super) applied: mpsc::Receiver<Event>,
+    pub(super) done: mpsc::Receiver<Event>,
+}
+
+pub(super) struct EventLoop {
+    pub(super) shared: Arc<Shared>,
+    pub(super) engine: Engine,
+    pub(super) rng: StdRng,
+    pub(super) peers: Peers,
+    /// The local commits, while a peer is up. Without peers, a commit need not wake this task.
+    pub(super) commits: Option<mpsc::Receiver<Arc<[CommitRecord]>>>,
+    pub(super) steps: mpsc::Sender<PendingOp>,
+    /// Operations that did not fit into `steps`. While there are any, no messages are read from the links, so
+    /// this holds at most the operations of one event.
+    pub(super) backlog: VecDeque<PendingOp>,
+    pub(super) requests: mpsc::Sender<PageRequest>,
+    /// The background tasks of the engine that read the store.
+    pub(super) tasks: TaskQueue,
+    /// For each peer that is up, its probes and answers.
+    pub(super) probed: BTreeMap<ReplicaId, Probed>,
+    /// Counts how often peers came up.
+    pub(super) epochs: u64,
+    /// Increases with every change in the state of peers.
+    pub(super) changes: watch::Sender<u64>,
+    pub(super) commands: Vec<Command>,
+    /// True if the log says that our clock is wrong.
+    pub(super) clock_is_off: bool,
+}
+
+/// The view of the local store that the engine gets.
+struct StoreView {
+    snapshot: Arc<Snapshot>,
+    replica: Option<ReplicaId>,
+}
+
+impl View for StoreView {
+    fn root(&self) -> Root {
+        self.snapshot.state().root()
+    }
+
+    fn summary(&self, partition: PartitionId) -> PartitionSummary {
+        self.snapshot.state().partition(partition).summary()
+    }
+
+    fn partition(&self, partition: PartitionId) -> Arc<PartitionState> {
+        Arc::clone(self.snapshot.state().partition(partition))
+    }
+
+    fn replica(&self) -> Option<ReplicaId> {
+        self.replica
+    }
+}
+
+impl EventLoop {
+    /// Runs until the driver stops. Then it pushes what is already committed, and every link sends its queue.
+    pub(super) async fn run(mut self, mut sources: Sources) {
+        let mut ticks = interval(TICK_PERIOD);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let shared = Arc::clone(&self.shared);
+        let steps = self.steps.clone();
+        loop {
+            if self.probed.is_empty() {
+                self.commits = None;
+            }
+            let committed = async { self.commits.as_mut()?.recv().await };
+            tokio::select! {
+                biased;
+                () = shared.stopping.cancelled() => break,
+                _ = ticks.tick() => self.tick(),
+                Some(control) = sources.control.recv() => self.control(control),
+                Some(event) = sources.applied.recv() => self.step(event, None),
+                Some(event) = sources.done.recv() => self.step(event, None),
+                Some(records) = committed => self.step(Event::Committed(records), None),
+                Ok(place) = steps.reserve(), if !self.backlog.is_empty() => {
+                    if let Some(step) = self.backlog.pop_front() {
+                        place.send(step);
+                    }
+                }
+                Some(inbound) = sources.inbound.recv(), if self.backlog.is_empty() => {
+                    self.inbound(inbound);
+                }
+            }
+        }
+        while let Some(Ok(records)) = self.commits.as_mut().map(mpsc::Receiver::try_recv) {
+            self.step(Event::Committed(records), None);
+        }
+        self.peers.finish();
+        self.shared.stopped.cancel();
+    }
+
+    fn tick(&mut self) {
+        if let Some(replica) = self.shared.store.replica() {
+            self.peers.break_off_outdated(replica);
+        }
+        self.peers.break_off_unaccepted(&self.shared.config.keyring);
+        self.watch_clock();
+        for event in self.tasks.take_deferred() {
+            self.step(event, None);
+        }
+        self.step(Event::Tick, None);
+    }
+
+    /// Measures the clocks of peers again if ours was changed after the links came up.
+    fn watch_clock(&mut self) {
+        self.shared.store.watch_clock();
+        let now = self.shared.now();
+        let tolerated_ms = (self.shared.config.max_clock_skew_ms / 6).max(LEAST_MOVE_MS);
+        let base_ms = base_ms(now);
+        if self.peers.break_off_measured(base_ms, tolerated_ms) {
+            self.shared.warn(
+                "the clock of this node was changed; peers will be asked for their time again",
+            );
+            self.shared.clocks.moved(now);
+        }
+        let fault = self.shared.clocks.fault(now);
+        if fault.is_some() != self.clock_is_off {
+            self.clock_is_off = fault.is_some();
+            match fault {
+                Some(fault) => tracing::error!("{fault}; client writes are refused"),
+                None => {
+                    tracing::info!(
+                        "the clock of this node is right again; client writes are accepted"
+                    );
+                }
+            }
+        }
+    }
+
+    fn control(&mut self, control: Control) {
+        match control {
+            Control::Peers(answer) => {
+                let _asker_gone = answer.send(self.reports());
+            }
+            Control::MemberList(member_list) => {
+                let MemberListRead {
+                    members,
+                    evicted,
+                    read,
+                    alone,
+                } = member_list;
+                if !evicted.contains_key(&self.shared.store.identity().store_id) {
+                    self.shared.returned.send_replace(BTreeSet::new());
+                }
+                let event = Event::MemberList {
+                    members,
+                    evicted,
+                    read,
+                    alone,
+                };
+                self.step(event, None);
+            }
+            Control::Health(answer) => {
+                let (view, now) = (self.view(), self.shared.now());
+                let _asker_gone = answer.send(Health {
+                    collection: self.engine.collection(&view, now),
+                    divergences: self.engine.divergences(now),
+                });
+            }
+            Control::HorizonRose => self.step(Event::HorizonRose, None),
+            Control::Carry(to, message) => self.carry(to, message),
+            Control::ProbeAll => self.step(Event::ProbeAll, None),
+            Control::Gossiped(roots) => {
+                for (replica, root) in roots {
+                    self.step(Event::Gossiped(replica, root), None);
+                }
+            }
+        }
+    }
+
+    fn reports(&self) -> Vec<PeerReport> {
+        let peers = self.engine.peers(&self.view(), self.shared.now());
+        peers
+            .into_iter()
+            .map(|status| PeerReport {
+                info: self.peers.info(status.replica).cloned(),
+                probed: self.probed.get(&status.replica).copied(),
+                clock_offset_ms: self
+                    .peers
+                    .info(status.replica)
+                    .and_then(|info| self.shared.clocks.offset_ms(&info.peer, self.shared.now())),
+                waiting_bytes: self.peers.waiting_bytes(status.replica),
+                status,
+            })
+            .collect()
+    }
+
+    fn inbound(&mut self, inbound: Inbound) {
+        match inbound {
+            Inbound::Up {
+                link,
+                ours,
+                base_ms,
+                sealed_with,
+                info,
+                sender,
+            } => {
+                let event = Event::PeerUp(info.clone());
+                let (name, replica) = (info.name.clone(), info.replica);
+                if self
+                    .peers
+                    .open(link, ours, base_ms, sealed_with, info, sender)
+                {
+                    // The engine reads the store after this, so the peer hears of every commit.
+                    self.commits
+                        .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
+                    self.epochs += 1;
+                    let probed = Probed::new(self.epochs);
+                    self.probed.insert(replica, probed);
+                    tracing::info!(peer = name, %replica, "a peer is connected");
+                    self.step(event, None);
+                    self.peers_changed();
+                }
+            }
+            Inbound::Message {
+                link,
+                message,
+                memory,
+            } => {
+                let Some(replica) = self.peers.peer_of(link) else {
+                    return;
+                };
+                if let Message::Gossip { message } = message {
+                    if let Some(info) = self.peers.info(replica) {
+                        self.take_carried(&info.peer, message);
+                    }
+                    return;
+                }
+                if matches!(message, Message::Pull { .. } | Message::InStep { .. })
+                    && let Some(sender) = self.peers.sender(replica)
+                {
+                    sender.has_asked();
+                }
+                let told = self
+                    .probed
+                    .get_mut(&replica)
+                    .is_some_and(|probed| probed.record_received(&message));
+                self.step(Event::Received(replica, message), Some(&memory));
+                if told {
+                    self.changes.send_modify(|number| *number += 1);
+                }
+            }
+            Inbound::Down(link) => {
+                if let Some(replica) = self.peers.close(link) {
+                    tracing::info!(%replica, "a peer is disconnected");
+                    self.step(Event::PeerDown(replica), None);
+                    self.probed.remove(&replica);
+                    self.peers_changed();
+                }
+            }
+        }
+    }
+
+    fn peers_changed(&self) {
+        self.shared.up.send_replace(self.peers.up());
+        self.changes.send_modify(|number| *number += 1);
+    }
+
+    fn view(&self) -> StoreView {
+        StoreView {
+            snapshot: self.shared.store.snapshot(),
+            replica: self.shared.store.replica(),
+        }
+    }
+
+    /// Passes an event to the engine and executes its commands.
+    fn step(&mut self, event: Event, memory: Option<&MemoryPermits>) {
+        let view = self.view();
+        let mut commands = std::mem::take(&mut self.commands);
+        let now = self.shared.now();
+        self.engine
+            .step(now, event, &view, &mut self.rng, &mut commands);
+        for command in commands.drain(..) {
+            self.execute(command, &view, memory);
+        }
+        self.commands = commands;
+    }
+
+    fn execute(&mut self, command: Command, view: &StoreView, memory: Option<&MemoryPermits>) {
+        match command {
+            Command::Send(replica, message) => self.send(replica, &message),
+            Command::Push(replicas, records) => {
+                self.push(&replicas, view.snapshot.state().clock(), &records);
+            }
+            Command::Serve(replica, request) => {
+                let Some(sender) = self.peers.sender(replica).cloned() else {
+                    return;
+                };
+                if self
+                    .requests
+                    .try_send(PageRequest { request, sender })
+                    .is_err()
+                {
+                    self.shared.counters().pages_dropped += 1;
+                }
+            }
+            Command::Apply {
+                ticket,
+                op,
+                announced,
+            } => {
+                let memory = memory.cloned();
+                self.apply(PendingOp {
+                    ticket,
+                    op,
+                    announced,
+                    memory,
+                });
+            }
+            Command::NewIncarnation => {
+                self.shared.warn("a peer has writes under this replica id that this node never made; starting a new incarnation");
+                self.shared.store.begin_new_incarnation();
+            }
+            Command::Returned(by) => {
+                self.shared.returned.send_replace(by);
+            }
+            Command::Disconnect(replica, reason) => self.disconnect(replica, &reason),
+            Command::Diverged(replica, partition) => {
+                self.shared.counters().divergences += 1;
+                let warning = format!(
+                    "partition {partition} differs from the copy of {replica} although both have the same writes; repairing it"
+                );
+                self.shared.warn(&warning);
+            }
+            Command::Collect { partition, stable } => {
+                self.submit(Task::Collect { partition, stable });
+            }
+            Command::Compare(comparison) => self.submit(Task::Compare(comparison)),
+            Command::Warn(warning) => self.shared.warn(&warning),
+        }
+    }
+
+    fn send(&mut self, replica: ReplicaId, message: &Message) {
+        let Some(sender) = self.peers.sender(replica) else {
+            return;
+        };
+        match Frame::encode(message) {
+            Ok(frame) => {
+                let taken = sender.reply(frame);
+                if let Some(probed) = self.probed.get_mut(&replica) {
+                    probed.record_sent(message, taken);
+                }
+            }
+            Err(error) => self.shared.warn(&format!("cannot send a message: {error}")),
+        }
+        if let Message::Pull { .. } = message {
+            self.shared.counters().pulls += 1;
+        } else if let Message::Probe { .. } = message {
+            self.shared.counters().probes += 1;
+        }
+    }
+
+    /// Sends records to several peers. Encodes them only once.
+    fn push(&self, replicas: &[ReplicaId], clock: Timestamp, records: &[CommitRecord]) {
+        let mut frames = Vec::new();
+        if let Err(error) = push_frames(clock, records, &mut frames) {
+            self.shared.warn(&format!("cannot send a push: {error}"));
+        }
+        for sender in replicas.iter().filter_map(|peer| self.peers.sender(*peer)) {
+            for frame in &frames {
+                sender.push(frame.clone());
+            }
+        }
+    }
+
+    /// Passes work to the background task. Its queue is full only if many repairs were abandoned.
+    fn submit(&mut self, task: Task) {
+        if !self.tasks.submit(task) {
+            self.shared.counters().tasks_dropped += 1;
+            self.shared
+                .warn("too many background tasks are waiting; some were put off");
+        }
+    }
+
+    /// Passes an operation to the store. It waits behind those in the backlog, so the order is kept.
+    fn apply(&mut self, step: PendingOp) {
+        if !self.backlog.is_empty() {
+            self.backlog.push_back(step);
+            return;
+        }
+        match self.steps.try_send(step) {
+            Ok(()) => {}
+            Err(mpsc::error::TrySendError::Full(step)) => self.backlog.push_back(step),
+            Err(mpsc::error::TrySendError::Closed(_)) => {
+                debug_assert!(false, "the task that applies operations outlives the loop");
+            }
+        }
+    }
+
+    fn disconnect(&mut self, replica: ReplicaId, reason: &str) {
+        self.shared.counters().disconnects += 1;
+        let name = self.peers.info(replica).map(|info| info.name.clone());
+        let name = name.unwrap_or_default();
+        self.shared.warn(&format!(
+            "disconnected the peer {name} ({replica}): {reason}"
+        ));
+        self.peers.disconnect(replica);
+        self.probed.remove(&replica);
+        self.peers_changed();
+    }
+}
+
+/// Splits `records` into frames, in order. A frame exceeds [`PUSH_FRAME_BYTES`] only if it has a single
+/// record.
+fn push_frames(
+    clock: Timestamp,
+    records: &[CommitRecord],
+    frames: &mut Vec<Frame>,
+) -> Result<(), FrameError> {
+    let encoded = Frame::encode(&Message::Push {
+        clock,
+        records: records.to_vec(),
+    });
+    let splits = match &encoded {
+        Ok(frame) => frame.bytes().len() > PUSH_FRAME_BYTES,
+        Err(_) => true,
+    };
+    if splits && records.len() > 1 {
+        let (first, second) = records.split_at(records.len() / 2);
+        push_frames(clock, first, frames)?;
+        return push_frames(clock, second, frames);
+    }
+    frames.push(encoded?);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::{CausalContext, Seq};
+    use grapevine_model::{Collection, EntityCells, EntityId};
+
+    use super::*;
+
+    fn record(seq: u64, key: usize) -> CommitRecord {
+        let id = EntityId::new(Collection::Kv, "k".repeat(key)).expect("a valid key");
+        CommitRecord {
+            partition: id.partition(),
+            replica: ReplicaId::from_bytes([1; 16]),
+            after: Seq::new(seq),
+            upto: Seq::new(seq + 1),
+            needs: CausalContext::default(),
+            entities: vec![EntityCells {
+                id,
+                fence: None,
+                cells: Vec::new(),
+            }],
+        }
+    }
+
+    #[test]
+    fn a_large_group_commit_is_pushed_in_small_frames_in_order() {
+        let records: Vec<_> = (0..1_000).map(|seq| record(seq, 1_000)).collect();
+        let mut frames = Vec::new();
+        push_frames(Timestamp::ZERO, &records, &mut frames).expect("the records fit");
+        let mut pushed = Vec::new();
+        for frame in &frames {
+            assert!(frame.bytes().len() <= PUSH_FRAME_BYTES);
+            let message = grapevine_util::codec::decode(&frame.bytes()[4..]).expect("a message");
+            let Message::Push { records, .. } = message else {
+                panic!("expected a push, got {message:?}");
+            };
+            pushed.extend(records);
+        }
+        assert!(frames.len() > 3);
+        assert_eq!(pushed, records);
+    }
+}

@@ -1,0 +1,373 @@
+//! The driver's handle for the layers above.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    convert::Infallible,
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+    time::Instant,
+};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_model::{Collection, EntityId, Horizon, PartitionId, Root};
+use grapevine_store::{Edit, Store};
+use grapevine_sync::{
+    PeerInfo,
+    engine::{
+        CollectionStatus, Divergence, Engine, EngineConfig, Evicting, MAX_CLOCK_AHEAD_MS,
+        PeerStatus,
+    },
+};
+use grapevine_util::{clock::WallClock, warnings::Warnings};
+use rand::{SeedableRng, rngs::StdRng};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{
+    DriverConfig, DriverTotals, MAX_CARRIED_BYTES, Probed,
+    accounts::Accounts,
+    apply,
+    carried::MAX_CARRIED_WAITING,
+    clocks::Clocks,
+    dialer,
+    event_loop::{Control, EventLoop, MemberListRead, Sources},
+    lease_links::MAX_LEASE_LINKS_WAITING,
+    listening,
+    peers::Peers,
+    scrub, serve,
+    session::MAX_ROOM_OF_ALL_BYTES,
+    shared::{Shared, UpPeers},
+    strangers::Strangers,
+    tasks,
+};
+use crate::{
+    RefusedStatus,
+    transport::{Connector, Link, Listener, TrafficTotals},
+};
+
+/// The most messages, of all links, that wait for the event loop.
+const MAX_INBOUND_WAITING: usize = 256;
+
+/// The most requests from the layers above that wait.
+const MAX_CONTROL_WAITING: usize = 256;
+
+/// The state of a peer.
+#[derive(Clone, Debug)]
+pub struct PeerReport {
+    /// Its introduction; `None` while it is down.
+    pub info: Option<PeerInfo>,
+    /// The probes sent to it and its answers; `None` while it is down.
+    pub probed: Option<Probed>,
+    /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` while it is down.
+    pub clock_offset_ms: Option<i64>,
+    /// The number of bytes that wait to be sent to it.
+    pub waiting_bytes: usize,
+    /// What the engine knows of it.
+    pub status: PeerStatus,
+}
+
+/// The state of the partitions.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    /// The progress of garbage collection.
+    pub collection: CollectionStatus,
+    /// The partitions that differ from a peer's copy although both have the same writes.
+    pub divergences: Vec<Divergence>,
+}
+
+/// Gossip messages that came through links to peers, each with the address of its sender.
+type Carried = mpsc::Receiver<(SocketAddr, Bytes)>;
+
+/// A running driver. Cheap to clone; all clones share one driver.
+#[derive(Clone)]
+pub struct Driver {
+    pub(super) shared: Arc<Shared>,
+    pub(super) connector: Arc<dyn Connector>,
+    control: mpsc::Sender<Control>,
+    addresses: watch::Sender<Arc<BTreeSet<String>>>,
+    changes: watch::Receiver<u64>,
+    carried: Arc<Mutex<Option<Carried>>>,
+    lease_links: Arc<Mutex<Option<mpsc::Receiver<Link>>>>,
+    pub(super) tasks: TaskTracker,
+}
+
+impl Driver {
+    /// Starts to sync `store`, with peers that connect to `listener` and with those that `connector` reaches
+    /// at the addresses of [`Self::set_addresses`]. No peer is contacted before the store has an incarnation.
+    #[must_use]
+    pub fn start(
+        config: DriverConfig,
+        store: Store,
+        clock: Arc<dyn WallClock>,
+        listener: impl Listener,
+        connector: impl Connector,
+    ) -> Self {
+        let (inbound_sender, inbound) = mpsc::channel(MAX_INBOUND_WAITING);
+        let (control_sender, control) = mpsc::channel(MAX_CONTROL_WAITING);
+        let (addresses, wanted) = watch::channel(Arc::default());
+        let (changes_sender, changes) = watch::channel(0);
+        let (carried_sender, carried) = mpsc::channel(MAX_CARRIED_WAITING);
+        let (lease_sender, lease_links) = mpsc::channel(MAX_LEASE_LINKS_WAITING);
+        let connector: Arc<dyn Connector> = Arc::new(connector);
+        let engine = Engine::new(EngineConfig {
+            store: store.identity().store_id,
+            ..config.engine.clone()
+        });
+        let clocks = Clocks::new(config.max_clock_skew_ms);
+        let shared = Arc::new(Shared {
+            config,
+            store,
+            clock,
+            started: Instant::now(),
+            accounts: Accounts::default(),
+            counters: Mutex::default(),
+            warnings: Warnings::default(),
+            clocks,
+            strangers: Strangers::default(),
+            handshakes: Arc::default(),
+            carried: carried_sender,
+            lease_links: lease_sender,
+            inbound: inbound_sender,
+            memory: Arc::new(Semaphore::new(MAX_ROOM_OF_ALL_BYTES)),
+            up: watch::Sender::new(Arc::new(UpPeers::new())),
+            returned: watch::Sender::new(BTreeSet::new()),
+            horizon: ArcSwap::default(),
+            stable: watch::Sender::default(),
+            stopping: CancellationToken::new(),
+            stopped: CancellationToken::new(),
+        });
+        let tasks = TaskTracker::new();
+        let (steps, applied) = apply::start(&shared, &tasks);
+        let (work, done) = tasks::start(&shared, &tasks);
+        let event_loop = EventLoop {
+            shared: Arc::clone(&shared),
+            engine,
+            rng: StdRng::from_rng(&mut rand::rng()),
+            peers: Peers::default(),
+            steps,
+            backlog: VecDeque::new(),
+            requests: serve::start(&shared, &tasks),
+            tasks: work,
+            probed: BTreeMap::new(),
+            epochs: 0,
+            changes: changes_sender,
+            commands: Vec::new(),
+            clock_is_off: false,
+            commits: None,
+        };
+        tasks.spawn(event_loop.run(Sources {
+            control,
+            inbound,
+            applied,
+            done,
+        }));
+        tasks.spawn(scrub::run(Arc::clone(&shared)));
+        tasks.spawn(listening::run(
+            Arc::clone(&shared),
+            listener,
+            wanted.clone(),
+            tasks.clone(),
+        ));
+        tasks.spawn(dialer::run(
+            Arc::clone(&shared),
+            Arc::clone(&connector),
+            wanted,
+            tasks.clone(),
+        ));
+        Self {
+            shared,
+            connector,
+            control: control_sender,
+            addresses,
+            changes,
+            carried: Arc::new(Mutex::new(Some(carried))),
+            lease_links: Arc::new(Mutex::new(Some(lease_links))),
+            tasks,
+        }
+    }
+
+    /// Sets the addresses (`host:port`) at which peers may be. The driver keeps trying them until they are
+    /// removed.
+    pub fn set_addresses(&self, addresses: BTreeSet<String>) {
+        self.addresses.send_if_modified(|held| {
+            let changed = **held != addresses;
+            if changed {
+                *held = Arc::new(addresses);
+            }
+            changed
+        });
+    }
+
+    /// Passes on the root digests that gossip reports. Dropped if the driver is busy.
+    pub fn gossiped(&self, roots: Vec<(ReplicaId, Root)>) {
+        let _busy = self.control.try_send(Control::Gossiped(roots));
+    }
+
+    /// Sends a gossip message that is too large for a datagram over the link to the peer that listens at
+    /// `to`. The message is dropped if there is no link or the driver is busy. Returns false if it is too
+    /// large for a link too.
+    #[must_use]
+    pub fn carry(&self, to: SocketAddr, message: Bytes) -> bool {
+        if message.len() > MAX_CARRIED_BYTES {
+            return false;
+        }
+        let _busy = self.control.try_send(Control::Carry(to, message));
+        true
+    }
+
+    /// Returns the channel of gossip messages that arrive over links, each with the address at which its
+    /// sender listens for peers. Returns `None` after the first call.
+    #[must_use]
+    pub fn carried(&self) -> Option<Carried> {
+        let mut carried = self.carried.lock().unwrap_or_else(PoisonError::into_inner);
+        carried.take()
+    }
+
+    /// Returns the channel of the connections for leases that other nodes open. Returns `None` after the first
+    /// call.
+    #[must_use]
+    pub fn lease_links(&self) -> Option<mpsc::Receiver<Link>> {
+        let links = self.lease_links.lock();
+        links.unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Sends a probe to every peer that is up. Dropped if the driver is busy.
+    pub fn probe_all(&self) {
+        let _busy = self.control.try_send(Control::ProbeAll);
+    }
+
+    /// Returns the state of all peers that were up since the start. Empty once the driver has stopped.
+    pub async fn peers(&self) -> Vec<PeerReport> {
+        let (answer, reports) = oneshot::channel();
+        if self.control.send(Control::Peers(answer)).await.is_err() {
+            return Vec::new();
+        }
+        reports.await.unwrap_or_default()
+    }
+
+    /// Sets the content of the member list. Nothing is garbage-collected before the first call. Waits for the
+    /// driver, because this update must not be lost.
+    pub async fn set_member_list(&self, member_list: MemberListRead) {
+        let _stopped = self.control.send(Control::MemberList(member_list)).await;
+    }
+
+    /// Sets the horizon: deletions by users that it covers can be garbage-collected once every member has
+    /// them. Before the first call, all deletions by users are kept.
+    pub async fn set_horizon(&self, horizon: Arc<Horizon>) {
+        if !Arc::ptr_eq(&self.shared.horizon.load(), &horizon) {
+            self.shared.horizon.store(horizon);
+            let _stopped = self.control.send(Control::HorizonRose).await;
+        }
+    }
+
+    /// Returns the causally stable writes of each partition: every member has reported them, and this
+    /// node has all that the members wrote before. Only partitions with tombstones are up to date.
+    #[must_use]
+    pub fn stable(&self) -> watch::Receiver<BTreeMap<PartitionId, VersionVector>> {
+        self.shared.stable.subscribe()
+    }
+
+    /// Returns the evictions of this store after which it has rejoined every partition.
+    #[must_use]
+    pub fn returned(&self) -> BTreeSet<Evicting> {
+        self.shared.returned.borrow().clone()
+    }
+
+    /// Returns the state of the partitions. A stopped driver reports no problems.
+    pub async fn health(&self) -> Health {
+        let (answer, health) = oneshot::channel();
+        if self.control.send(Control::Health(answer)).await.is_err() {
+            return Health::default();
+        }
+        health.await.unwrap_or_default()
+    }
+
+    /// Returns the peers that were refused at the handshake in the last minutes, ordered by address.
+    /// Connections that were refused before the peer introduced itself follow. There are at most
+    /// [`MAX_REFUSED`](super::MAX_REFUSED) of each.
+    #[must_use]
+    pub fn refused(&self) -> Vec<RefusedStatus> {
+        let now = self.shared.now();
+        let mut refused = self.shared.clocks.refused(now);
+        refused.extend(self.shared.strangers.recent(now));
+        refused
+    }
+
+    /// Returns why this node should accept no writes now, if its own clock is wrong.
+    #[must_use]
+    pub fn clock_fault(&self) -> Option<String> {
+        self.shared.clocks.fault(self.shared.now())
+    }
+
+    /// Returns why peers refuse this node although its clock is right: no peer is up, and the store has
+    /// timestamps from a clock that was far ahead.
+    #[must_use]
+    pub fn times_fault(&self) -> Option<String> {
+        let now = self.shared.now();
+        let held = self.shared.store.snapshot().state().clock();
+        let ahead_ms = held.unix_ms().saturating_sub(now.unix_ms);
+        let alone = self.shared.up.borrow().is_empty();
+        (ahead_ms > MAX_CLOCK_AHEAD_MS && alone && self.shared.clocks.are_known(now)).then(|| {
+            format!(
+                "peers refuse this node: its data has timestamps {ahead_ms} ms ahead of its clock, written while the clock was wrong; \
+                 stop the node and run `grapevine repair-clock`"
+            )
+        })
+    }
+
+    /// Returns a counter that changes whenever a peer connects, disconnects, or reports its root digest.
+    #[must_use]
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.clone()
+    }
+
+    /// Returns the counts since the start.
+    #[must_use]
+    pub fn totals(&self) -> DriverTotals {
+        DriverTotals {
+            traffic: self.shared.accounts.totals(),
+            ..*self.shared.counters()
+        }
+    }
+
+    /// Returns the traffic of the links by peer name. Peers beyond the first
+    /// [`MAX_PEERS_COUNTED`](super::MAX_PEERS_COUNTED) are counted together under the empty name.
+    #[must_use]
+    pub fn traffic_by_peer(&self) -> BTreeMap<String, TrafficTotals> {
+        self.shared.accounts.by_peer()
+    }
+
+    /// Stops the driver: accepts no new links, pushes committed writes, lets every link send its queue (for
+    /// at most a second), and finishes the operations that the store has accepted. The store stays open.
+    pub async fn shutdown(&self) {
+        self.settle().await;
+        self.shared.stopping.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+}
+
+impl Driver {
+    /// Waits until the event loop has received every acknowledged write. The writer thread acknowledges a
+    /// write, then passes it to the loop, and only then takes the next one. So an empty write is answered
+    /// after all earlier ones were passed on.
+    async fn settle(&self) {
+        let Ok(nothing) = EntityId::new(Collection::Members, "nothing") else {
+            return;
+        };
+        let write = |_: Edit<'_>| Ok::<_, Infallible>((Vec::new(), ()));
+        if let Err(error) = self.shared.store.write(nothing, write).await {
+            tracing::debug!(%error, "the store accepts no more writes");
+        }
+    }
+}
+
+impl std::fmt::Debug for Driver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Driver")
+            .field("local", &self.shared.config.local)
+            .finish_non_exhaustive()
+    }
+}

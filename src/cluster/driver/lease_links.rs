@@ -1,0 +1,84 @@
+//! Connections for leases. They are opened and checked like those for data, and then handed to the layer above, which
+//! alone knows what is said on them.
+//!
+//! They do not depend on the clocks of the two nodes, because leases do not. Both sides send keep-alives often, and end the
+//! connection after a short silence. So their users soon notice a cut network, and can wait for an answer for any time.
+//!
+//! Invariants: at most [`MAX_LEASE_LINKS_WAITING`] of them wait to be taken. They end with the driver, and when the
+//! secret that seals them is no longer accepted.
+
+use std::{sync::Arc, time::Duration};
+
+use grapevine_secret::Fingerprint;
+use grapevine_sync::PeerInfo;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    Driver,
+    session::{Handshake, Purpose, establish},
+    shared::Shared,
+};
+use crate::transport::{Frame, Link, LinkSender, Role};
+
+/// The most accepted connections for leases that wait to be taken.
+pub(super) const MAX_LEASE_LINKS_WAITING: usize = 64;
+
+const KEEP_ALIVE_PERIOD: Duration = Duration::from_millis(500);
+/// A node that sent nothing for this long is disconnected.
+pub(super) const SILENT_AFTER: Duration = Duration::from_millis(1_500);
+
+impl Driver {
+    /// Opens a connection for leases to the node that listens at `address`.
+    pub async fn dial_for_leases(&self, address: &str) -> Result<(PeerInfo, Link), String> {
+        let shared = &self.shared;
+        let mut refused = String::new();
+        // While the secrets of the cluster are being changed, the other node may not accept our first one yet.
+        for attempt in 0..2 {
+            let connecting = self.connector.connect(address);
+            let connected = timeout(shared.config.connect_timeout, connecting).await;
+            let connected = connected.map_err(|_| "connecting took too long".to_owned())?;
+            let connection = connected.map_err(|error| error.to_string())?;
+            let role = Role::Dialled { attempt };
+            match establish(shared, connection, role, Purpose::Leases).await {
+                Ok(handshake) => return Ok(self.guarded(handshake)),
+                Err(error) => refused = error.to_string(),
+            }
+        }
+        Err(refused)
+    }
+
+    fn guarded(&self, handshake: Handshake) -> (PeerInfo, Link) {
+        let (shared, sealed_with) = (Arc::clone(&self.shared), handshake.sealed_with);
+        let (info, link) = handshake.into_link();
+        let sender = link.sender.clone();
+        self.tasks
+            .spawn(async move { guard(&shared, sealed_with, &sender).await });
+        (info, link)
+    }
+}
+
+/// Hands an accepted connection to the layer above, and returns when it has ended.
+pub(super) async fn hand_over(shared: &Shared, handshake: Handshake) {
+    let sealed_with = handshake.sealed_with;
+    let (_, link) = handshake.into_link();
+    let sender = link.sender.clone();
+    if shared.lease_links.try_send(link).is_err() {
+        tracing::debug!("closed a connection for leases: too many wait, or nobody takes them");
+        sender.break_off();
+        return;
+    }
+    guard(shared, sealed_with, &sender).await;
+}
+
+/// Keeps a connection alive until it ends. Ends it when it must not go on.
+async fn guard(shared: &Shared, sealed_with: Option<Fingerprint>, sender: &LinkSender) {
+    while shared.config.keyring.accepts(sealed_with) {
+        tokio::select! {
+            () = sender.ended() => return,
+            () = shared.stopping.cancelled() => break,
+            () = sleep(KEEP_ALIVE_PERIOD) => {}
+        }
+        sender.reply(Frame::keep_alive());
+    }
+    sender.break_off();
+}

@@ -1,0 +1,143 @@
+//! Reads pages for peers on a few blocking threads.
+
+use std::sync::Arc;
+
+use grapevine_model::{EntityId, PartitionId};
+use grapevine_store::{DeltaBudget, Snapshot, read_entities, read_listing, read_state};
+use grapevine_sync::{
+    Message,
+    engine::{MAX_ENTRIES_LISTED, Request},
+};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, mpsc},
+};
+use tokio_util::task::TaskTracker;
+
+use super::{scrub, shared::Shared};
+use crate::transport::{Frame, LinkSender};
+
+/// The limits of one page of cells.
+const PAGE_BUDGET: DeltaBudget = DeltaBudget {
+    entities: 1_000,
+    bytes: 256 * 1024,
+};
+
+/// The limits of one page of dots or hashes, which are smaller than cells.
+const LIST_BUDGET: DeltaBudget = DeltaBudget {
+    entities: MAX_ENTRIES_LISTED,
+    bytes: 256 * 1024,
+};
+
+/// The most requests that wait. Others are dropped, and the peer repeats them after its pull has timed out.
+const MAX_REQUESTS_WAITING: usize = 4_096;
+
+/// The most pages that are read at the same time.
+const MAX_READERS: usize = 2;
+
+/// A request for a page, and the link for the answer.
+#[derive(Debug)]
+pub(super) struct PageRequest {
+    pub(super) request: Request,
+    pub(super) sender: LinkSender,
+}
+
+/// Starts the task that answers requests.
+pub(super) fn start(shared: &Arc<Shared>, tasks: &TaskTracker) -> mpsc::Sender<PageRequest> {
+    let (requests, waiting) = mpsc::channel(MAX_REQUESTS_WAITING);
+    tasks.spawn(serve(Arc::clone(shared), waiting, tasks.clone()));
+    requests
+}
+
+async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>, tasks: TaskTracker) {
+    let readers = Arc::new(Semaphore::new(MAX_READERS));
+    while let Some(request) = waiting.recv().await {
+        let Ok(reader) = Arc::clone(&readers).acquire_owned().await else {
+            return;
+        };
+        let shared = Arc::clone(&shared);
+        tasks.spawn_blocking(move || {
+            let damaged = answer(&shared, request);
+            drop(reader);
+            if let Some((partition, damaged)) = damaged {
+                let recounted = scrub::recount(&shared, partition, damaged);
+                if let Err(error) = Handle::current().block_on(recounted) {
+                    shared.warn(&format!("cannot recount damaged entities: {error}"));
+                }
+            }
+        });
+    }
+}
+
+/// Sends the page. Returns the damaged entities that were found while reading it.
+fn answer(shared: &Shared, asked: PageRequest) -> Option<(PartitionId, Vec<EntityId>)> {
+    let PageRequest { request, sender } = asked;
+    let mut damaged = Vec::new();
+    match read_page(shared, request, &mut damaged) {
+        Ok(frame) => {
+            shared.counters().pages_served += 1;
+            sender.reply(frame);
+        }
+        Err(error) => {
+            shared.counters().pages_dropped += 1;
+            shared.warn(&format!("cannot read a page for a peer: {error}"));
+        }
+    }
+    let partition = damaged.first()?.partition();
+    Some((partition, damaged))
+}
+
+fn read_page(
+    shared: &Shared,
+    request: Request,
+    damaged: &mut Vec<EntityId>,
+) -> anyhow::Result<Frame> {
+    let snapshot = shared.store.snapshot();
+    let message = read(&snapshot, request, damaged)?;
+    Ok(Frame::encode(&message)?)
+}
+
+fn read(
+    snapshot: &Snapshot,
+    request: Request,
+    damaged: &mut Vec<EntityId>,
+) -> anyhow::Result<Message> {
+    let clock = snapshot.state().clock();
+    Ok(match request {
+        Request::Page(asked) => {
+            let state = snapshot.state().partition(asked.partition);
+            let (partition, cursor) = (asked.partition, asked.cursor);
+            let page =
+                snapshot.sound_delta(partition, &asked.base, cursor, PAGE_BUDGET, damaged)?;
+            asked.answer(clock, state, page)
+        }
+        Request::State(asked) => {
+            let state = snapshot.state().partition(asked.partition);
+            let cursor = asked.cursor.as_ref();
+            let (partition, vector) = (asked.partition, asked.vector());
+            let page = read_state(snapshot, partition, state, vector, cursor, LIST_BUDGET)?;
+            asked.answer(clock, state, page)
+        }
+        Request::List(asked) => {
+            let cursor = asked.cursor.as_ref();
+            Message::Listing {
+                pull: asked.pull,
+                page: asked.page,
+                partition: asked.partition,
+                listing: read_listing(snapshot, asked.partition, cursor, LIST_BUDGET)?,
+            }
+        }
+        Request::Cells(asked) => {
+            let (answered, entities) =
+                read_entities(snapshot, asked.partition, &asked.ids, PAGE_BUDGET)?;
+            Message::Cells {
+                pull: asked.pull,
+                page: asked.page,
+                partition: asked.partition,
+                clock,
+                answered: u32::try_from(answered)?,
+                entities,
+            }
+        }
+    })
+}

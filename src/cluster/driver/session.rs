@@ -1,0 +1,401 @@
+//! A session: one connection, from the handshake to its end.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use grapevine_crdt::ReplicaId;
+use grapevine_secret::Fingerprint;
+use grapevine_sync::{
+    Message, PeerInfo,
+    engine::{MAX_HELLO_TEXT_BYTES, Refusal, check_hello},
+};
+use tokio::{sync::Semaphore, time::timeout};
+
+use super::{
+    clocks::base_ms,
+    handshakes::Waiting,
+    lease_links,
+    shared::{Inbound, LinkId, Shared},
+    strangers::host,
+};
+use crate::transport::{
+    AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, LinkSender, Received, Role,
+    admit,
+};
+
+/// The most bytes of one link's received messages that are not stored yet. A larger frame reserves the whole
+/// amount.
+pub const MAX_ROOM_BYTES: usize = 17 * 1024 * 1024;
+
+/// The most bytes of all links' received messages that are not stored yet: 256 MiB.
+pub const MAX_ROOM_OF_ALL_BYTES: usize = 256 * 1024 * 1024;
+
+/// How long a link still receives while this node stops.
+const LINGER: Duration = Duration::from_secs(1);
+
+static NEXT_LINK: AtomicU64 = AtomicU64::new(1);
+
+/// What a connection is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Data,
+    Leases,
+}
+
+/// How a session ended.
+#[derive(Debug)]
+pub(super) enum Ending {
+    /// The other side is this node itself.
+    Ourselves,
+    /// The handshake failed, or the peer was refused.
+    Refused,
+    /// The link was up and has ended.
+    Closed {
+        /// The peer.
+        peer: ReplicaId,
+        /// How long the link was up.
+        lasted: Duration,
+    },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandshakeError {
+    #[error("{0}")]
+    Admission(#[from] AdmissionError),
+    #[error("this node has no incarnation yet")]
+    NotReady,
+    #[error("it did not answer in time")]
+    Silent,
+    #[error("it was closed to make room: too many connections were waiting for the handshake")]
+    Displaced,
+    #[error("it closed the connection")]
+    Closed,
+    #[error("its first message was not an introduction")]
+    NoHello,
+    #[error("{0}")]
+    Refused(#[from] Refusal),
+    #[error("{0}")]
+    Frame(#[from] FrameError),
+}
+
+/// Runs `connection` until it ends. `waiting` is the place of an accepted connection, held until it has
+/// passed the handshake.
+pub(super) async fn run(
+    shared: &Shared,
+    connection: Connection,
+    role: Role,
+    waiting: Option<Waiting>,
+) -> Ending {
+    let remote = connection.remote.clone();
+    let address = match role {
+        Role::Dialled { .. } => &remote,
+        Role::Accepted => host(&remote),
+    };
+    let displaced = waiting.as_ref().map(Waiting::displaced).unwrap_or_default();
+    let handshake = tokio::select! {
+        () = shared.stopping.cancelled() => return Ending::Refused,
+        () = displaced.cancelled() => Err(HandshakeError::Displaced),
+        handshake = establish(shared, connection, role, Purpose::Data) => handshake,
+    };
+    let handshake = match handshake {
+        Ok(handshake) => handshake,
+        Err(HandshakeError::Refused(Refusal::Ourselves)) => return Ending::Ourselves,
+        Err(error) => {
+            refuse(shared, address, &error);
+            return Ending::Refused;
+        }
+    };
+    if handshake.purpose == Purpose::Leases {
+        drop(waiting);
+        let (peer, since) = (handshake.theirs.replica, Instant::now());
+        lease_links::hand_over(shared, handshake).await;
+        return Ending::Closed {
+            peer,
+            lasted: since.elapsed(),
+        };
+    }
+    let Handshake {
+        ours,
+        theirs,
+        base_ms,
+        sealed_with,
+        sender,
+        mut receiver,
+        ..
+    } = handshake;
+    match role {
+        Role::Dialled { .. } => shared.strangers.forget(address),
+        // There may be other peers on the same host.
+        Role::Accepted => {}
+    }
+    drop(waiting);
+    shared.counters().handshakes += 1;
+    receiver.trust();
+    let since = Instant::now();
+    let peer = theirs.replica;
+    let name = theirs.name.clone();
+    let link = LinkId(NEXT_LINK.fetch_add(1, Ordering::Relaxed));
+    let up = Inbound::Up {
+        link,
+        ours: ours.replica,
+        base_ms,
+        sealed_with,
+        info: theirs,
+        sender: sender.clone(),
+    };
+    if shared.inbound.send(up).await.is_ok() {
+        let result = forward(shared, link, &mut receiver).await;
+        let _stopping = shared.inbound.send(Inbound::Down(link)).await;
+        if let Err(error) = result {
+            if is_peer_fault(&error) {
+                shared.counters().disconnects += 1;
+            }
+            // The details of an error can differ each time, so only its kind decides whether a warning is
+            // due.
+            let kind = std::mem::discriminant(&error);
+            if shared.warnings.is_due(&format!("link {name} {kind:?}")) {
+                tracing::warn!("the link to {name} at {remote} ended: {error}");
+            }
+        }
+    }
+    sender.break_off();
+    Ending::Closed {
+        peer,
+        lasted: since.elapsed(),
+    }
+}
+
+/// The result of a successful handshake.
+pub(super) struct Handshake {
+    ours: PeerInfo,
+    theirs: PeerInfo,
+    purpose: Purpose,
+    base_ms: i64,
+    pub(super) sealed_with: Option<Fingerprint>,
+    sender: LinkSender,
+    receiver: LinkReceiver,
+    remote: String,
+}
+
+impl Handshake {
+    /// Returns the link for leases, with the introduction of the peer.
+    pub(super) fn into_link(mut self) -> (PeerInfo, Link) {
+        self.receiver.trust();
+        self.receiver.end_after(lease_links::SILENT_AFTER);
+        let link = Link {
+            sender: self.sender,
+            receiver: self.receiver,
+            remote: self.remote,
+        };
+        (self.theirs, link)
+    }
+}
+
+/// Does both parts of the handshake: the admission, and the introductions. The side that dials decides the purpose.
+pub(super) async fn establish(
+    shared: &Shared,
+    connection: Connection,
+    role: Role,
+    purpose: Purpose,
+) -> Result<Handshake, HandshakeError> {
+    let config = &shared.config;
+    let admission = admit(connection, role, &config.keyring, &config.local.cluster);
+    let admitted = timeout(config.handshake_timeout, admission)
+        .await
+        .map_err(|_| HandshakeError::Silent)??;
+    let sealed_with = admitted.sealed_with;
+    let traffic = shared.accounts.open();
+    let link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
+    let Link {
+        sender,
+        mut receiver,
+        remote,
+    } = link;
+    let introductions = exchange_hello(shared, &sender, &mut receiver, purpose).await?;
+    let (ours, theirs, purpose, base_ms) = introductions;
+    shared.accounts.name(&traffic, &theirs.name);
+    Ok(Handshake {
+        ours,
+        theirs,
+        purpose,
+        base_ms,
+        sealed_with,
+        sender,
+        receiver,
+        remote,
+    })
+}
+
+/// Counts and logs a refused connection. A peer that introduced itself was already logged by name.
+fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
+    let is_reported = match error {
+        HandshakeError::Silent | HandshakeError::Displaced | HandshakeError::NoHello => true,
+        HandshakeError::Frame(error) => is_peer_fault(error),
+        HandshakeError::Admission(error) => match error {
+            AdmissionError::Foreign
+            | AdmissionError::Version { .. }
+            | AdmissionError::Unsealed
+            | AdmissionError::Sealed
+            | AdmissionError::Stranger
+            | AdmissionError::Unwelcome => true,
+            AdmissionError::Io(_) | AdmissionError::Handshake(_) => false,
+            AdmissionError::Closed => return log_closed(address),
+        },
+        HandshakeError::Refused(_) | HandshakeError::NotReady => false,
+        HandshakeError::Closed => return log_closed(address),
+    };
+    if is_reported {
+        refuse_stranger(shared, address, &error.to_string());
+    } else {
+        shared.counters().refusals += 1;
+        tracing::debug!("cannot sync with {address}: {error}");
+    }
+}
+
+/// Logs that the other side closed the connection. This is not a refusal: if a node has dialled itself,
+/// either side may notice it first and close the connection.
+fn log_closed(address: &str) {
+    tracing::debug!("cannot sync with {address}: it closed the connection");
+}
+
+/// Counts and logs a connection that was refused before the peer introduced itself.
+fn refuse_stranger(shared: &Shared, address: &str, reason: &str) {
+    shared.counters().refusals += 1;
+    let now = shared.now();
+    shared
+        .strangers
+        .record_refusal(address, reason.to_owned(), now);
+    let warning = format!("cannot sync with {address}: {reason}");
+    if shared.warnings.is_due(&warning) {
+        tracing::warn!("{warning}");
+    } else {
+        tracing::debug!("{warning}");
+    }
+}
+
+/// Returns true if the peer sent invalid data, and false if the connection failed.
+fn is_peer_fault(error: &FrameError) -> bool {
+    match error {
+        FrameError::TooLarge { .. } | FrameError::Garbage(_) => true,
+        FrameError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
+        FrameError::Torn | FrameError::Silent(_) | FrameError::Stalled(_) => false,
+    }
+}
+
+async fn exchange_hello(
+    shared: &Shared,
+    sender: &LinkSender,
+    receiver: &mut LinkReceiver,
+    purpose: Purpose,
+) -> Result<(PeerInfo, PeerInfo, Purpose, i64), HandshakeError> {
+    let said = shared.hello().ok_or(HandshakeError::NotReady)?;
+    let hello = match purpose {
+        Purpose::Data => Message::Hello(said.clone()),
+        Purpose::Leases => Message::LeaseHello(said.clone()),
+    };
+    sender.reply(Frame::encode(&hello)?);
+    let first = timeout(shared.config.handshake_timeout, receiver.receive())
+        .await
+        .map_err(|_| HandshakeError::Silent)??;
+    let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
+    let (theirs, purpose) = match message {
+        Message::Hello(theirs) => (theirs, purpose),
+        Message::LeaseHello(theirs) => (theirs, Purpose::Leases),
+        _ => return Err(HandshakeError::NoHello),
+    };
+    // The clocks are compared as they are now. The peer may have answered slowly.
+    let now = shared.now();
+    let ours = PeerInfo {
+        unix_ms: now.unix_ms,
+        ..said
+    };
+    let checked = check_hello(&ours, &theirs, shared.config.max_clock_skew_ms);
+    if purpose == Purpose::Leases {
+        match checked {
+            Ok(()) | Err(Refusal::WallClock { .. } | Refusal::LogicalClock { .. }) => {}
+            Err(refusal) => return Err(refusal.into()),
+        }
+        return Ok((ours, theirs, purpose, base_ms(now)));
+    }
+    shared.clocks.heard(&theirs, checked.as_ref().err(), now);
+    if let Err(refusal) = checked {
+        log_refusal(shared, &theirs, &refusal);
+        return Err(refusal.into());
+    }
+    Ok((ours, theirs, purpose, base_ms(now)))
+}
+
+/// Logs a refused peer. Warnings are rate-limited for each peer and kind.
+fn log_refusal(shared: &Shared, theirs: &PeerInfo, refusal: &Refusal) {
+    let kind = match refusal {
+        Refusal::Ourselves => return,
+        Refusal::TooLong(_) => {
+            // Its texts are too long for the log.
+            tracing::debug!("refused a peer: {refusal}");
+            return;
+        }
+        Refusal::Version { .. } if theirs.name.len() > MAX_HELLO_TEXT_BYTES => return,
+        Refusal::Version { .. } => "version",
+        Refusal::Cluster { .. } => "cluster",
+        Refusal::WallClock { .. } => "wall clock",
+        Refusal::LogicalClock { .. } => "logical clock",
+    };
+    let PeerInfo { name, peer, .. } = theirs;
+    if shared
+        .warnings
+        .is_due(&format!("refused {name} {peer}: {kind}"))
+    {
+        let replica = theirs.replica;
+        tracing::warn!("refused the peer {name} ({replica}, {peer}): {refusal}");
+    }
+}
+
+/// Passes messages to the event loop until the link ends. When this node stops, it only waits for the peer to
+/// close its side.
+async fn forward(
+    shared: &Shared,
+    link: LinkId,
+    receiver: &mut LinkReceiver,
+) -> Result<(), FrameError> {
+    let memory = Arc::new(Semaphore::new(MAX_ROOM_BYTES));
+    loop {
+        let arrived = tokio::select! {
+            () = shared.stopped.cancelled() => return linger(receiver).await,
+            arrived = receiver.receive() => arrived?,
+        };
+        let Some(Received { message, bytes }) = arrived else {
+            return Ok(());
+        };
+        let permits = u32::try_from(bytes.min(MAX_ROOM_BYTES)).unwrap_or(u32::MAX);
+        let Ok(of_link) = Arc::clone(&memory).acquire_many_owned(permits).await else {
+            return Ok(());
+        };
+        let Ok(of_all) = Arc::clone(&shared.memory).acquire_many_owned(permits).await else {
+            return Ok(());
+        };
+        let inbound = Inbound::Message {
+            link,
+            message,
+            memory: Arc::new([of_link, of_all]),
+        };
+        if shared.inbound.send(inbound).await.is_err() {
+            return linger(receiver).await;
+        }
+    }
+}
+
+/// Reads until the peer closes its side. Closing earlier could cut off our last messages, which are still on
+/// their way.
+async fn linger(receiver: &mut LinkReceiver) -> Result<(), FrameError> {
+    let drained = timeout(LINGER, async {
+        while receiver.receive().await?.is_some() {}
+        Ok(())
+    });
+    drained.await.unwrap_or(Ok(()))
+}

@@ -1,0 +1,135 @@
+//! The state that all tasks of a driver share.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
+};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_model::{Horizon, PartitionId};
+use grapevine_secret::Fingerprint;
+use grapevine_store::Store;
+use grapevine_sync::{
+    Message, PROTOCOL_VERSION, PeerInfo,
+    engine::{Evicting, Now},
+};
+use grapevine_util::{clock::WallClock, warnings::Warnings};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    DriverConfig, DriverTotals, accounts::Accounts, clocks::Clocks, handshakes::Handshakes,
+    strangers::Strangers,
+};
+use crate::transport::{Link, LinkSender};
+
+/// Identifies a link while the driver runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LinkId(pub(super) u64);
+
+/// The memory reserved for a received message until it is stored. One permit counts toward the limit of its
+/// link, the other toward the limit of all links.
+pub(super) type MemoryPermits = Arc<[OwnedSemaphorePermit; 2]>;
+
+/// An event from a session for the event loop.
+#[derive(Debug)]
+pub(super) enum Inbound {
+    /// A peer passed the handshake on this link.
+    Up {
+        link: LinkId,
+        /// The incarnation with which this node introduced itself.
+        ours: ReplicaId,
+        /// How far our wall clock was ahead of the monotonic one during the handshake.
+        base_ms: i64,
+        /// The secret that seals the link.
+        sealed_with: Option<Fingerprint>,
+        info: PeerInfo,
+        sender: LinkSender,
+    },
+    /// A message arrived.
+    Message {
+        link: LinkId,
+        message: Message,
+        memory: MemoryPermits,
+    },
+    /// The link has ended.
+    Down(LinkId),
+}
+
+/// The peers that are up, with the addresses at which they listen.
+pub(super) type UpPeers = BTreeMap<ReplicaId, String>;
+
+/// The state that all tasks share.
+pub(super) struct Shared {
+    pub(super) config: DriverConfig,
+    pub(super) store: Store,
+    pub(super) clock: Arc<dyn WallClock>,
+    pub(super) started: Instant,
+    pub(super) accounts: Accounts,
+    /// The traffic is counted in `accounts`.
+    pub(super) counters: Mutex<DriverTotals>,
+    pub(super) warnings: Warnings,
+    pub(super) clocks: Clocks,
+    pub(super) strangers: Strangers,
+    pub(super) handshakes: Arc<Handshakes>,
+    /// Gossip messages from peers, each with the address at which its sender listens for peers.
+    pub(super) carried: mpsc::Sender<(SocketAddr, Bytes)>,
+    /// Accepted connections for leases.
+    pub(super) lease_links: mpsc::Sender<Link>,
+    pub(super) inbound: mpsc::Sender<Inbound>,
+    /// The memory for received messages of all links that are not stored yet.
+    pub(super) memory: Arc<Semaphore>,
+    pub(super) up: watch::Sender<Arc<UpPeers>>,
+    /// The evictions of this store after which it has rejoined every partition.
+    pub(super) returned: watch::Sender<BTreeSet<Evicting>>,
+    /// Which deletions by users can be garbage-collected.
+    pub(super) horizon: ArcSwap<Horizon>,
+    /// For each partition, the writes that were causally stable at its last garbage collection.
+    pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
+    /// Cancelled when no new links and no new work may begin.
+    pub(super) stopping: CancellationToken,
+    /// Cancelled when the event loop has sent its last message.
+    pub(super) stopped: CancellationToken,
+}
+
+impl Shared {
+    /// Returns our introduction; `None` before the first write of this incarnation.
+    pub(super) fn hello(&self) -> Option<PeerInfo> {
+        let replica = self.store.replica()?;
+        let local = &self.config.local;
+        Some(PeerInfo {
+            version: PROTOCOL_VERSION,
+            cluster: local.cluster.clone(),
+            name: local.name.clone(),
+            replica,
+            store: self.store.identity().store_id,
+            http: local.http.clone(),
+            peer: local.peer.clone(),
+            unix_ms: self.clock.unix_ms(),
+            clock: self.store.snapshot().state().clock(),
+        })
+    }
+
+    pub(super) fn counters(&self) -> MutexGuard<'_, DriverTotals> {
+        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Logs a warning, unless the same one was logged recently.
+    pub(super) fn warn(&self, warning: &str) {
+        if self.warnings.is_due(warning) {
+            tracing::warn!("{warning}");
+        }
+    }
+
+    pub(super) fn now(&self) -> Now {
+        let elapsed = self.started.elapsed().as_millis();
+        Now {
+            monotonic_ms: u64::try_from(elapsed).unwrap_or(u64::MAX),
+            unix_ms: self.clock.unix_ms(),
+        }
+    }
+}

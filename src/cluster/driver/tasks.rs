@@ -1,0 +1,221 @@
+//! Background tasks of the engine that read the store: garbage collection, and comparing a peer's listing
+//! with our entities.
+//!
+//! Invariants: one task runs at a time. Garbage collection handles at most [`MAX_IDS_A_STEP`] entities in one
+//! step, and each step is durable before the next one reads. So clients and peers can write between two
+//! steps.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use grapevine_crdt::VersionVector;
+use grapevine_model::{Claim, Op, Outcome, PartitionId};
+use grapevine_store::{StoreError, Table, compare_listing, indexed};
+use grapevine_sync::engine::{Comparison, Event};
+use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio_util::task::TaskTracker;
+
+use super::shared::Shared;
+
+/// The most entities that one step of garbage collection reads.
+pub const MAX_IDS_A_STEP: usize = 1_000;
+
+/// The most tasks that wait. The engine starts one of each kind at a time, but can start a repair before an
+/// abandoned one has ended.
+const MAX_TASKS_WAITING: usize = 64;
+
+/// A background task.
+#[derive(Debug)]
+pub(super) enum Task {
+    Collect {
+        partition: PartitionId,
+        stable: VersionVector,
+    },
+    Compare(Comparison),
+}
+
+/// The queue of tasks, with the results of those that did not fit.
+#[derive(Debug)]
+pub(super) struct TaskQueue {
+    tasks: mpsc::Sender<Task>,
+    deferred: Vec<Event>,
+}
+
+impl TaskQueue {
+    /// Queues `task`. Returns false if the queue is full. [`Self::take_deferred`] then reports the task to the
+    /// engine as failed, and the engine starts it again when it is due.
+    pub(super) fn submit(&mut self, task: Task) -> bool {
+        let Err(refused) = self.tasks.try_send(task) else {
+            return true;
+        };
+        self.deferred.push(match refused.into_inner() {
+            Task::Collect { partition, .. } => Event::Collected(partition, false),
+            Task::Compare(comparison) => Event::Compared(comparison.repair, Vec::new()),
+        });
+        false
+    }
+
+    /// Returns the results of the tasks that did not fit since the last call.
+    pub(super) fn take_deferred(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.deferred)
+    }
+}
+
+/// Starts the task that does the work.
+pub(super) fn start(
+    shared: &Arc<Shared>,
+    tracker: &TaskTracker,
+) -> (TaskQueue, mpsc::Receiver<Event>) {
+    let (tasks, waiting) = mpsc::channel(MAX_TASKS_WAITING);
+    let (done, results) = mpsc::channel(MAX_TASKS_WAITING);
+    tracker.spawn(run(Arc::clone(shared), waiting, done));
+    let deferred = Vec::new();
+    (TaskQueue { tasks, deferred }, results)
+}
+
+async fn run(shared: Arc<Shared>, mut waiting: mpsc::Receiver<Task>, done: mpsc::Sender<Event>) {
+    let mut collected_to = BTreeMap::new();
+    loop {
+        let task = tokio::select! {
+            () = shared.stopping.cancelled() => return,
+            task = waiting.recv() => task,
+        };
+        let result = match task {
+            None => return,
+            Some(Task::Collect { partition, stable }) => {
+                let collected = collect(&shared, partition, &stable, &mut collected_to).await;
+                shared
+                    .stable
+                    .send_modify(|all| _ = all.insert(partition, stable));
+                if let Err(error) = &collected {
+                    shared.warn(&format!("cannot collect partition {partition}: {error}"));
+                }
+                Event::Collected(partition, collected.is_ok())
+            }
+            Some(Task::Compare(comparison)) => match compare(&shared, comparison).await {
+                Ok(done) => done,
+                Err((repair, error)) => {
+                    shared.warn(&format!("cannot repair a partition: {error}"));
+                    Event::Compared(repair, Vec::new())
+                }
+            },
+        };
+        if done.send(result).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Garbage-collects a partition: remembered deletions inside the horizon, the others at once.
+async fn collect(
+    shared: &Arc<Shared>,
+    partition: PartitionId,
+    stable: &VersionVector,
+    collected_to: &mut BTreeMap<PartitionId, VersionVector>,
+) -> Result<(), StoreError> {
+    collect_from(shared, partition, stable, Table::Garbage).await?;
+    let collectable = stable.meet(shared.horizon.load().cut.vector(partition));
+    if !collectable.is_empty() && collected_to.get(&partition) != Some(&collectable) {
+        collect_from(shared, partition, &collectable, Table::Remembered).await?;
+        collected_to.insert(partition, collectable);
+    }
+    Ok(())
+}
+
+async fn collect_from(
+    shared: &Arc<Shared>,
+    partition: PartitionId,
+    stable: &VersionVector,
+    table: Table,
+) -> Result<(), StoreError> {
+    let mut after = None;
+    while !shared.stopping.is_cancelled() {
+        let store = shared.store.clone();
+        let cursor = after.clone();
+        let read = spawn_blocking(move || {
+            let snapshot = store.snapshot();
+            indexed(
+                &*snapshot,
+                table,
+                partition,
+                cursor.as_ref(),
+                MAX_IDS_A_STEP,
+            )
+        });
+        let ids = read.await.unwrap_or(Err(StoreError::Closed))?;
+        let Some(last) = ids.last().cloned() else {
+            return Ok(());
+        };
+        after = Some(last);
+        let op = Op {
+            partition,
+            entities: Vec::new(),
+            claim: Claim::Collect {
+                stable: stable.clone(),
+                ids,
+            },
+        };
+        // The operation has no timestamp that is later than those in the store.
+        let announced = shared.store.snapshot().state().clock();
+        let outcome = shared.store.enqueue(op, announced).await?;
+        match outcome.await.unwrap_or(Err(StoreError::Closed))? {
+            Outcome::Applied => shared.counters().collections += 1,
+            Outcome::Covered | Outcome::Gap => {}
+        }
+    }
+    Ok(())
+}
+
+async fn compare(shared: &Arc<Shared>, comparison: Comparison) -> Result<Event, (u64, StoreError)> {
+    let store = shared.store.clone();
+    let repair = comparison.repair;
+    let compared = spawn_blocking(move || {
+        let snapshot = store.snapshot();
+        let (after, upto) = (comparison.after.as_ref(), comparison.upto.as_ref());
+        compare_listing(
+            &*snapshot,
+            comparison.partition,
+            after,
+            upto,
+            &comparison.theirs,
+        )
+    });
+    match compared.await.unwrap_or(Err(StoreError::Closed)) {
+        Ok(ids) => Ok(Event::Compared(repair, ids)),
+        Err(error) => Err((repair, error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_that_does_not_fit_is_reported_as_failed() {
+        let (tasks, mut waiting) = mpsc::channel(1);
+        let deferred = Vec::new();
+        let mut queue = TaskQueue { tasks, deferred };
+        let partition = PartitionId::new(3);
+        let collect = || Task::Collect {
+            partition,
+            stable: VersionVector::default(),
+        };
+        let compare = || {
+            Task::Compare(Comparison {
+                repair: 7,
+                partition,
+                after: None,
+                upto: None,
+                theirs: Vec::new(),
+            })
+        };
+        assert!(queue.submit(collect()));
+        assert!(!queue.submit(collect()));
+        assert!(!queue.submit(compare()));
+        let deferred = queue.take_deferred();
+        assert!(matches!(deferred[0], Event::Collected(of, false) if of == partition));
+        assert!(matches!(&deferred[1], Event::Compared(7, ids) if ids.is_empty()));
+        assert!(queue.take_deferred().is_empty());
+        waiting.try_recv().expect("the first task was queued");
+        assert!(queue.submit(compare()));
+    }
+}

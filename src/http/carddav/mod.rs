@@ -1,0 +1,31 @@
+//! `CardDAV` (RFC 6352): the address book for phones and for programs such as Thunderbird.
+//!
+//! [`answer`] gets a request whose client was admitted, and returns the response. It parses, calls the service and writes
+//! XML. All rules are in the service and in `contacts::cards`. `http` serves this protocol on its own port, with its
+//! authorization and limits.
+//!
+//! There is one address book for everybody:
+//!
+//! | path | resource |
+//! |---|---|
+//! | `/dav/` | the list of address books |
+//! | `/dav/principal/` | the client |
+//! | `/dav/contacts/` | the address book |
+//! | `/dav/contacts/NAME` | a card |
+//!
+//! This module must not know the store, nor how a request arrives.
+
+mod answer;
+mod asked;
+mod multistatus;
+mod path;
+mod properties;
+mod propfind;
+mod query;
+mod report;
+mod request;
+mod xml;
+
+pub(crate) use answer::Content;
+pub(crate) use path::{ROOT, WELL_KNOWN};
+pub(crate) use request::{Request, answer, is_read};

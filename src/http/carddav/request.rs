@@ -1,0 +1,112 @@
+//! A request, and which part of the protocol answers it.
+
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use grapevine_contacts::CardVersion;
+use grapevine_service::{Caller, Preconditions, Service, ServiceError};
+
+use super::{
+    answer::{Answer, Content, Refusal},
+    path::Resource,
+    propfind, report,
+};
+
+/// What clients can do here, for the header `Allow`.
+const METHODS: HeaderValue =
+    HeaderValue::from_static("OPTIONS, GET, HEAD, PUT, DELETE, PROPFIND, PROPPATCH, REPORT");
+/// The supported parts of `WebDAV` (RFC 4918, section 10.1; RFC 6352, section 6.1).
+const SUPPORTED: HeaderValue = HeaderValue::from_static("1, 3, access-control, addressbook");
+
+/// A request whose client was admitted.
+#[derive(Debug)]
+pub(crate) struct Request<'a> {
+    /// The method, such as `PROPFIND`.
+    pub method: &'a str,
+    /// The path, as it was sent.
+    pub path: &'a str,
+    /// The headers.
+    pub headers: &'a HeaderMap,
+    /// The preconditions among the headers.
+    pub preconditions: Preconditions,
+    /// The body.
+    pub body: &'a [u8],
+}
+
+/// Returns true if a request with this method only reads.
+#[must_use]
+pub(crate) fn is_read(method: &str) -> bool {
+    ["GET", "HEAD", "OPTIONS", "PROPFIND", "REPORT"].contains(&method)
+}
+
+/// Answers a request.
+pub(crate) async fn answer(
+    service: &Service,
+    caller: &Caller,
+    request: Request<'_>,
+) -> Result<Answer, ServiceError> {
+    let Some(resource) = Resource::of_path(request.path) else {
+        let detail = format!("{} is not a path of the address book", request.path);
+        return Err(ServiceError::NotFound(detail));
+    };
+    let answered = match (request.method, &resource) {
+        ("OPTIONS", _) => Ok(Answer::new(StatusCode::OK)),
+        ("PROPFIND", _) => propfind::propfind(service, caller, &resource, &request).await,
+        ("PROPPATCH", _) => propfind::proppatch(service, caller, &resource, &request).await,
+        ("REPORT", Resource::Book) => report::report(service, caller, &request).await,
+        ("GET" | "HEAD", Resource::Card(name)) => get(service, caller, name, request).await,
+        ("PUT", Resource::Card(name)) => put(service, caller, name, request).await,
+        ("DELETE", Resource::Card(name)) => {
+            let deleted = service.delete_card(caller, name, request.preconditions);
+            let deleted = deleted.await.map_err(Refusal::from);
+            deleted.map(|()| Answer::new(StatusCode::NO_CONTENT))
+        }
+        _ => Ok(Answer::new(StatusCode::METHOD_NOT_ALLOWED)),
+    };
+    let mut answer = answered.or_else(Refusal::answer)?;
+    answer.headers.insert(header::ALLOW, METHODS);
+    answer.headers.insert("dav", SUPPORTED);
+    Ok(answer)
+}
+
+async fn get(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    request: Request<'_>,
+) -> Result<Answer, Refusal> {
+    let accept = request.headers.get(header::ACCEPT);
+    let accept = accept.and_then(|accept| accept.to_str().ok());
+    let accept = accept.unwrap_or_default().replace(['"', ' '], "");
+    let version = if accept.contains("version=4.0") {
+        CardVersion::V4
+    } else {
+        CardVersion::V3
+    };
+    let (tag, text) = service.card(caller, name, version).await?;
+    request.preconditions.check_match(Some(tag.clone()))?;
+    let mut answer = Answer::new(StatusCode::OK);
+    if request.preconditions.is_unchanged(Some(&tag)) {
+        answer.status = StatusCode::NOT_MODIFIED;
+    } else {
+        answer.content = Content::Card(text);
+    }
+    let tag = HeaderValue::try_from(tag.to_string()).map_err(ServiceError::internal)?;
+    answer.headers.insert(header::ETAG, tag);
+    Ok(answer)
+}
+
+async fn put(
+    service: &Service,
+    caller: &Caller,
+    name: &str,
+    request: Request<'_>,
+) -> Result<Answer, Refusal> {
+    let put = service.put_card(caller, name, request.body, request.preconditions);
+    let is_new = put.await.map_err(Refusal::of_card)?;
+    // The answer has no tag, because the stored card can have more than the one that was sent. So programs fetch it (RFC
+    // 9110, section 9.3.4).
+    Ok(Answer::new(if is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::NO_CONTENT
+    }))
+}

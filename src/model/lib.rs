@@ -1,0 +1,76 @@
+//! The types of the stored data: collections, partitions, and the messages between replicas.
+//!
+//! `counter`, `kv`, `topic` and `message` are typed views of [`grapevine_crdt::Entity`]. These modules know
+//! nothing of storage, the network or HTTP, and get the time as an argument.
+
+mod address;
+mod attributes;
+mod bearer;
+mod collection;
+pub mod counter;
+mod expiry_index;
+mod grant;
+mod grant_id;
+mod instant;
+pub mod kv;
+pub mod map;
+mod message;
+mod message_id;
+mod number;
+pub mod offline_edit;
+mod partition;
+mod positions;
+mod region;
+mod register;
+mod remembered;
+mod replication;
+mod schema;
+pub mod set;
+mod topic;
+
+pub use address::{EntityId, InvalidKey, MAX_KEY_BYTES};
+pub use attributes::{Attributes, Difference, difference, merged, shown_attributes};
+pub use bearer::{Bearer, SECRET_BYTES};
+pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Spread};
+pub use counter::{CountKey, Counter, Direction, Tally};
+pub use expiry_index::ExpiryRow;
+pub use grant::{
+    Grant, GrantDraft, InvalidGrant, Limit, MAX_GRANT_NAME_CHARS, Role, closed_id, closing,
+    is_closed,
+};
+pub use grant_id::GrantId;
+pub use grapevine_api::session::token_text::InvalidToken;
+pub use grapevine_api::session::{
+    MAX_SESSION_TOKEN_BYTES, Moment, PARTITIONS, PartitionId, SessionToken,
+};
+pub use grapevine_crdt::Origin;
+pub use instant::{read_instant, rfc3339};
+pub use kv::kv_json;
+pub use message::{
+    InvalidMessage, MAX_AUTHOR_BYTES, MAX_MESSAGE_BYTES, Message, MessageDraft, PostedUnder,
+};
+pub use message_id::MessageId;
+pub use offline_edit::{Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation};
+pub use partition::short_hash;
+pub use partition::{PartitionState, root_term, vector_term};
+pub use positions::checkpoint::{
+    Checkpoint, HeldWrites, Horizon, Keeping, Kept, REPEAT_DIVISOR, remove_checkpoint,
+};
+pub use positions::cut::{Cut, MAX_CUT_BYTES};
+pub use positions::entity_version::EntityVersion;
+pub use positions::position::{LogPlace, Position, Reading, Since};
+pub use region::Region;
+pub use register::register_cell;
+pub use remembered::Deleted;
+pub use replication::compact_vector::{
+    CompactVector, HashedVector, InvalidCompactVector, MAX_LIKELY, MAX_RANGES, Table,
+};
+pub use replication::frontier::Frontier;
+pub use replication::pages::{CellName, EntityState, ListingPage, StatePage};
+pub use replication::rejoin::{Issue, Rejoin};
+pub use replication::{
+    Claim, CommitRecord, Cursor, DeltaPage, EntityCells, Invalid, Op, Outcome, PartitionSummary,
+    Root,
+};
+pub use schema::{Hooks, IndexRules, Schema};
+pub use topic::{InvalidTopic, MAX_TOPIC_BYTES, Retention, Topic, TopicEntity, read_topic_key};

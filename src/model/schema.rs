@@ -1,0 +1,116 @@
+//! The schema: the code that collections add to the store, for indexes, history and offline edits.
+//!
+//! The address book passes its hooks in. So the store knows neither vCards nor how names are sorted.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use grapevine_crdt::Entity;
+use grapevine_util::codec::CodecError;
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use super::{Collection, EntityId, ReadOperation, counter, kv, map, set};
+
+/// Encodes what a change from the first entity to the second replaced. The result is `None` if users see no difference.
+pub(crate) type EncodeReplaced = fn(&Entity, &Entity) -> Result<Option<Vec<u8>>, CodecError>;
+
+/// Reads the operation of an offline edit: gets its name, the JSON of the edit and the id of the edit. The result is
+/// `None` if the collection has no such operation.
+pub(crate) type ReadOffline =
+    fn(&str, &Map<String, Value>, Uuid) -> Result<Option<ReadOperation>, String>;
+
+/// The rules for the index rows of a collection.
+///
+/// A row has a key and no value. Its first byte names the index: 7 for key-values and maps, and 1 to 6, 8, 9
+/// and 12 for contacts.
+#[derive(Debug)]
+pub struct IndexRules {
+    /// Returns the version of these rules. After a change, the index is built again.
+    pub version: fn() -> Vec<u8>,
+    /// Returns the rows of the entity with this key. They depend only on what the entity shows, so a hidden entity has
+    /// none.
+    pub rows: fn(&str, &Entity) -> BTreeSet<Bytes>,
+    /// Returns the key of the entity that a row belongs to, or `None` for a row of another collection.
+    pub key: fn(&[u8]) -> Option<&str>,
+}
+
+/// The code that one collection adds.
+#[derive(Debug)]
+pub struct Hooks {
+    /// The index by which entities are found without their keys; `None` for a collection without one.
+    pub index: Option<IndexRules>,
+    /// What the store keeps as the history of an entity; `None` for a collection without history.
+    pub history: Option<EncodeReplaced>,
+    /// Reads what clients can do offline.
+    pub offline: ReadOffline,
+}
+
+impl Hooks {
+    /// No index, no history and no offline edits.
+    pub const NONE: Self = Self {
+        index: None,
+        history: None,
+        offline: |_op, _edit, _id| Ok(None),
+    };
+}
+
+/// The hooks of all collections.
+#[derive(Debug)]
+pub struct Schema {
+    /// The hooks of the only collection that this crate does not define.
+    pub contacts: Hooks,
+}
+
+impl Schema {
+    /// Returns the hooks of a collection.
+    #[must_use]
+    pub const fn hooks(&self, collection: Collection) -> &Hooks {
+        match collection {
+            Collection::Contacts => &self.contacts,
+            Collection::Counters => &counter::HOOKS,
+            Collection::Kv => &kv::HOOKS,
+            Collection::Maps => &map::HOOKS,
+            Collection::Sets => &set::HOOKS,
+            Collection::Topics
+            | Collection::Members
+            | Collection::Tokens
+            | Collection::Checkpoints
+            | Collection::Fences => &Hooks::NONE,
+        }
+    }
+
+    /// Returns the version of the index. A stored index with another version must be built again.
+    #[must_use]
+    pub fn index_version(&self) -> Vec<u8> {
+        let indexes =
+            Collection::ALL.map(|collection| (collection, self.hooks(collection).index.as_ref()));
+        let versions = indexes.into_iter().filter_map(|(collection, index)| {
+            let version = (index?.version)();
+            Some([vec![u8::from(collection)], version].concat())
+        });
+        versions.flatten().collect()
+    }
+
+    /// Returns true if the entity can have rows in the index.
+    #[must_use]
+    pub const fn is_indexed(&self, id: &EntityId) -> bool {
+        self.hooks(id.collection()).index.is_some()
+    }
+
+    /// Returns the index rows of an entity; none if it is hidden.
+    #[must_use]
+    pub fn index_rows(&self, id: &EntityId, entity: &Entity) -> BTreeSet<Bytes> {
+        let index = self.hooks(id.collection()).index.as_ref();
+        index.map_or_else(BTreeSet::new, |index| (index.rows)(id.key(), entity))
+    }
+
+    /// Returns the entity that a row belongs to, or `None` if the key is not an index row.
+    #[must_use]
+    pub fn indexed_entity(&self, row: &[u8]) -> Option<EntityId> {
+        Collection::ALL.into_iter().find_map(|collection| {
+            let key = (self.hooks(collection).index.as_ref()?.key)(row)?;
+            EntityId::new(collection, key).ok()
+        })
+    }
+}

@@ -1,0 +1,46 @@
+//! A node: this crate connects the store, sync, the cluster and the servers for clients.
+//!
+//! A `Node` serves clients, and an [`EmbeddedNode`] does not. Both have a [`Handle`].
+//!
+//! A node binds every address before it opens the store, so a port that is in use is reported at
+//! once. It waits for no other node.
+//!
+//! * `membership` combines gossip and the member list, and keeps this node's own entry correct.
+//! * `trimming`, `retention`, `expiry` and `checkpoints` delete what is no longer needed.
+//! * `tcp_fallback` carries gossip messages that are too large for a datagram.
+//! * `leases` connects the leases with sync.
+//! * `secret_file` reads the cluster secrets again when their file changes.
+//! * `view` reports the state of the cluster, `measures` the metrics, and `census` the number of entities.
+//! * `catching_up` tells when a node that was away is up to date.
+//!
+//! This crate must not know what a request or a message means.
+
+mod absence;
+mod addresses;
+mod catching_up;
+mod census;
+mod checkpoints;
+mod embedded;
+mod error;
+mod expiry;
+mod handle;
+mod leases;
+mod leaving;
+mod measures;
+mod membership;
+mod retention;
+mod rounds;
+mod running;
+mod secret_file;
+#[cfg(feature = "servers")]
+mod servers;
+mod tcp_fallback;
+mod trimming;
+mod view;
+
+pub use embedded::EmbeddedNode;
+pub use error::NodeError;
+pub use handle::{Handle, Watcher};
+pub use running::NodeCore;
+#[cfg(feature = "servers")]
+pub use servers::Node;

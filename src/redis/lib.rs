@@ -1,0 +1,39 @@
+//! The Redis protocol, RESP2 and RESP3, on top of the service: code that was written for Redis works with any node.
+//!
+//! `decoder` reads commands, `table` lists them, and `answer` writes the answers. `connection` puts the commands that have
+//! arrived together into a `group`, which shares one read or one durable commit. `docs/redis.md` says which commands
+//! there are, and what merging means for them.
+//!
+//! This crate must not know how the store keeps data, or how cells merge.
+
+#![allow(
+    clippy::unnecessary_wraps,
+    reason = "all commands of the table have the same signature"
+)]
+
+mod answer;
+mod channels;
+mod client;
+mod connection;
+mod cursors;
+mod decoder;
+mod glob;
+mod group;
+mod hashes;
+mod keys;
+mod meter;
+mod multi;
+mod scan;
+mod server;
+mod server_info;
+mod sets;
+mod shared;
+mod subscriptions;
+mod table;
+mod transaction;
+
+pub use decoder::{CommandLimits, Decoder, ProtocolError};
+pub use meter::Meter;
+pub use server::{RedisState, serve};
+pub use shared::RedisLimits;
+pub use table::command_names;

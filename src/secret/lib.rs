@@ -1,0 +1,21 @@
+//! The secret that the nodes of a cluster share, and the keys that are derived from it.
+//!
+//! Anyone with the secret can join the cluster: it seals gossip and the connections between peers. [`Secret`]
+//! is one secret and its text form. [`Secrets`] has the one or two secrets that a node was given.
+//! [`SecretKeys`] has the keys of one secret for one cluster. [`Keyring`] has the current keys of a running
+//! node, which may change.
+//!
+//! Invariants: no `Debug`, error or log line shows a secret or a key, only the [`Fingerprint`]. The memory of
+//! a secret is wiped when it is dropped. A file or variable is checked completely before any of it is used.
+//!
+//! This crate must not know what is sealed with the keys.
+
+mod keyring;
+mod keys;
+mod secrets;
+mod value;
+
+pub use keyring::{Keyring, KeyringWriter};
+pub use keys::{Key, SecretKeys};
+pub use secrets::{MAX_SECRET_FILE_BYTES, MAX_SECRETS, SecretFileError, Secrets, warn_if_shared};
+pub use value::{Fingerprint, Secret, SecretError};

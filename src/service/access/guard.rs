@@ -1,0 +1,432 @@
+//! The guard decides whether a request is let in, by its access token.
+//!
+//! It caches recently used grants. Each has a stamp: a hash of the partition of the tokens when the grant was read.
+//! While this hash is unchanged, a request needs only the cache. After a change, the guard reads the grant again. So a
+//! revoked token is refused as soon as this node has received the revocation.
+
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{
+        Arc, Mutex, RwLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use grapevine_model::{Bearer, Grant, GrantId, PartitionId, PartitionState, closed_id, is_closed};
+use grapevine_secret::Keyring;
+use grapevine_store::{Snapshot, Store, StoreError};
+
+use super::{
+    attempts::Attempts,
+    grants::find,
+    tickets::{TICKET_VALID_FOR_MS, Tickets},
+};
+
+/// The maximum number of cached grants.
+const MAX_KNOWN: usize = 1_024;
+const NOT_POISONED: &str = "no holder of the lock panics";
+
+/// Why a request is let in.
+#[derive(Clone, Debug)]
+pub enum Admitted {
+    /// Access is open: there is no token yet.
+    Open,
+    /// The client is the program that embeds the node.
+    Owner,
+    /// The request has the token of this grant.
+    By(Arc<Grant>),
+}
+
+/// Why a request is refused.
+#[derive(Debug)]
+pub enum Refusal {
+    /// It has no token.
+    NoToken {
+        /// Whether a token was ever created, as far as this node knows.
+        any_made: bool,
+    },
+    /// The token does not belong to this cluster, or was revoked.
+    BadToken,
+    /// The token has expired.
+    Expired,
+    /// Too many attempts from this address have failed.
+    TooMany {
+        /// The time to wait before the next attempt.
+        wait: Duration,
+    },
+    /// The grants cannot be read.
+    Store(StoreError),
+}
+
+/// A hash of the partition of the tokens. Equal stamps of one store mean equal tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Stamp(u64);
+
+impl Stamp {
+    fn of(snapshot: &Snapshot, partition: PartitionId) -> Self {
+        let state: &PartitionState = snapshot.state().partition(partition);
+        // A replica id is part of the vector hash only once it is claimed. Until then, `steps` shows that
+        // something changed.
+        let hash = state.vector_hash ^ state.digest;
+        let [high, low] = [hash >> 64, hash & u128::from(u64::MAX)];
+        let folded = u64::try_from(high ^ low).unwrap_or_default();
+        Self(folded ^ state.steps.rotate_left(32))
+    }
+}
+
+#[derive(Debug)]
+struct Known {
+    stamp: Stamp,
+    grant: Arc<Grant>,
+}
+
+/// Decides which requests are let in.
+pub struct Guard {
+    store: Store,
+    partition: PartitionId,
+    /// Whether requests need no token until the first one is created.
+    open_until_first_token: bool,
+    /// Whether this node knows that a token was created. This never becomes false again.
+    closed: AtomicBool,
+    /// The last stamp at which no token was known.
+    open_at: AtomicU64,
+    known: RwLock<BTreeMap<GrantId, Known>>,
+    attempts: Mutex<Attempts>,
+    tickets: Tickets,
+}
+
+impl Guard {
+    /// Creates the guard of a node. With `open_until_first_token`, requests need no token until the first one
+    /// is created.
+    #[must_use]
+    pub fn new(store: Store, open_until_first_token: bool) -> Self {
+        let partition = PartitionId::of_tokens();
+        // Any value except the current stamp, so that the first request reads the store.
+        let open_at = AtomicU64::new(!Stamp::of(&store.snapshot(), partition).0);
+        Self {
+            store,
+            partition,
+            open_until_first_token,
+            closed: AtomicBool::new(false),
+            open_at,
+            known: RwLock::default(),
+            attempts: Mutex::default(),
+            tickets: Tickets::new(Keyring::open()),
+        }
+    }
+
+    /// Signs tickets with the cluster secrets, so that all nodes accept them.
+    #[must_use]
+    pub fn with_secrets(self, keyring: Keyring) -> Self {
+        Self {
+            tickets: Tickets::new(keyring),
+            ..self
+        }
+    }
+
+    /// Checks a request from `client` with the token `token`, at the time `now_ms` (milliseconds since 1970).
+    pub fn admit(
+        &self,
+        token: Option<&str>,
+        client: IpAddr,
+        now_ms: u64,
+    ) -> Result<Admitted, Refusal> {
+        if self.open_until_first_token && !self.is_closed()? {
+            return Ok(Admitted::Open);
+        }
+        let Some(token) = token else {
+            let any_made = self.is_closed()?;
+            return Err(Refusal::NoToken { any_made });
+        };
+        let grant = self.recognize(token, client)?;
+        if grant.has_expired(now_ms) {
+            return Err(Refusal::Expired);
+        }
+        Ok(Admitted::By(grant))
+    }
+
+    /// Returns a ticket for a client, and the time at which it expires (milliseconds since 1970).
+    #[must_use]
+    pub fn ticket(&self, admitted: &Admitted, now_ms: u64) -> (String, u64) {
+        let id = match admitted {
+            // While access is open, nobody checks tickets.
+            Admitted::Open | Admitted::Owner => GrantId::default(),
+            Admitted::By(grant) => grant.id(),
+        };
+        let expires_ms = now_ms.saturating_add(TICKET_VALID_FOR_MS);
+        (self.tickets.sign(id, expires_ms), expires_ms)
+    }
+
+    /// Checks a request from `client` with a ticket, at the time `now_ms` (milliseconds since 1970).
+    pub fn admit_ticket(
+        &self,
+        ticket: &str,
+        client: IpAddr,
+        now_ms: u64,
+    ) -> Result<Admitted, Refusal> {
+        if self.open_until_first_token && !self.is_closed()? {
+            return Ok(Admitted::Open);
+        }
+        let signed = self.tickets.read(ticket);
+        let (id, expires_ms) = signed.ok_or_else(|| self.fail(client))?;
+        let snapshot = self.store.snapshot();
+        let grant = find(&snapshot, id).map_err(Refusal::Store)?;
+        let grant = grant.ok_or(Refusal::BadToken)?;
+        if expires_ms <= now_ms || grant.has_expired(now_ms) {
+            return Err(Refusal::Expired);
+        }
+        let stamp = Stamp::of(&snapshot, self.partition);
+        Ok(Admitted::By(self.remember(grant, stamp)))
+    }
+
+    /// Returns true if the same request would still be let in at `now_ms`. Event streams and other long responses ask
+    /// this again and again.
+    #[must_use]
+    pub fn still_admits(&self, admitted: &Admitted, now_ms: u64) -> bool {
+        match admitted {
+            Admitted::Owner => true,
+            Admitted::Open => self.open_until_first_token && matches!(self.is_closed(), Ok(false)),
+            Admitted::By(grant) if grant.has_expired(now_ms) => false,
+            Admitted::By(grant) => {
+                let snapshot = self.store.snapshot();
+                let stamp = Stamp::of(&snapshot, self.partition);
+                let is_known = {
+                    let known = self.known.read().expect(NOT_POISONED);
+                    let held = known.get(&grant.id());
+                    held.is_some_and(|held| held.stamp == stamp && held.grant == *grant)
+                };
+                is_known || matches!(find(&snapshot, grant.id()), Ok(Some(held)) if held == **grant)
+            }
+        }
+    }
+
+    /// Returns the grant of a token.
+    fn recognize(&self, token: &str, client: IpAddr) -> Result<Arc<Grant>, Refusal> {
+        let bearer = Bearer::parse(token).ok_or_else(|| self.fail(client))?;
+        let snapshot = self.store.snapshot();
+        let stamp = Stamp::of(&snapshot, self.partition);
+        {
+            let known = self.known.read().expect(NOT_POISONED);
+            let held = known.get(&bearer.id());
+            if let Some(held) = held.filter(|held| held.stamp == stamp) {
+                let is_right = held.grant.is_of(&bearer);
+                return is_right
+                    .then(|| held.grant.clone())
+                    .ok_or_else(|| self.fail(client));
+            }
+        }
+        let grant = find(&snapshot, bearer.id()).map_err(Refusal::Store)?;
+        let Some(grant) = grant.filter(|grant| grant.is_of(&bearer)) else {
+            return Err(self.fail(client));
+        };
+        Ok(self.remember(grant, stamp))
+    }
+
+    /// Caches a grant that was read at `stamp`.
+    fn remember(&self, grant: Grant, stamp: Stamp) -> Arc<Grant> {
+        let grant = Arc::new(grant);
+        let mut known = self.known.write().expect(NOT_POISONED);
+        if known.len() >= MAX_KNOWN {
+            known.clear();
+        }
+        let held = Known {
+            stamp,
+            grant: grant.clone(),
+        };
+        known.insert(grant.id(), held);
+        grant
+    }
+
+    /// Returns true if a token was ever created, as far as this node knows.
+    fn is_closed(&self) -> Result<bool, Refusal> {
+        if self.closed.load(Ordering::Acquire) {
+            return Ok(true);
+        }
+        let snapshot = self.store.snapshot();
+        let stamp = Stamp::of(&snapshot, self.partition);
+        if self.open_at.load(Ordering::Acquire) == stamp.0 {
+            return Ok(false);
+        }
+        let mark = snapshot.entity(&closed_id()).map_err(Refusal::Store)?;
+        let closed = mark.as_ref().is_some_and(is_closed);
+        if closed {
+            self.closed.store(true, Ordering::Release);
+        } else {
+            self.open_at.store(stamp.0, Ordering::Release);
+        }
+        Ok(closed)
+    }
+
+    /// Records a failed attempt and returns the refusal. Requests with a good token never get here. So a client that
+    /// guesses tokens does not lock out others with the same address, such as those behind one proxy.
+    fn fail(&self, client: IpAddr) -> Refusal {
+        let now = Instant::now();
+        let mut attempts = self.attempts.lock().expect(NOT_POISONED);
+        if let Some(wait) = attempts.wait(client, now) {
+            return Refusal::TooMany { wait };
+        }
+        attempts.failed(client, now);
+        Refusal::BadToken
+    }
+}
+
+impl std::fmt::Debug for Guard {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Guard")
+            .field("open_until_first_token", &self.open_until_first_token)
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use grapevine_contacts::SCHEMA;
+    use grapevine_model::{GrantDraft, Role};
+    use grapevine_store::StoreOptions;
+    use grapevine_util::clock::SystemClock;
+    use tempfile::TempDir;
+
+    use super::{
+        super::{ATTEMPTS_BURST, GrantError, Grants},
+        *,
+    };
+
+    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+
+    fn opened(directory: &TempDir) -> Store {
+        let options = StoreOptions::new(directory.path(), SCHEMA);
+        Store::open(options, Arc::new(SystemClock)).expect("the store opens")
+    }
+
+    fn draft(role: Role, expires_ms: Option<u64>) -> GrantDraft {
+        GrantDraft {
+            name: String::new(),
+            role,
+            limit: None,
+            expires_ms,
+        }
+    }
+
+    #[tokio::test]
+    async fn access_stays_closed_after_the_first_token_which_exists_once() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = opened(&directory);
+        let grants = Grants::new(store.clone());
+        let guard = Guard::new(store.clone(), true);
+        assert!(matches!(guard.admit(None, HERE, 0), Ok(Admitted::Open)));
+        let (one, other) = tokio::join!(grants.make_first(0), grants.make_first(0));
+        let (first, second) = if one.is_ok() {
+            (one, other)
+        } else {
+            (other, one)
+        };
+        let (grant, bearer) = first.expect("one of them is the first");
+        assert!(matches!(second, Err(GrantError::NotFirst)));
+        assert!(matches!(
+            guard.admit(None, HERE, 0),
+            Err(Refusal::NoToken { any_made: true })
+        ));
+        let text = bearer.to_text();
+        assert!(matches!(guard.admit(Some(&text), HERE, 0), Ok(Admitted::By(by)) if *by == grant));
+        assert!(
+            grants
+                .revoke(grant.id())
+                .await
+                .expect("the revocation is written")
+        );
+        assert!(matches!(
+            guard.admit(Some(&text), HERE, 0),
+            Err(Refusal::BadToken)
+        ));
+        let again = Guard::new(store.clone(), true);
+        assert!(matches!(
+            again.admit(None, HERE, 0),
+            Err(Refusal::NoToken { .. })
+        ));
+        store.close().await;
+    }
+
+    #[tokio::test]
+    async fn a_revoked_or_expired_token_is_refused_at_once() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = opened(&directory);
+        let grants = Grants::new(store.clone());
+        let guard = Guard::new(store.clone(), false);
+        assert!(matches!(
+            guard.admit(None, HERE, 0),
+            Err(Refusal::NoToken { any_made: false })
+        ));
+        let (grant, bearer) = grants
+            .make(draft(Role::Read, Some(10)), 0)
+            .await
+            .expect("the token is created");
+        let text = bearer.to_text();
+        for _ in 0..2 {
+            assert!(guard.admit(Some(&text), HERE, 9).is_ok());
+        }
+        assert!(matches!(
+            guard.admit(Some(&text), HERE, 10),
+            Err(Refusal::Expired)
+        ));
+        let (other, _) = grants
+            .make(draft(Role::Write, None), 0)
+            .await
+            .expect("the token is created");
+        assert_eq!(grants.list().expect("it can be read").len(), 2);
+        assert!(
+            grants
+                .revoke(other.id())
+                .await
+                .expect("the revocation is written")
+        );
+        assert!(!grants.revoke(other.id()).await.expect("nothing is written"));
+        assert!(guard.admit(Some(&text), HERE, 9).is_ok());
+        assert!(
+            grants
+                .revoke(grant.id())
+                .await
+                .expect("the revocation is written")
+        );
+        assert!(matches!(
+            guard.admit(Some(&text), HERE, 9),
+            Err(Refusal::BadToken)
+        ));
+        store.close().await;
+    }
+
+    #[tokio::test]
+    async fn good_tokens_work_from_an_address_that_guesses_too_often() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = opened(&directory);
+        let grants = Grants::new(store.clone());
+        let guard = Guard::new(store.clone(), false);
+        let make = async || {
+            let made = grants.make(draft(Role::Read, None), 0).await;
+            made.expect("the token is created").1.to_text()
+        };
+        let (known, new) = (make().await, make().await);
+        assert!(guard.admit(Some(&known), ELSEWHERE, 0).is_ok());
+        let mut guess = known.clone().into_bytes();
+        guess[30] ^= 1;
+        let guess = String::from_utf8(guess).expect("it is ASCII");
+        for _ in 0..ATTEMPTS_BURST {
+            let refused = guard.admit(Some(&guess), ELSEWHERE, 0);
+            assert!(matches!(refused, Err(Refusal::BadToken)), "{refused:?}");
+        }
+        for text in [&guess, "x"] {
+            let refused = guard.admit(Some(text), ELSEWHERE, 0);
+            assert!(
+                matches!(refused, Err(Refusal::TooMany { .. })),
+                "{refused:?}"
+            );
+        }
+        assert!(guard.admit(Some(&known), ELSEWHERE, 0).is_ok());
+        assert!(guard.admit(Some(&new), ELSEWHERE, 0).is_ok());
+        store.close().await;
+    }
+}

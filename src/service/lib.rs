@@ -1,0 +1,74 @@
+//! The operations that clients can ask of a node, with their rules, for every protocol.
+//!
+//! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP or a status
+//! code.
+
+pub mod access;
+mod activity;
+mod address_book;
+mod audit;
+mod bundles;
+mod caller;
+mod cluster;
+mod commands;
+mod error;
+mod fencing;
+mod leases;
+mod live;
+mod maps;
+mod offline;
+mod page;
+mod places;
+mod preconditions;
+mod reader;
+mod request;
+pub mod search;
+#[allow(
+    clippy::module_inception,
+    reason = "the file is named after the type in it"
+)]
+mod service;
+mod session;
+mod sets;
+mod tokens;
+mod topics;
+mod written;
+
+use sets::first_members;
+
+pub use activity::Activity;
+pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard, ServedCard};
+pub use address_book::cards::AddressBook;
+pub use address_book::export::Export;
+pub use address_book::import::{
+    Import, ImportError, ImportFormat, ImportPermit, MAX_CARDS_PER_IMPORT,
+};
+pub use address_book::lists::ContactsRequest;
+pub use bundles::BundleImport;
+pub use caller::{AccessEnded, Caller};
+pub use cluster::HealthCheck;
+pub use commands::{
+    Command, ContactCommand, CounterCommand, EntryCommand, ExpiryCondition, KEY_COLLECTIONS,
+    KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand,
+    OfflineCommand, PutCard, PutGroupCard, Replies, Reply, SetCommand, TopicCommand, Write,
+    message_tag, photo_tag, value_tag,
+};
+pub use error::{IDEMPOTENCY_KEY, ServiceError};
+pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};
+pub use live::checkpoint_rows::{Tidying, cut_at, holds, horizon, knows};
+pub use live::checkpoints::{Checkpoints, Remembering};
+pub use live::events::{ChangeItem, Changes, Event};
+pub use live::feed::Feed;
+pub use live::listener::{Filter, Listener};
+pub use live::positions::Positions;
+pub use live::reading::{ChangesRead, PositionError, read_since};
+pub use maps::no_field;
+pub use page::{MAX_PAGE_LIMIT, MAX_SCANNED_PER_PAGE, PAGE_BYTES, Page, PageBuilder, PageRequest};
+pub use preconditions::{ListedTag, Preconditions, Tag, Tags};
+pub use reader::Reader;
+pub use reader::long_read;
+pub use request::{ClientAddress, RequestId, RequestSource};
+pub use service::{Service, ServiceOptions};
+pub use session::Session;
+
+pub use written::{Writes, Written};

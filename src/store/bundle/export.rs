@@ -1,0 +1,143 @@
+//! Writes a bundle from a store, partition by partition.
+//!
+//! All pages of a partition are read from one snapshot, so that the partition is complete. The next partition
+//! may come from a later snapshot, so that no snapshot is kept for long. Only a backup reads everything from
+//! one snapshot.
+
+use std::sync::Arc;
+
+use grapevine_crdt::VersionVector;
+use grapevine_model::{Cursor, Cut, PartitionId};
+
+use super::{
+    format::{BundleError, BundleHeader, BundleWriter, Section},
+    head::PartitionHead,
+};
+use crate::{DeltaBudget, Snapshot, Store};
+
+/// The limits of one page.
+const PAGE: DeltaBudget = DeltaBudget {
+    entities: 1_000,
+    bytes: 1024 * 1024,
+};
+
+/// The size of a piece, in bytes. The section that reaches it is the last of the piece.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// A bundle that is written piece by piece. Making a piece blocks the thread. Between two pieces, the export
+/// holds a snapshot, which pins its data, but no thread.
+pub struct Export {
+    source: Source,
+    since: Cut,
+    writer: BundleWriter<Vec<u8>>,
+    left: Box<dyn Iterator<Item = PartitionId> + Send>,
+    /// The partition that is being written.
+    open: Option<Open>,
+    /// The numbers of written partitions and entities.
+    written: (u64, u64),
+    ended: bool,
+}
+
+/// The data for a bundle.
+enum Source {
+    /// Each partition in the state in which it is when it is written.
+    Live(Store),
+    /// Everything from one moment.
+    Moment(Arc<Snapshot>),
+}
+
+struct Open {
+    id: PartitionId,
+    snapshot: Arc<Snapshot>,
+    base: VersionVector,
+    cursor: Option<Cursor>,
+}
+
+impl Export {
+    /// Exports the writes of `store` that `since` does not cover.
+    pub fn new(store: Store, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
+        Self::of(Source::Live(store), header, since)
+    }
+
+    /// Exports everything in `snapshot`. A store can be made from this bundle
+    /// ([`restore`](super::restore())).
+    pub fn backup(snapshot: Arc<Snapshot>, header: BundleHeader) -> Result<Self, BundleError> {
+        Self::of(Source::Moment(snapshot), header, Cut::default())
+    }
+
+    fn of(source: Source, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
+        Ok(Self {
+            source,
+            since,
+            writer: BundleWriter::begin(Vec::new(), header)?,
+            left: Box::new(PartitionId::all()),
+            open: None,
+            written: (0, 0),
+            ended: false,
+        })
+    }
+
+    /// Writes the next section.
+    fn step(&mut self) -> Result<(), BundleError> {
+        if let Some(open) = self.open.take() {
+            return self.page(open);
+        }
+        let Some(id) = self.left.next() else {
+            let (partitions, entities) = self.written;
+            self.writer.section(&Section::End {
+                partitions,
+                entities,
+            })?;
+            self.ended = true;
+            return self.writer.finish();
+        };
+        let snapshot = match &self.source {
+            Source::Live(store) => store.snapshot(),
+            Source::Moment(snapshot) => Arc::clone(snapshot),
+        };
+        let head = PartitionHead::of(snapshot.state(), id, self.since.vector(id))?;
+        if let Some(head) = head {
+            self.open = Some(Open {
+                id,
+                snapshot,
+                base: head.base.clone(),
+                cursor: None,
+            });
+            self.written.0 += 1;
+            self.writer.section(&Section::Partition(head))?;
+        }
+        Ok(())
+    }
+
+    fn page(&mut self, mut open: Open) -> Result<(), BundleError> {
+        let mut damaged = Vec::new();
+        let page =
+            open.snapshot
+                .sound_delta(open.id, &open.base, open.cursor, PAGE, &mut damaged)?;
+        for id in damaged {
+            tracing::warn!("{id} is damaged in the store and is left out of the bundle");
+        }
+        if !page.entities.is_empty() {
+            self.written.1 += page.entities.len() as u64;
+            self.writer.section(&Section::Page(page.entities))?;
+        }
+        open.cursor = page.next;
+        self.open = open.cursor.is_some().then_some(open);
+        Ok(())
+    }
+}
+
+impl Iterator for Export {
+    type Item = Result<Vec<u8>, BundleError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while !self.ended && self.writer.out().len() < PIECE_BYTES {
+            if let Err(error) = self.step() {
+                self.ended = true;
+                return Some(Err(error));
+            }
+        }
+        let piece = std::mem::take(self.writer.out());
+        (!piece.is_empty()).then_some(Ok(piece))
+    }
+}

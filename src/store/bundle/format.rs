@@ -1,0 +1,363 @@
+//! The file format of a bundle: a magic number, a version, sections, and a checksum.
+//!
+//! A section is a length (4 bytes, big-endian, at most [`MAX_SECTION_BYTES`]) and a [`Section`] encoded with
+//! [`codec`](grapevine_util::codec). The first is [`Section::Header`]. Then follow, for each partition in order, a
+//! [`Section::Partition`] and its [`Section::Page`]s. [`Section::End`] is the last. The checksum is the
+//! BLAKE3 hash of everything before it.
+
+use std::io::{self, ErrorKind, Read, Write};
+
+use grapevine_model::{EntityCells, Invalid, PartitionId};
+use grapevine_util::codec::{self, CodecError};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::head::PartitionHead;
+use crate::StoreError;
+
+const MAGIC: &[u8; 8] = b"GVBUNDLE";
+
+/// The version of the format. Files of other versions are refused.
+pub const BUNDLE_VERSION: u8 = 6;
+
+/// The most bytes of a section without its length: 112 MiB, as for a frame between peers. One entity must
+/// fit, because it is never split.
+pub const MAX_SECTION_BYTES: usize = 112 * 1024 * 1024;
+
+const CHECKSUM_BYTES: usize = 32;
+
+/// The origin of a bundle.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundleHeader {
+    /// The cluster. Nodes of other clusters refuse the bundle.
+    pub cluster: String,
+    /// The name of the node that wrote it.
+    pub node: String,
+    /// The id of that node's store. It stays the same through all incarnations.
+    pub store: Uuid,
+    /// The time at which the bundle was begun, by that node's clock, in milliseconds since
+    /// 1970-01-01T00:00:00Z.
+    pub unix_ms: u64,
+}
+
+/// One part of a bundle.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Section {
+    Header(BundleHeader),
+    Partition(PartitionHead),
+    Page(Vec<EntityCells>),
+    End { partitions: u64, entities: u64 },
+}
+
+/// The reason why a bundle cannot be written or imported. Unless a variant says otherwise, nothing was
+/// changed.
+#[derive(Debug, thiserror::Error)]
+pub enum BundleError {
+    /// The file cannot be read or written.
+    #[error("cannot read or write the bundle: {0}")]
+    Io(#[from] io::Error),
+    /// The file does not begin like a bundle.
+    #[error("this file is not a bundle")]
+    NotABundle,
+    /// The bundle has another version.
+    #[error("this bundle has version {0}, but this program reads only version {BUNDLE_VERSION}")]
+    Version(u8),
+    /// The file ends too early.
+    #[error("the bundle is incomplete; copy the file again")]
+    CutOff,
+    /// The content was changed after writing.
+    #[error("the bundle is damaged: {0}")]
+    Damaged(String),
+    /// The bundle has impossible content.
+    #[error("the bundle has impossible content: {0}")]
+    Impossible(#[from] Invalid),
+    /// The bundle comes from another cluster.
+    #[error("the bundle comes from the cluster {theirs}, but this node belongs to {ours}")]
+    Foreign {
+        /// The cluster of the bundle.
+        theirs: String,
+        /// The cluster of this node.
+        ours: String,
+    },
+    /// The clock of the node that wrote the bundle is too far ahead.
+    #[error(
+        "the clock of the node that wrote the bundle is {ahead_ms} ms ahead of this node's clock; correct the clock that is wrong"
+    )]
+    Clock {
+        /// How far it is ahead, in milliseconds.
+        ahead_ms: u64,
+    },
+    /// The bundle needs writes that this node does not have.
+    #[error(
+        "the bundle needs {missing} writes that this node does not have; import the earlier bundles first, \
+         or export again with the token of this node"
+    )]
+    Base {
+        /// How many writes are missing.
+        missing: u64,
+    },
+    /// The bundle does not contain everything.
+    #[error(
+        "this bundle has only a part of the data; restore from a backup, or from a bundle that was exported without a token"
+    )]
+    Partial,
+    /// One side has garbage-collected deletions that the other side does not have. If this is found while the
+    /// bundle is applied, the partitions before this one are imported.
+    #[error(
+        "in partition {partition}, one side has garbage-collected deletions that the other has not seen; \
+         connect the nodes over a network"
+    )]
+    Frontier {
+        /// The partition.
+        partition: PartitionId,
+    },
+    /// One side was evicted and has not rejoined yet. If this is found while the bundle is applied, the
+    /// partitions before this one are imported.
+    #[error(
+        "the {} was evicted from the cluster while it was away; connect it to a member over a network first",
+        if *.ours { "node that imports the bundle" } else { "node that wrote the bundle" }
+    )]
+    Evicted {
+        /// True if this node was evicted, false if it was the node that wrote the bundle.
+        ours: bool,
+    },
+    /// The token is so old that later deletions were garbage-collected.
+    #[error(
+        "this token is too old: later deletions were garbage-collected; export without a token"
+    )]
+    Gone,
+    /// Some data cannot be encoded.
+    #[error("{0}")]
+    Codec(#[from] CodecError),
+    /// The store failed. If this happens while the bundle is applied, the applied part stays; import the
+    /// bundle again.
+    #[error("{0}")]
+    Store(#[from] StoreError),
+}
+
+/// Writes a bundle.
+pub(super) struct BundleWriter<W> {
+    out: W,
+    hasher: blake3::Hasher,
+}
+
+impl<W: Write> BundleWriter<W> {
+    pub(super) fn begin(out: W, header: BundleHeader) -> Result<Self, BundleError> {
+        let mut writer = Self {
+            out,
+            hasher: blake3::Hasher::new(),
+        };
+        writer.put(MAGIC)?;
+        writer.put(&[BUNDLE_VERSION])?;
+        writer.section(&Section::Header(header))?;
+        Ok(writer)
+    }
+
+    pub(super) fn section(&mut self, section: &Section) -> Result<(), BundleError> {
+        let bytes = codec::encode(section)?;
+        let length = u32::try_from(bytes.len()).ok();
+        let length = length.filter(|_| bytes.len() <= MAX_SECTION_BYTES);
+        let length = length.ok_or_else(|| {
+            CodecError::Encode(format!("a section of {} bytes is too large", bytes.len()))
+        })?;
+        self.put(&length.to_be_bytes())?;
+        self.put(&bytes)
+    }
+
+    /// Writes the checksum, which ends the bundle.
+    pub(super) fn finish(&mut self) -> Result<(), BundleError> {
+        self.out.write_all(self.hasher.finalize().as_bytes())?;
+        self.out.flush()?;
+        Ok(())
+    }
+
+    /// Returns the output.
+    pub(super) const fn out(&mut self) -> &mut W {
+        &mut self.out
+    }
+
+    fn put(&mut self, bytes: &[u8]) -> Result<(), BundleError> {
+        self.hasher.update(bytes);
+        self.out.write_all(bytes)?;
+        Ok(())
+    }
+}
+
+/// Reads a bundle, section by section.
+pub(super) struct BundleReader<R> {
+    input: R,
+    hasher: blake3::Hasher,
+}
+
+impl<R: Read> BundleReader<R> {
+    pub(super) fn begin(input: R) -> Result<(Self, BundleHeader), BundleError> {
+        let mut reader = Self {
+            input,
+            hasher: blake3::Hasher::new(),
+        };
+        if reader.take(MAGIC.len())? != MAGIC {
+            return Err(BundleError::NotABundle);
+        }
+        match reader.take(1)?[0] {
+            BUNDLE_VERSION => {}
+            other => return Err(BundleError::Version(other)),
+        }
+        match reader.section()? {
+            Section::Header(header) => Ok((reader, header)),
+            Section::Partition(_) | Section::Page(_) | Section::End { .. } => {
+                Err(BundleError::Damaged("it has no header".to_owned()))
+            }
+        }
+    }
+
+    pub(super) fn section(&mut self) -> Result<Section, BundleError> {
+        let length = self.take(4)?;
+        let length: [u8; 4] = length.try_into().expect("four bytes were taken");
+        let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
+        if length > MAX_SECTION_BYTES {
+            return Err(BundleError::Damaged("a section is too large".to_owned()));
+        }
+        let bytes = self.take(length)?;
+        codec::decode(&bytes).map_err(|error| BundleError::Damaged(error.to_string()))
+    }
+
+    /// Reads the checksum after the last section, and checks that nothing follows.
+    pub(super) fn finish(mut self) -> Result<(), BundleError> {
+        let expected = self.hasher.finalize();
+        if self.take(CHECKSUM_BYTES)? != expected.as_bytes() {
+            return Err(BundleError::Damaged("the checksum is wrong".to_owned()));
+        }
+        if self.input.read(&mut [0])? > 0 {
+            return Err(BundleError::Damaged(
+                "there is data after its end".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Reads `count` bytes. The buffer grows only as data arrives, so a wrong length cannot reserve memory.
+    fn take(&mut self, count: usize) -> Result<Vec<u8>, BundleError> {
+        let mut bytes = Vec::new();
+        let limit = u64::try_from(count).unwrap_or(u64::MAX);
+        let read = self.input.by_ref().take(limit).read_to_end(&mut bytes);
+        match read {
+            Ok(read) if read == count => {}
+            Ok(_) => return Err(BundleError::CutOff),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                return Err(BundleError::CutOff);
+            }
+            Err(error) => return Err(error.into()),
+        }
+        self.hasher.update(&bytes);
+        Ok(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::fmt::Write as _;
+
+    use grapevine_crdt::{
+        CausalContext, Cell, Dot, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
+        VersionVector,
+    };
+    use grapevine_model::{Collection, EntityId, Frontier};
+
+    use super::*;
+
+    const GOLDEN: &str = "475642554e444c45050000001e0005666c65657404736869701008080808080808080808080808080808050000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c756503100707070707070707070707070707070701000101780000000303010108e35e6d459b1fd37df83fafa58a082140513e0f7358d5392dcc0cd2fffc81c6";
+
+    fn sections() -> Vec<Section> {
+        let replica = ReplicaId::from_bytes([7; 16]);
+        let id = EntityId::new(Collection::Kv, "a").expect("a valid key");
+        let head = PartitionHead {
+            partition: id.partition(),
+            base: VersionVector::default(),
+            vector: [(replica, Seq::new(1))].into_iter().collect(),
+            frontier: Frontier::default(),
+            clock: Timestamp::from_unix_ms(5),
+        };
+        let cell = Cell {
+            rank: Rank::new(3),
+            dot: Dot::new(replica, Seq::new(1)),
+            seen: CausalContext::default(),
+            value: Value::Bytes(b"x".to_vec()),
+        };
+        let field = FieldKey::Register("value".to_owned());
+        let cells = vec![FieldCell { field, cell }];
+        vec![
+            Section::Partition(head),
+            Section::Page(vec![EntityCells {
+                id,
+                fence: None,
+                cells,
+            }]),
+            Section::End {
+                partitions: 1,
+                entities: 1,
+            },
+        ]
+    }
+
+    fn header() -> BundleHeader {
+        BundleHeader {
+            cluster: "fleet".to_owned(),
+            node: "ship".to_owned(),
+            store: Uuid::from_bytes([8; 16]),
+            unix_ms: 5,
+        }
+    }
+
+    fn bundle() -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let mut writer = BundleWriter::begin(&mut bytes, header()).expect("memory");
+        for section in sections() {
+            writer.section(&section).expect("memory");
+        }
+        writer.finish().expect("memory");
+        bytes
+    }
+
+    fn read(bytes: &[u8]) -> Result<Vec<Section>, BundleError> {
+        let (mut reader, _) = BundleReader::begin(bytes)?;
+        let mut sections = Vec::new();
+        for _ in 0..3 {
+            sections.push(reader.section()?);
+        }
+        reader.finish()?;
+        Ok(sections)
+    }
+
+    #[test]
+    fn the_bytes_of_a_bundle_never_change() {
+        let bytes = bundle();
+        let hex = bytes.iter().fold(String::new(), |mut hex, byte| {
+            write!(hex, "{byte:02x}").expect("writing to a string cannot fail");
+            hex
+        });
+        assert_eq!(hex, GOLDEN);
+        assert_eq!(read(&bytes).expect("the bundle is valid"), sections());
+    }
+
+    #[test]
+    fn a_bundle_with_any_damaged_or_missing_byte_is_refused() {
+        let bytes = bundle();
+        for place in 0..bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[place] ^= 0x10;
+            assert!(read(&damaged).is_err(), "byte {place}");
+            assert!(read(&bytes[..place]).is_err(), "cut off at {place}");
+        }
+        let longer = [&bytes[..], b"x"].concat();
+        assert!(matches!(read(&longer), Err(BundleError::Damaged(_))));
+        assert!(matches!(read(b"GVBUNDL?"), Err(BundleError::NotABundle)));
+        assert!(matches!(
+            read(b"GVBUNDLE\x06"),
+            Err(BundleError::Version(6))
+        ));
+        assert!(matches!(
+            read(b"GVBUNDLE\x05\xff\xff\xff\xff"),
+            Err(BundleError::Damaged(_))
+        ));
+    }
+}

@@ -1,0 +1,355 @@
+//! Makes a data directory from a backup.
+//!
+//! The result is a new store with its own id, and its first write begins a new incarnation. So its writes can
+//! never have the name of another write (invariant 2), whatever the node of the backup did afterwards. The
+//! store has the data, version vectors and GC frontiers of that node, and pulls later writes from its
+//! cluster. Where the cluster has garbage-collected something that the backup does not cover, the store
+//! rejoins (invariant 9), like every member that was away. No member waits for its reports before it is on
+//! the member list (invariant 8). It does not keep the id of the backup, because the node of the backup may
+//! still run or come back: two stores with one id would remove each other from the member list as earlier
+//! incarnations.
+//!
+//! Invariants: the whole file is read and checked before anything is created. The store's files get their
+//! final names only when everything is durable, and one of them alone does not open.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::{self, BufReader},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use grapevine_model::Schema;
+use grapevine_util::clock::WallClock;
+use tokio::runtime::Handle;
+
+use super::{BundleError, BundleHeader, Imported, Importer, verify_backup};
+use crate::{STORE_FILES, Store, StoreError, StoreOptions, make_directory};
+
+/// The directory in which the store is made before its files are moved to their place.
+const PARTIAL: &str = "restore.partial";
+/// A directory that some file systems create in their root.
+const NOT_OURS: &str = "lost+found";
+
+/// The result of a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restored {
+    /// The origin of the backup.
+    pub header: BundleHeader,
+    /// The contents of the backup.
+    pub contents: Imported,
+}
+
+/// The reason why nothing was restored. Everything that was created is removed again.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RestoreError {
+    /// The backup cannot be used.
+    #[error("{0}")]
+    Bundle(#[from] BundleError),
+    /// The directory is not empty.
+    #[error("{} is not empty; choose an empty or new directory", .0.display())]
+    NotEmpty(PathBuf),
+    /// The directory cannot be created or written.
+    #[error("cannot write to {}: {source}", directory.display())]
+    Directory {
+        /// The directory.
+        directory: PathBuf,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// The store cannot be created.
+    #[error("{0}")]
+    Store(#[from] StoreError),
+}
+
+/// Makes a store in `directory`, which must be empty or missing, from the backup `file`. Blocks, so call it
+/// on a thread of a runtime where that is allowed.
+pub fn restore(
+    file: &Path,
+    directory: &Path,
+    clock: Arc<dyn WallClock>,
+    schema: &'static Schema,
+) -> Result<Restored, RestoreError> {
+    let open = || {
+        File::open(file)
+            .map(BufReader::new)
+            .map_err(BundleError::Io)
+    };
+    let (header, contents) = verify_backup(open()?)?;
+    let failed = |source| RestoreError::Directory {
+        directory: directory.to_owned(),
+        source,
+    };
+    let made = prepare(directory)?;
+    let partial = directory.join(PARTIAL);
+    let restored = fill(&partial, open()?, &header, clock, schema)
+        .and_then(|()| put_in_place(&partial, directory).map_err(failed));
+    match restored {
+        Ok(()) => Ok(Restored { header, contents }),
+        Err(error) => {
+            let _left_behind = fs::remove_dir_all(&partial);
+            if made {
+                let _left_behind = fs::remove_dir(directory);
+            }
+            Err(error)
+        }
+    }
+}
+
+/// Makes sure that the directory exists and is empty. Removes what an interrupted restore left there. Returns
+/// true if it created the directory.
+fn prepare(directory: &Path) -> Result<bool, RestoreError> {
+    let failed = |source| RestoreError::Directory {
+        directory: directory.to_owned(),
+        source,
+    };
+    let entries = match fs::read_dir(directory) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            make_directory(directory).map_err(failed)?;
+            return Ok(true);
+        }
+        Err(error) => return Err(failed(error)),
+    };
+    let mut torn = false;
+    for entry in entries {
+        let name = entry.map_err(failed)?.file_name();
+        torn |= name == PARTIAL;
+        if name != PARTIAL && name != NOT_OURS {
+            return Err(RestoreError::NotEmpty(directory.to_owned()));
+        }
+    }
+    if torn {
+        fs::remove_dir_all(directory.join(PARTIAL)).map_err(failed)?;
+    }
+    Ok(false)
+}
+
+/// Makes the store.
+fn fill(
+    partial: &Path,
+    input: BufReader<File>,
+    header: &BundleHeader,
+    clock: Arc<dyn WallClock>,
+    schema: &'static Schema,
+) -> Result<(), RestoreError> {
+    let now_unix_ms = clock.unix_ms();
+    let store = Store::open(StoreOptions::new(partial, schema), clock)?;
+    let importer = Importer {
+        store: store.clone(),
+        cluster: header.cluster.clone(),
+        now_unix_ms,
+        // A new store has no evictions and imports everything.
+        evicted: |_| Ok(BTreeSet::new()),
+    };
+    let taken_in = importer.import(input);
+    Handle::current().block_on(store.close());
+    taken_in?;
+    Ok(())
+}
+
+/// Moves the files to their place, the write-ahead log last: without it, `data.redb` does not open.
+fn put_in_place(partial: &Path, directory: &Path) -> io::Result<()> {
+    for name in STORE_FILES {
+        fs::rename(partial.join(name), directory.join(name))?;
+    }
+    fs::remove_dir_all(partial)?;
+    #[cfg(unix)]
+    File::open(directory)?.sync_all()?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use grapevine_contacts::SCHEMA;
+    use grapevine_crdt::{LwwMap, Timestamp};
+    use grapevine_model::{Claim, Collection, EntityId, Op, Outcome, PartitionId};
+    use grapevine_util::clock::SystemClock;
+    use tokio::task::spawn_blocking;
+
+    use super::*;
+    use crate::{
+        Edit,
+        bundle::{Export, tests::whole},
+    };
+
+    fn id(key: &str) -> EntityId {
+        EntityId::new(Collection::Contacts, key).expect("a valid key")
+    }
+
+    async fn write(store: &Store, key: &str) {
+        let edit = |edit: Edit<'_>| {
+            let cells = LwwMap::new(edit.entity).set("x", b"y", edit.dot, edit.time);
+            Ok::<_, Infallible>((cells, ()))
+        };
+        store
+            .write(id(key), edit)
+            .await
+            .expect("the write is durable");
+    }
+
+    async fn remove(store: &Store, key: &str) {
+        let edit =
+            |edit: Edit<'_>| Ok::<_, Infallible>((LwwMap::new(edit.entity).remove(edit.dot), ()));
+        store
+            .write(id(key), edit)
+            .await
+            .expect("the write is durable");
+    }
+
+    fn opened(directory: &Path) -> Store {
+        let options = StoreOptions::new(directory, SCHEMA);
+        Store::open(options, Arc::new(SystemClock)).expect("the directory is not in use")
+    }
+
+    fn header() -> BundleHeader {
+        BundleHeader {
+            cluster: "fleet".to_owned(),
+            node: "ann".to_owned(),
+            store: uuid::Uuid::nil(),
+            unix_ms: 1,
+        }
+    }
+
+    async fn restored(file: &Path, directory: &Path) -> Result<Restored, RestoreError> {
+        let (file, directory) = (file.to_owned(), directory.to_owned());
+        let restore = move || restore(&file, &directory, Arc::new(SystemClock), SCHEMA);
+        spawn_blocking(restore)
+            .await
+            .expect("the task does not panic")
+    }
+
+    /// Garbage-collects the deletion of `key`, as if all members had it.
+    async fn collect(store: &Store, key: &str) {
+        let partition = id(key).partition();
+        let stable = store.snapshot().state().partition(partition).vector.clone();
+        let op = Op {
+            partition,
+            entities: Vec::new(),
+            claim: Claim::Collect {
+                stable,
+                ids: vec![id(key)],
+            },
+        };
+        let outcome = store.enqueue(op, Timestamp::ZERO).await;
+        let outcome = outcome
+            .expect("the store is open")
+            .await
+            .expect("the store answers");
+        assert_eq!(outcome.expect("the write is durable"), Outcome::Applied);
+    }
+
+    /// Makes a store with a few contacts, one of them deleted and one garbage-collected, and its backup in
+    /// `file`.
+    async fn backed_up(directory: &Path, file: &Path) -> Store {
+        let store = opened(directory);
+        for number in 0..300 {
+            write(&store, &number.to_string()).await;
+        }
+        remove(&store, "7").await;
+        write(&store, "forgotten").await;
+        remove(&store, "forgotten").await;
+        collect(&store, "forgotten").await;
+        let backup = whole(Export::backup(store.snapshot(), header()));
+        fs::write(file, backup).expect("the file can be written");
+        store
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_restored_backup_is_a_new_store_with_the_same_data() {
+        let at = tempfile::tempdir().expect("a temporary directory");
+        let file = at.path().join("backup");
+        let store = backed_up(&at.path().join("ann"), &file).await;
+        let directory = at.path().join("deep/bob");
+        let result = restored(&file, &directory)
+            .await
+            .expect("the backup is complete");
+        assert_eq!(result.header, header());
+        assert_eq!(result.contents.entities, 300);
+        let copy = opened(&directory);
+        let (ours, theirs) = (store.snapshot(), copy.snapshot());
+        let forgotten = theirs.state().partition(id("forgotten").partition());
+        assert!(!forgotten.frontier.is_empty(), "{forgotten:?}");
+        assert_eq!(theirs.state().root(), ours.state().root());
+        for partition in PartitionId::all() {
+            let state = |of: &crate::Snapshot| {
+                let state = of.state().partition(partition);
+                (state.vector.clone(), state.frontier.clone(), state.garbage)
+            };
+            assert_eq!(state(&theirs), state(&ours));
+        }
+        assert!(theirs.state().clock() >= ours.state().clock());
+        assert_ne!(copy.identity().store_id, store.identity().store_id);
+        write(&copy, "new").await;
+        assert_ne!(copy.replica(), store.replica());
+        copy.close().await;
+        let mut names: Vec<_> = fs::read_dir(&directory)
+            .expect("a directory")
+            .map(|entry| entry.expect("an entry").file_name())
+            .collect();
+        names.sort();
+        assert_eq!(names, ["data.redb", "reserve", "wal.log"]);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_backup_has_the_data_of_one_moment_despite_later_writes() {
+        let at = tempfile::tempdir().expect("a temporary directory");
+        let store = backed_up(&at.path().join("ann"), &at.path().join("first")).await;
+        let snapshot = store.snapshot();
+        let root = snapshot.state().root();
+        for number in 0..300 {
+            remove(&store, &number.to_string()).await;
+        }
+        let file = at.path().join("backup");
+        let backup = whole(Export::backup(snapshot, header()));
+        fs::write(&file, backup).expect("the file can be written");
+        let directory = at.path().join("bob");
+        restored(&file, &directory)
+            .await
+            .expect("the backup is complete");
+        assert_eq!(opened(&directory).snapshot().state().root(), root);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_refused_restore_leaves_no_files_behind() {
+        let at = tempfile::tempdir().expect("a temporary directory");
+        let file = at.path().join("backup");
+        let store = backed_up(&at.path().join("ann"), &file).await;
+        let bytes = fs::read(&file).expect("a file");
+        let (wrong, directory) = (at.path().join("wrong"), at.path().join("bob"));
+        for place in [0, 8, bytes.len() / 2, bytes.len() - 1] {
+            let mut damaged = bytes.clone();
+            damaged[place] ^= 1;
+            for damaged in [&damaged[..], &bytes[..place]] {
+                fs::write(&wrong, damaged).expect("the file can be written");
+                let refused = restored(&wrong, &directory).await;
+                assert!(matches!(refused, Err(RestoreError::Bundle(_))));
+                assert!(!directory.exists(), "byte {place}");
+            }
+        }
+        // A bundle with only a part of the data is not a backup.
+        let token = store.snapshot().state().cut();
+        write(&store, "1").await;
+        let partial = whole(Export::new(store.clone(), header(), token));
+        fs::write(&wrong, partial).expect("the file can be written");
+        let refused = restored(&wrong, &directory).await;
+        assert!(matches!(
+            refused,
+            Err(RestoreError::Bundle(BundleError::Partial))
+        ));
+        // Existing files are kept, except those of an interrupted restore.
+        fs::create_dir_all(directory.join(PARTIAL)).expect("the directory can be created");
+        fs::write(directory.join("precious"), b"x").expect("the file can be written");
+        let refused = restored(&file, &directory).await;
+        assert!(matches!(refused, Err(RestoreError::NotEmpty(_))));
+        assert!(directory.join("precious").exists());
+        fs::remove_file(directory.join("precious")).expect("the file exists");
+        restored(&file, &directory)
+            .await
+            .expect("the backup is complete");
+    }
+}

@@ -1,0 +1,12 @@
+//! Sync: how all nodes get the same data.
+//!
+//! The [`engine`] is a pure state machine: events in, commands out. The crate
+//! `grapevine-cluster` runs it with real connections and the store. `docs/protocol.md` explains every message.
+
+pub mod engine;
+mod messages;
+
+pub use messages::{
+    LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PROTOCOL_VERSION,
+    PeerInfo, Terms, ToldDelta, ToldFrontier, ToldState,
+};

@@ -1,0 +1,85 @@
+//! A node inside a program is a full member of its cluster.
+
+use grapevine::{EmbeddedNode, NodeError, api::ContactBody};
+use serde_json::{Map, json};
+
+use crate::support::{
+    nodes::{Site, secrets, start, url},
+    wait::{DEADLINE, eventually},
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_embedded_node_shares_its_data_and_needs_no_port_and_no_access_token()
+-> anyhow::Result<()> {
+    let site = Site::new();
+    let mut config = site.config("office", &[]);
+    config.cluster_secrets = secrets();
+    let office = start(config).await;
+    let token = reqwest::Client::new().post(url(&office) + "/v1/tokens");
+    token
+        .json(&json!({"name": "first", "role": "admin"}))
+        .send()
+        .await?
+        .error_for_status()?;
+    let mut config = site.config("kiosk", &[&office]);
+    // The port is in use, so the start would fail if the node bound it.
+    (config.http, config.cluster_secrets) = (office.http_addr(), secrets());
+    let kiosk = EmbeddedNode::start(config).await?;
+    let (here, there) = (kiosk.handle(), office.handle());
+
+    let mut changes = there.watch().await?;
+    assert_eq!(here.increment("visits", -2).await?, -2);
+    let change = tokio::time::timeout(DEADLINE, changes.next()).await??;
+    assert_eq!(change.map(|it| it.key).as_deref(), Some("visits"));
+    assert_eq!(there.counter("visits").await?, -2);
+
+    let ada = ContactBody {
+        name: Some("Ada".to_owned()),
+        ..ContactBody::default()
+    };
+    let ada = here.put_contact("ada", ada).await?;
+    let fields = Map::from_iter([("theme".to_owned(), json!("dark"))]);
+    here.put("k", "text/plain", b"v", None).await?;
+    here.patch_map("k", fields.clone()).await?;
+    here.add_member("k", "bo").await?;
+    let read = async || {
+        anyhow::Ok((
+            there.contact("ada").await?,
+            there.get("k").await?,
+            there.map("k").await?,
+            there.has_member("k", "bo").await?,
+        ))
+    };
+    let written = (Some(ada), Some(b"v".to_vec()), Some(fields), true);
+    eventually("the writes", async || {
+        read().await.ok().filter(|it| *it == written)
+    })
+    .await;
+
+    there.delete_contact("ada").await?;
+    there.delete("k").await?;
+    there.delete_map("k").await?;
+    there.remove_member("k", "bo").await?;
+    assert_eq!(read().await?, (None, None, None, false));
+
+    let mut changes = here.watch().await?;
+    kiosk.shutdown().await;
+    while tokio::time::timeout(DEADLINE, changes.next())
+        .await??
+        .is_some()
+    {}
+    assert!(here.increment("visits", 1).await.is_err());
+    office.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_embedded_node_refuses_a_setting_that_is_out_of_range() {
+    let site = Site::new();
+    let mut config = site.config("kiosk", &[]);
+    config.cache_mib = 1;
+    assert!(matches!(
+        EmbeddedNode::start(config).await,
+        Err(NodeError::Config(_))
+    ));
+}
