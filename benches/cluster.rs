@@ -27,11 +27,11 @@ type Anyhow<T> = Result<T, Box<dyn Error>>;
 
 #[tokio::main]
 async fn main() -> Anyhow<()> {
-    let wanted: Vec<String> = std::env::args()
+    let filters: Vec<String> = std::env::args()
         .skip(1)
         .filter(|argument| !argument.starts_with('-'))
         .collect();
-    let wants = |name: &str| wanted.is_empty() || wanted.iter().any(|wanted| wanted == name);
+    let wants = |name: &str| filters.is_empty() || filters.iter().any(|filters| filters == name);
     if wants("visibility") {
         for seal in [Seal::Open, Seal::Sealed] {
             visibility(seal).await?;
@@ -250,13 +250,13 @@ async fn catch_up(missed: usize, seal: Seal) -> Anyhow<()> {
 }
 
 /// A `grapevine serve` process without peers.
-struct Served {
+struct ServerProcess {
     process: Child,
     http: String,
     started_in: Duration,
 }
 
-impl Served {
+impl ServerProcess {
     fn start(data: &Path) -> Anyhow<Self> {
         use std::io::BufRead as _;
         let started = Instant::now();
@@ -305,7 +305,7 @@ async fn million() -> Anyhow<()> {
         .unwrap_or(1_000_000);
     let directory = TempDir::new()?;
     let data = directory.path().join("million");
-    let served = Served::start(&data)?;
+    let served = ServerProcess::start(&data)?;
     let started = Instant::now();
     create(&served.http, contacts).await?;
     let elapsed = started.elapsed();
@@ -314,7 +314,7 @@ async fn million() -> Anyhow<()> {
         served.memory()?
     );
     served.stop("-TERM")?;
-    let served = Served::start(&data)?;
+    let served = ServerProcess::start(&data)?;
     println!(
         "after a clean stop: ready in {:?}, memory: {}",
         served.started_in,
@@ -323,7 +323,7 @@ async fn million() -> Anyhow<()> {
     create(&served.http, contacts.min(50_000)).await?;
     println!("memory after 50,000 more contacts: {}", served.memory()?);
     served.stop("-KILL")?;
-    let served = Served::start(&data)?;
+    let served = ServerProcess::start(&data)?;
     println!(
         "after kill -9 during these writes: ready in {:?}",
         served.started_in
@@ -351,8 +351,8 @@ async fn create(http: &str, contacts: usize) -> Anyhow<()> {
                     "emails": [{"label": "home", "address": format!("person-{number}@example.org")}],
                     "organization": "Example",
                 });
-                let answer = client.post(&url).json(&contact).send().await?;
-                answer.error_for_status()?;
+                let response = client.post(&url).json(&contact).send().await?;
+                response.error_for_status()?;
             }
             Ok::<_, reqwest::Error>(())
         });

@@ -7,7 +7,7 @@ use std::{hint::black_box, sync::Arc, time::Instant};
 use criterion::{Criterion, criterion_group, criterion_main};
 use grapevine_contacts::{ContactDraft, ContactOrder, ContactQuery, SCHEMA, WriteStamp, edits};
 use grapevine_model::{Collection, EntityId};
-use grapevine_service::search::{Taken, list_contacts, list_duplicates, search};
+use grapevine_service::search::{VisitOutcome, list_contacts, list_duplicates, search};
 use grapevine_store::{Snapshot, Store, StoreError, StoreOptions};
 use grapevine_util::clock::SystemClock;
 use serde_json::json;
@@ -91,11 +91,11 @@ fn one_page(snapshot: &Snapshot, query: Option<&ContactQuery>, group: Option<&st
     let mut count = 0;
     let mut visit = |_: &EntityId, entity: &grapevine_crdt::Entity| {
         if count == PAGE {
-            return Ok::<_, StoreError>(Taken::Full);
+            return Ok::<_, StoreError>(VisitOutcome::Full);
         }
         black_box(entity);
         count += 1;
-        Ok(Taken::Yes)
+        Ok(VisitOutcome::Yes)
     };
     match query {
         Some(query) => {
@@ -155,9 +155,9 @@ fn pages(criterion: &mut Criterion) {
                 black_box(group);
                 count += 1;
                 Ok::<_, StoreError>(if count < PAGE {
-                    Taken::Yes
+                    VisitOutcome::Yes
                 } else {
-                    Taken::Full
+                    VisitOutcome::Full
                 })
             })
         });

@@ -33,12 +33,12 @@ const PAGE: DeltaBudget = DeltaBudget {
 
 /// The data of a node.
 #[derive(Clone, Default)]
-struct Held {
+struct NodeData {
     rows: MemoryRows,
     state: State,
 }
 
-impl Held {
+impl NodeData {
     /// Writes once to each of the first `count` entities.
     fn write(&mut self, writer: ReplicaId, count: usize) {
         let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
@@ -74,7 +74,7 @@ impl Held {
         let (base, cursor) = (&request.base, request.cursor);
         let delta = read_delta(&self.rows, request.partition, state, base, cursor, PAGE);
         let delta = delta.expect("rows in memory can be read");
-        request.answer(self.state.clock(), state, delta)
+        request.response(self.state.clock(), state, delta)
     }
 }
 
@@ -86,12 +86,12 @@ fn name(edit: &Edit<'_>, number: usize) -> Vec<FieldCell> {
 struct Node {
     replica: ReplicaId,
     engine: Engine,
-    held: Held,
+    data: NodeData,
 }
 
-struct Shown<'a>(&'a State, ReplicaId);
+struct NodeView<'a>(&'a State, ReplicaId);
 
-impl View for Shown<'_> {
+impl View for NodeView<'_> {
     fn root(&self) -> Root {
         self.0.root()
     }
@@ -119,14 +119,14 @@ struct Pair {
 }
 
 impl Pair {
-    fn new(held: [Held; 2]) -> Self {
+    fn new(data: [NodeData; 2]) -> Self {
         let mut number = 0;
-        let nodes = held.map(|held| {
+        let nodes = data.map(|data| {
             number += 1;
             Node {
                 replica: ReplicaId::from_bytes([number; 16]),
                 engine: Engine::new(EngineConfig::default()),
-                held,
+                data,
             }
         });
         Self {
@@ -151,7 +151,7 @@ impl Pair {
                 http: String::new(),
                 peer: String::new(),
                 unix_ms: UNIX_MS,
-                clock: peer.held.state.clock(),
+                clock: peer.data.state.clock(),
             };
             self.feed(number, Event::PeerUp(info));
         }
@@ -171,7 +171,7 @@ impl Pair {
                 unix_ms: UNIX_MS,
             };
             let mut commands = Vec::new();
-            let view = Shown(&node.held.state, node.replica);
+            let view = NodeView(&node.data.state, node.replica);
             node.engine
                 .step(now, event, &view, &mut self.rng, &mut commands);
             for command in commands {
@@ -191,14 +191,14 @@ impl Pair {
         match command {
             Command::Send(_, message) => self.send(number, &message),
             Command::Serve(_, Request::Page(request)) => {
-                let message = node.held.page(&request);
+                let message = node.data.page(&request);
                 self.send(number, &message);
             }
             Command::Apply {
                 ticket,
                 op,
                 announced,
-            } => return Some((ticket, node.held.apply(op, announced))),
+            } => return Some((ticket, node.data.apply(op, announced))),
             Command::Push(..)
             | Command::Serve(..)
             | Command::Collect { .. }
@@ -223,7 +223,7 @@ impl Pair {
 }
 
 fn sync_round(criterion: &mut Criterion) {
-    let mut both = Held::default();
+    let mut both = NodeData::default();
     both.write(ReplicaId::from_bytes([9; 16]), ENTITIES);
     let mut group = criterion.benchmark_group("sync_round");
     group.sample_size(10);
@@ -232,7 +232,7 @@ fn sync_round(criterion: &mut Criterion) {
         ahead.write(ReplicaId::from_bytes([1; 16]), differing);
         let mut pair = Pair::new([ahead.clone(), both.clone()]);
         pair.round();
-        let roots = pair.nodes.each_ref().map(|node| node.held.state.root());
+        let roots = pair.nodes.each_ref().map(|node| node.data.state.root());
         assert_eq!(roots[0], roots[1], "one round makes the nodes equal");
         let (bytes, messages) = (pair.bytes, pair.messages);
         println!("n = {ENTITIES}, d = {differing}: {bytes} bytes in {messages} messages");

@@ -40,11 +40,11 @@ async fn use_contacts(client: &Client) -> Result<(), Box<dyn Error>> {
     println!("Add three contacts through {}", client.ping().await?);
     let mut ids = Vec::new();
     for contact in sample_contacts() {
-        // If there is no answer, the client retries through another node. The contact is still created only
+        // If there is no response, the client retries through another node. The contact is still created only
         // once.
-        let made = contacts.create(&contact).await?;
-        println!("  {} is {}", made.name, made.id);
-        ids.push(made.id);
+        let created = contacts.create(&contact).await?;
+        println!("  {} is {}", created.name, created.id);
+        ids.push(created.id);
     }
 
     println!("Edit one: set the title, remove the note, keep the rest");

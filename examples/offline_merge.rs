@@ -27,7 +27,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 /// A small address book.
 const CARDS: &[u8] = include_bytes!("contacts.vcf");
 
-/// The time limit for the nodes to converge.
+/// The timeout for the nodes to converge.
 const AGREEMENT_DEADLINE: Duration = Duration::from_secs(30);
 
 #[tokio::main]
@@ -76,14 +76,14 @@ async fn main() -> Result<(), Failure> {
     println!("  {}", show(&merged[second]));
     println!("  {}", show(&merged[third]));
     println!("  the counter is {}", counter(&nodes[0])?.value);
-    let answers = nodes
+    let responses = nodes
         .iter()
-        .map(answer_bytes)
+        .map(response_bytes)
         .collect::<Result<Vec<_>, _>>()?;
-    if answers.iter().any(|bytes| *bytes != answers[0]) {
+    if responses.iter().any(|bytes| *bytes != responses[0]) {
         return Err("the nodes have different data".into());
     }
-    println!("All nodes have the same {} bytes", answers[0].len());
+    println!("All nodes have the same {} bytes", responses[0].len());
     for node in nodes {
         node.shutdown().await;
     }
@@ -178,7 +178,7 @@ fn counter(node: &Node) -> Result<Counter, Failure> {
 }
 
 /// Returns all data of a node as bytes.
-fn answer_bytes(node: &Node) -> Result<Vec<u8>, Failure> {
+fn response_bytes(node: &Node) -> Result<Vec<u8>, Failure> {
     Ok(serde_json::to_vec(&(book(node)?, counter(node)?))?)
 }
 

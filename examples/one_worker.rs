@@ -78,12 +78,12 @@ async fn write(client: &Client, name: &str) -> Result<(), ClientError> {
 }
 
 async fn elected(client: &Client, name: &str) -> Result<Leadership, Box<dyn Error>> {
-    let asked = Instant::now();
+    let requested_at = Instant::now();
     let leadership = client.leases().elect(LEASE, name, TTL).await?;
     let token = leadership.token();
     println!(
         "{name} works with the fencing token {token}, after {:?}",
-        asked.elapsed()
+        requested_at.elapsed()
     );
     Ok(leadership)
 }

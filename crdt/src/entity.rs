@@ -178,9 +178,9 @@ impl Entity {
     /// Returns the attributes whose names begin with `prefix`, sorted by name. The others are not visited.
     pub fn attributes(&self, prefix: &str) -> impl Iterator<Item = (&str, &Field)> + use<'_> {
         let prefix = prefix.to_owned();
-        let held = self.fields_from(FieldKey::Attribute(prefix.clone()));
-        let held = held.map_while(|(key, field)| Some((key.attribute()?, field)));
-        held.take_while(move |(name, _)| name.starts_with(&prefix))
+        let fields = self.fields_from(FieldKey::Attribute(prefix.clone()));
+        let fields = fields.map_while(|(key, field)| Some((key.attribute()?, field)));
+        fields.take_while(move |(name, _)| name.starts_with(&prefix))
     }
 
     /// Returns true if the entity holds no cell.
@@ -189,7 +189,7 @@ impl Entity {
         self.fields.is_empty()
     }
 
-    /// Returns every cell with its field, sorted by field. The shown cell of a field comes first.
+    /// Returns every cell with its field, sorted by field. The winning cell of a field comes first.
     pub fn cells(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
         self.fields
             .iter()
@@ -252,8 +252,8 @@ impl Entity {
     /// Returns the dots that each clearing covers.
     pub fn clearings(&self) -> impl Iterator<Item = &CausalContext> {
         let first = FieldKey::Clearing(ReplicaId::from_bytes([0; 16]));
-        let held = self.fields_from(first);
-        held.filter_map(|(key, field)| match (key, &field.shown().value) {
+        let fields = self.fields_from(first);
+        fields.filter_map(|(key, field)| match (key, &field.winner().value) {
             (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots),
             _ => None,
         })
@@ -318,8 +318,8 @@ impl Entity {
     /// Returns the removals, each with the dots that it covers.
     fn removals(&self) -> impl Iterator<Item = (&Cell, &CausalContext)> {
         self.fields_from(FieldKey::Removal(ReplicaId::from_bytes([0; 16])))
-            .map_while(|(key, field)| match (key, &field.shown().value) {
-                (FieldKey::Removal(_), Value::Dots(dots)) => Some((field.shown(), dots)),
+            .map_while(|(key, field)| match (key, &field.winner().value) {
+                (FieldKey::Removal(_), Value::Dots(dots)) => Some((field.winner(), dots)),
                 _ => None,
             })
     }
@@ -328,13 +328,13 @@ impl Entity {
     /// earlier removals cover. The dots in `seen` are not among them.
     #[must_use]
     pub fn removal(&self) -> CausalContext {
-        let mut held = self.removed();
+        let mut dots = self.removed();
         for (key, cell) in self.cells() {
             if is_content(key) {
-                held.insert(cell.dot);
+                dots.insert(cell.dot);
             }
         }
-        held
+        dots
     }
 
     /// Returns true if the entity is visible: it has content that no removal covers. A tombstone is not content,
@@ -358,7 +358,7 @@ impl Entity {
             return false;
         };
         let baseline = self.field(&FieldKey::TallyBaseline(writer.clone()));
-        let reset = baseline.map_or(Rank::default(), |baseline| baseline.shown().rank);
+        let reset = baseline.map_or(Rank::default(), |baseline| baseline.winner().rank);
         cell.rank <= reset
     }
 
@@ -376,8 +376,8 @@ impl Entity {
     /// Returns true if a removal covers a value that is shown.
     fn shows_removed(&self, removed: &CausalContext) -> bool {
         self.fields.iter().any(|(key, field)| {
-            let shown = field.shown();
-            is_content(key) && shown.value != Value::Tombstone && removed.covers(shown.dot)
+            let winner = field.winner();
+            is_content(key) && winner.value != Value::Tombstone && removed.covers(winner.dot)
         })
     }
 
@@ -410,7 +410,7 @@ impl Entity {
             .iter()
             .filter(move |(key, field)| {
                 visible
-                    && match (key, &field.shown().value) {
+                    && match (key, &field.winner().value) {
                         (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
                         (_, Value::Request(count)) => {
                             count.until == Timestamp::MAX || needed.contains(key)
@@ -419,8 +419,8 @@ impl Entity {
                     }
             })
             .flat_map(|(key, field)| {
-                let digested = field.cells().enumerate().filter(|(place, cell)| {
-                    cell.value != Value::Tombstone || (*place == 0 && field.hides_a_value())
+                let digested = field.cells().enumerate().filter(|(index, cell)| {
+                    cell.value != Value::Tombstone || (*index == 0 && field.hides_a_value())
                 });
                 digested.map(move |(_, cell)| (key, cell))
             })
@@ -506,7 +506,7 @@ impl Entity {
                 .iter()
                 .filter(|(_, field)| field.hides_a_value());
             let needed: BTreeSet<(FieldKey, Dot)> = needed
-                .map(|(key, field)| (key.clone(), field.shown().dot))
+                .map(|(key, field)| (key.clone(), field.winner().dot))
                 .collect();
             retain(self, &|key, cell| {
                 cell.value == Value::Tombstone && !needed.contains(&(key.clone(), cell.dot))

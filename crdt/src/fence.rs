@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Malformed;
 
-/// The most bytes of the name of a lease.
+/// Maximum number of bytes of the name of a lease.
 pub const MAX_LEASE_BYTES: usize = 256;
 
 /// A fencing token, and the lease that it belongs to. An entity without a fence is below all fences.

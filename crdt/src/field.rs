@@ -178,7 +178,7 @@ impl FieldKey {
     }
 }
 
-/// The cells of one field: the shown cell, and the conflicts in descending order of `(rank, dot)`.
+/// The cells of one field: the winning cell, and the conflicts in descending order of `(rank, dot)`.
 ///
 /// ```
 /// use grapevine_crdt::{
@@ -202,7 +202,7 @@ impl FieldKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "EncodedField")]
 pub struct Field {
-    shown: Cell,
+    winner: Cell,
     conflicts: Vec<Cell>,
 }
 
@@ -210,15 +210,15 @@ pub struct Field {
 #[derive(Deserialize)]
 #[serde(rename = "Field")]
 struct EncodedField {
-    shown: Cell,
+    winner: Cell,
     conflicts: Vec<Cell>,
 }
 
 impl TryFrom<EncodedField> for Field {
     type Error = Malformed;
 
-    fn try_from(EncodedField { shown, conflicts }: EncodedField) -> Result<Self, Malformed> {
-        let field = Self { shown, conflicts };
+    fn try_from(EncodedField { winner, conflicts }: EncodedField) -> Result<Self, Malformed> {
+        let field = Self { winner, conflicts };
         if field
             .cells()
             .is_sorted_by(|first, second| first.beats(second))
@@ -235,18 +235,18 @@ impl Field {
     #[must_use]
     pub const fn new(cell: Cell) -> Self {
         Self {
-            shown: cell,
+            winner: cell,
             conflicts: Vec::new(),
         }
     }
 
     /// The cell that is shown: the greatest `(rank, dot)`.
     #[must_use]
-    pub const fn shown(&self) -> &Cell {
-        &self.shown
+    pub const fn winner(&self) -> &Cell {
+        &self.winner
     }
 
-    /// Returns the conflicts, greatest first: the cells that lost, and that the shown cell had not seen.
+    /// Returns the conflicts, greatest first: the cells that lost, and that the winning cell had not seen.
     #[must_use]
     pub fn conflicts(&self) -> &[Cell] {
         &self.conflicts
@@ -254,13 +254,13 @@ impl Field {
 
     /// All cells, the shown one first.
     pub fn cells(&self) -> impl Iterator<Item = &Cell> {
-        core::iter::once(&self.shown).chain(&self.conflicts)
+        core::iter::once(&self.winner).chain(&self.conflicts)
     }
 
     /// Returns true if the field shows a tombstone, but has a value among its conflicts.
     pub(crate) fn hides_a_value(&self) -> bool {
         let is_value = |cell: &Cell| cell.value != Value::Tombstone;
-        !is_value(&self.shown) && self.conflicts.iter().any(is_value)
+        !is_value(&self.winner) && self.conflicts.iter().any(is_value)
     }
 
     /// Returns what a writer that holds this field has seen of it. An edit records
@@ -295,26 +295,26 @@ impl Field {
     /// Returns the field with only the cells for which `keep` returns true; `None` if there are none.
     pub(crate) fn filter(self, mut keep: impl FnMut(&Cell) -> bool) -> Option<Self> {
         let Self {
-            shown,
+            winner,
             mut conflicts,
         } = self;
-        let shown = Some(shown).filter(&mut keep);
+        let winner = Some(winner).filter(&mut keep);
         conflicts.retain(keep);
-        let shown = match shown {
-            Some(shown) => shown,
+        let winner = match winner {
+            Some(winner) => winner,
             None if conflicts.is_empty() => return None,
             None => conflicts.remove(0),
         };
-        Some(Self { shown, conflicts })
+        Some(Self { winner, conflicts })
     }
 
     /// Merges `cell` by `rule`. Returns true if the field changed.
     pub fn merge(&mut self, rule: MergeRule, cell: Cell) -> bool {
         match rule {
             MergeRule::Latest | MergeRule::SingleWriterSlot | MergeRule::Maximum => {
-                let wins = cell.register_order() > self.shown.register_order();
+                let wins = cell.register_order() > self.winner.register_order();
                 if wins {
-                    self.shown = cell;
+                    self.winner = cell;
                 }
                 wins
             }
@@ -325,15 +325,16 @@ impl Field {
     fn remember(&mut self, cell: Cell) -> bool {
         let known = self
             .cells()
-            .any(|held| held.dot == cell.dot || held.seen.covers(cell.dot));
+            .any(|stored| stored.dot == cell.dot || stored.seen.covers(cell.dot));
         if known {
             return false;
         }
-        self.conflicts.retain(|held| !cell.seen.covers(held.dot));
-        if cell.seen.covers(self.shown.dot) {
-            self.replace_shown(cell);
-        } else if cell.beats(&self.shown) {
-            let lost = core::mem::replace(&mut self.shown, cell);
+        self.conflicts
+            .retain(|stored| !cell.seen.covers(stored.dot));
+        if cell.seen.covers(self.winner.dot) {
+            self.replace_winner(cell);
+        } else if cell.beats(&self.winner) {
+            let lost = core::mem::replace(&mut self.winner, cell);
             self.conflicts.insert(0, lost);
         } else {
             self.insert_conflict(cell);
@@ -341,22 +342,22 @@ impl Field {
         true
     }
 
-    /// Removes the shown cell, because `cell` had seen it. Then the greatest of the conflicts and `cell` is shown.
-    fn replace_shown(&mut self, cell: Cell) {
+    /// Removes the winning cell, because `cell` had seen it. Then the greatest of the conflicts and `cell` is shown.
+    fn replace_winner(&mut self, cell: Cell) {
         let beaten = self
             .conflicts
             .first()
             .is_some_and(|conflict| conflict.beats(&cell));
         if beaten {
-            self.shown = self.conflicts.remove(0);
+            self.winner = self.conflicts.remove(0);
             self.insert_conflict(cell);
         } else {
-            self.shown = cell;
+            self.winner = cell;
         }
     }
 
     fn insert_conflict(&mut self, cell: Cell) {
-        let place = self.conflicts.partition_point(|held| held.beats(&cell));
-        self.conflicts.insert(place, cell);
+        let index = self.conflicts.partition_point(|stored| stored.beats(&cell));
+        self.conflicts.insert(index, cell);
     }
 }

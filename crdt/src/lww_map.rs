@@ -48,7 +48,7 @@ impl<'a> LwwMap<'a> {
         if !self.entity.is_visible() {
             return None;
         }
-        self.field(name).and_then(|field| field.shown().bytes())
+        self.field(name).and_then(|field| field.winner().bytes())
     }
 
     /// Returns the values of `name` that lost a merge and that the winner's writer had not seen, greatest
@@ -64,7 +64,7 @@ impl<'a> LwwMap<'a> {
         self.entity
             .fields()
             .filter(move |_| visible)
-            .filter_map(|(key, field)| Some((key.attribute()?, field.shown().bytes()?)))
+            .filter_map(|(key, field)| Some((key.attribute()?, field.winner().bytes()?)))
     }
 
     /// Returns the cells of the write `dot` that sets `name` to `value` at `time`.

@@ -31,7 +31,7 @@ const SAME_EDIT_WITHIN_MS: u64 = 5 * 60 * 1_000;
 ///     entity: &Entity::default(),
 ///     seen: &CausalContext::default(),
 ///     frontier: Rank::default(),
-///     wanted: Timestamp::from_unix_ms(1_000),
+///     edit_time: Timestamp::from_unix_ms(1_000),
 ///     latest: Timestamp::from_unix_ms(2_000),
 ///     mark: 7,
 /// };
@@ -50,7 +50,7 @@ pub struct OutsideEdit<'a> {
     /// The greatest rank that may have been garbage-collected from the entity.
     pub frontier: Rank,
     /// The time of the edit, by the clock of this replica.
-    pub wanted: Timestamp,
+    pub edit_time: Timestamp,
     /// The upper limit of every rank: the time of the write that stores the edit.
     pub latest: Timestamp,
     /// A hash of the edit's name.
@@ -66,7 +66,7 @@ pub enum Verdict<'a> {
     /// two are a conflict.
     Beaten(FieldCell, &'a Cell),
     /// The edit is already stored, or the field already has the same value.
-    Held,
+    Unchanged,
     /// Nothing is written: this cell, which the writer had not seen, is later, and a register keeps no
     /// conflicts.
     Lost(&'a Cell),
@@ -87,19 +87,19 @@ impl<'a> OutsideEdit<'a> {
             .saturating_add(u64::from(greatest > Rank::default()));
         let latest = self.latest.as_u64();
         let marked = |ms: u64| Timestamp::from_unix_ms(ms).as_u64() | u64::from(self.mark);
-        let wanted = marked(self.wanted.unix_ms());
+        let edit_time = marked(self.edit_time.unix_ms());
         // The rank is later than the edit's time if the writer had seen something later, and earlier if that
         // time is in the future.
         let least_ms = Timestamp::from_u64(least).unix_ms();
-        let first = if wanted > latest {
+        let first = if edit_time > latest {
             marked(self.latest.unix_ms().saturating_sub(1))
         } else {
-            wanted
+            edit_time
         };
         let candidates = [first, marked(least_ms), marked(least_ms.saturating_add(1))];
         let fits = |rank: &u64| *rank >= least && *rank <= latest;
         let rank = candidates.into_iter().find(fits);
-        Rank::new(rank.unwrap_or_else(|| wanted.max(least).min(latest)))
+        Rank::new(rank.unwrap_or_else(|| edit_time.max(least).min(latest)))
     }
 
     /// Decides how the write `dot` sets `field`, a register or an attribute, to `value`. A tombstone deletes
@@ -109,28 +109,28 @@ impl<'a> OutsideEdit<'a> {
         let rank = self.rank(&field);
         // In a register, a delete also counts against an earlier value that has not arrived yet.
         let is_idempotent = value == Value::Tombstone && field.rule() != MergeRule::Latest;
-        let held = self.entity.field(&field);
-        let Some(held) = held else {
+        let stored = self.entity.field(&field);
+        let Some(stored) = stored else {
             return if is_idempotent {
-                Verdict::Held
+                Verdict::Unchanged
             } else {
                 Verdict::Written(self.cell(field, rank, value, dot))
             };
         };
-        if held.cells().any(|cell| self.is_this(cell, &value)) {
-            return Verdict::Held;
+        if stored.cells().any(|cell| self.is_this(cell, &value)) {
+            return Verdict::Unchanged;
         }
-        let shown = held.shown();
-        let removed = self.entity.removed().covers(shown.dot);
-        if shown.value == value && (is_idempotent || (shown.rank >= rank && !removed)) {
-            return Verdict::Held;
+        let winner = stored.winner();
+        let removed = self.entity.removed().covers(winner.dot);
+        if winner.value == value && (is_idempotent || (winner.rank >= rank && !removed)) {
+            return Verdict::Unchanged;
         }
         let written = self.cell(field, rank, value, dot);
-        match (shown.beats(&written.cell), written.field.rule()) {
+        match (winner.beats(&written.cell), written.field.rule()) {
             (false, _) => Verdict::Written(written),
-            (true, MergeRule::LatestWithMemory) => Verdict::Beaten(written, shown),
+            (true, MergeRule::LatestWithMemory) => Verdict::Beaten(written, winner),
             (true, MergeRule::Latest | MergeRule::SingleWriterSlot | MergeRule::Maximum) => {
-                Verdict::Lost(shown)
+                Verdict::Lost(winner)
             }
         }
     }
@@ -144,21 +144,21 @@ impl<'a> OutsideEdit<'a> {
             let is_value = matches!(key, FieldKey::Attribute(_) | FieldKey::Register(_));
             is_value && self.seen.covers(cell.dot)
         });
-        let mut held: CausalContext = cells.map(|(_, cell)| cell.dot).collect();
-        if held.is_empty() {
-            held.clone_from(self.seen);
+        let mut dots: CausalContext = cells.map(|(_, cell)| cell.dot).collect();
+        if dots.is_empty() {
+            dots.clone_from(self.seen);
         }
-        let is_none = held.is_empty();
+        let is_none = dots.is_empty();
         // The new removal replaces the earlier one of this replica, so it must cover everything that the
         // earlier one covered.
-        held.merge(&self.entity.removed());
+        dots.merge(&self.entity.removed());
         (!is_none).then(|| FieldCell {
             field: FieldKey::Removal(dot.replica),
             cell: Cell {
                 rank: Rank::new(dot.seq.get()),
                 dot,
                 seen: CausalContext::default(),
-                value: Value::Dots(held),
+                value: Value::Dots(dots),
             },
         })
     }
@@ -177,14 +177,14 @@ impl<'a> OutsideEdit<'a> {
         // An edit can be ranked later than its own time, because of a cell that its writer had seen.
         cell.value == *value
             && counter == u64::from(self.mark)
-            && ms.saturating_add(SAME_EDIT_WITHIN_MS) >= self.wanted.unix_ms()
+            && ms.saturating_add(SAME_EDIT_WITHIN_MS) >= self.edit_time.unix_ms()
     }
 
     fn cell(&self, field: FieldKey, rank: Rank, value: Value, dot: Dot) -> FieldCell {
         let mut seen = CausalContext::default();
         if matches!(field, FieldKey::Attribute(_)) {
-            let held = self.entity.field(&field).into_iter();
-            for cell in held.flat_map(Field::cells) {
+            let stored = self.entity.field(&field).into_iter();
+            for cell in stored.flat_map(Field::cells) {
                 if self.seen.covers(cell.dot) {
                     seen.merge(&cell.seen);
                     seen.insert(cell.dot);

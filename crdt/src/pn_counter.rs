@@ -19,8 +19,8 @@ use crate::{
 /// to more. Then the counter shows the full sum, and can only be moved back.
 pub const MAX_COUNT: u64 = u64::MAX;
 /// The greatest number of requests with keys that a replica accepts for one counter, while they can be repeated and
-/// nobody has removed the counter. Keys that stay for ever have as many places again, and take no others. A writer
-/// can use at most as many places as are still free, so a single writer gets half of them. Requests that other replicas
+/// nobody has removed the counter. Keys that stay for ever have as many slots again, and take no others. A writer
+/// can use at most as many slots as are still free, so a single writer gets half of them. Requests that other replicas
 /// accept during a network partition are added to these.
 pub const MAX_REQUESTS: usize = 2_048;
 /// Like [`MAX_REQUESTS`], for all requests that a counter records. Records that can go stay for as long as a member of
@@ -151,13 +151,13 @@ impl<'a> PnCounter<'a> {
             .entity
             .fields()
             .map(|(key, field)| {
-                let slot = field.shown().rank.get();
+                let slot = field.winner().rank.get();
                 match key.counter_part() {
                     Some(CounterPart::Up(baseline)) => {
-                        i128::from(slot.saturating_sub(self.held(&baseline)))
+                        i128::from(slot.saturating_sub(self.stored_count(&baseline)))
                     }
                     Some(CounterPart::Down(baseline)) => {
-                        -i128::from(slot.saturating_sub(self.held(&baseline)))
+                        -i128::from(slot.saturating_sub(self.stored_count(&baseline)))
                     }
                     Some(CounterPart::Baseline) | None => 0,
                 }
@@ -172,8 +172,8 @@ impl<'a> PnCounter<'a> {
             let writer = tally_writer(key)?;
             Some(TallyCount {
                 writer,
-                count: field.shown().rank.get(),
-                baseline: self.held(&FieldKey::TallyBaseline(writer.to_owned())),
+                count: field.winner().rank.get(),
+                baseline: self.stored_count(&FieldKey::TallyBaseline(writer.to_owned())),
             })
         })
     }
@@ -184,8 +184,8 @@ impl<'a> PnCounter<'a> {
         let field = self.entity.field(&FieldKey::Tally(writer.to_owned()))?;
         Some(TallyCount {
             writer,
-            count: field.shown().rank.get(),
-            baseline: self.held(&FieldKey::TallyBaseline(writer.to_owned())),
+            count: field.winner().rank.get(),
+            baseline: self.stored_count(&FieldKey::TallyBaseline(writer.to_owned())),
         })
     }
 
@@ -225,11 +225,11 @@ impl<'a> PnCounter<'a> {
             }
             records += 1;
             if (accepted.count.until == Timestamp::MAX) == (count.until == Timestamp::MAX) {
-                // The writer must leave a place free for each one that it has.
-                let places = 1 + usize::from(accepted.key.writer() == request.writer());
-                stored += places;
+                // The writer must leave a slot free for each one that it has.
+                let slots = 1 + usize::from(accepted.key.writer() == request.writer());
+                stored += slots;
                 if accepted.count.until > now && !removed.covers(accepted.cell.dot) {
-                    repeatable += places;
+                    repeatable += slots;
                 }
             }
         }
@@ -268,7 +268,7 @@ impl<'a> PnCounter<'a> {
     /// Returns the time up to which requests are forgotten.
     fn forgotten(self) -> Option<Timestamp> {
         let forgotten = self.entity.field(&FieldKey::ForgottenRequests)?;
-        Some(forgotten.shown().rank.time())
+        Some(forgotten.winner().rank.time())
     }
 
     /// Returns the cell of the write `dot` that raises the external count of `writer` to `count`. Returns `None` if the
@@ -283,7 +283,7 @@ impl<'a> PnCounter<'a> {
     ) -> Result<Option<FieldCell>, CounterError> {
         let key = FieldKey::Tally(writer.to_owned());
         if self.entity.field(&key).is_some() {
-            if count <= self.held(&key) {
+            if count <= self.stored_count(&key) {
                 return Ok(None);
             }
         } else if self.tallies().count() >= MAX_TALLIES {
@@ -302,15 +302,15 @@ impl<'a> PnCounter<'a> {
                     Some(CounterPart::Up(baseline) | CounterPart::Down(baseline)) => baseline,
                     Some(CounterPart::Baseline) | None => return None,
                 };
-                let slot = field.shown().rank.get();
-                (slot > self.held(&baseline)).then(|| counted(baseline, slot, dot))
+                let slot = field.winner().rank.get();
+                (slot > self.stored_count(&baseline)).then(|| counted(baseline, slot, dot))
             })
             .collect()
     }
 
     fn raise(self, slot: FieldKey, by: u64, dot: Dot) -> Result<FieldCell, CounterError> {
         let count = self
-            .held(&slot)
+            .stored_count(&slot)
             .checked_add(by)
             .ok_or(CounterError::Overflow)?;
         self.change(slot, count, dot)
@@ -319,8 +319,8 @@ impl<'a> PnCounter<'a> {
     /// Returns the cell that sets `slot` to `count`, unless the counter would leave its range.
     fn change(self, slot: FieldKey, count: u64, dot: Dot) -> Result<FieldCell, CounterError> {
         let counts = |baseline: &FieldKey| {
-            let baseline = self.held(baseline);
-            let before = self.held(&slot).saturating_sub(baseline);
+            let baseline = self.stored_count(baseline);
+            let before = self.stored_count(&slot).saturating_sub(baseline);
             i128::from(count.saturating_sub(baseline)) - i128::from(before)
         };
         let by = match slot.counter_part() {
@@ -336,10 +336,10 @@ impl<'a> PnCounter<'a> {
         Ok(counted(slot, count, dot))
     }
 
-    fn held(self, key: &FieldKey) -> u64 {
+    fn stored_count(self, key: &FieldKey) -> u64 {
         self.entity
             .field(key)
-            .map_or(0, |field| field.shown().rank.get())
+            .map_or(0, |field| field.winner().rank.get())
     }
 }
 

@@ -29,7 +29,7 @@ const NAME_BYTES: usize = 14;
 
 /// A request as a counter remembers it: a digest of its idempotency key, and a short digest of the writer that sent it.
 ///
-/// The writer is stored so that one writer cannot use up the places of all others. It is not part of the name: a retry
+/// The writer is stored so that one writer cannot use up the slots of all others. It is not part of the name: a retry
 /// under another access token is the same request.
 ///
 /// ```
@@ -94,7 +94,7 @@ pub struct KeyedCount {
 
 /// The record of one replica that it has counted a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Accepted<'a> {
+pub(crate) struct RequestRecord<'a> {
     /// The key of the request.
     pub(crate) key: &'a RequestKey,
     /// What the request counted.
@@ -104,7 +104,7 @@ pub(crate) struct Accepted<'a> {
     field: &'a FieldKey,
 }
 
-impl Accepted<'_> {
+impl RequestRecord<'_> {
     /// Returns true if a retry with this content is the same request.
     pub(crate) fn is_same(&self, count: &KeyedCount) -> bool {
         (self.count.direction, self.count.by) == (count.direction, count.by)
@@ -121,16 +121,16 @@ impl Accepted<'_> {
 
 impl Entity {
     /// Returns the records of requests. Those of one request are next to each other.
-    pub(crate) fn accepted(&self) -> impl Iterator<Item = Accepted<'_>> {
+    pub(crate) fn accepted(&self) -> impl Iterator<Item = RequestRecord<'_>> {
         let least = RequestKey([0; 16]);
         let first = FieldKey::Request(least, ReplicaId::from_bytes([0; 16]));
-        let held = self.fields_from(first);
-        held.map_while(|(field, held)| {
-            let cell = held.shown();
+        let stored = self.fields_from(first);
+        stored.map_while(|(field, stored)| {
+            let cell = stored.winner();
             let (FieldKey::Request(key, _), Value::Request(count)) = (field, &cell.value) else {
                 return None;
             };
-            Some(Accepted {
+            Some(RequestRecord {
                 key,
                 count,
                 cell,
@@ -140,8 +140,8 @@ impl Entity {
     }
 
     /// Returns the records of each request that several replicas have counted.
-    fn counted_by_several(&self) -> Vec<Vec<Accepted<'_>>> {
-        let records: Vec<Accepted<'_>> = self.accepted().collect();
+    fn counted_by_several(&self) -> Vec<Vec<RequestRecord<'_>>> {
+        let records: Vec<RequestRecord<'_>> = self.accepted().collect();
         let of_requests = records.chunk_by(|one, next| one.key.is_retry_of(next.key));
         let by_several = of_requests.filter(|records| records.len() > 1);
         by_several.map(<[_]>::to_vec).collect()
@@ -151,7 +151,7 @@ impl Entity {
     pub(crate) fn counted_again(&self) -> i128 {
         let too_much = self.counted_by_several().into_iter().map(|records| {
             let left = records.iter().filter(|record| !self.is_reset(record));
-            let left: Vec<i128> = left.map(Accepted::change).collect();
+            let left: Vec<i128> = left.map(RequestRecord::change).collect();
             let is_reset = left.len() < records.len();
             // A key that was used for different counts stands for the greatest of them.
             let greatest = left.iter().max_by_key(|by| (by.unsigned_abs(), **by));
@@ -162,13 +162,13 @@ impl Entity {
     }
 
     /// Returns true if a reset has removed the count that this record belongs to.
-    fn is_reset(&self, record: &Accepted<'_>) -> bool {
+    fn is_reset(&self, record: &RequestRecord<'_>) -> bool {
         let replica = record.cell.dot.replica;
         let baseline = self.field(&match record.count.direction {
             Direction::Increment => FieldKey::IncrementsBaseline(replica),
             Direction::Decrement => FieldKey::DecrementsBaseline(replica),
         });
-        baseline.is_some_and(|baseline| baseline.shown().rank >= record.cell.rank)
+        baseline.is_some_and(|baseline| baseline.winner().rank >= record.cell.rank)
     }
 
     /// Returns the records on which the value of a counter depends: those of requests with several records, unless the
@@ -192,7 +192,7 @@ impl Entity {
         let Some(forgotten) = self.field(&FieldKey::ForgottenRequests) else {
             return BTreeSet::new();
         };
-        let forgotten = forgotten.shown().rank.time();
+        let forgotten = forgotten.winner().rank.time();
         let needed = self.needed_records();
         let records = self.accepted();
         let records = records.filter(|record| record.count.until <= forgotten);
@@ -215,7 +215,7 @@ impl Entity {
     /// Laws: the value of the counter, its visibility and the result of [`Self::digested`] stay the same.
     pub fn collect_requests(&mut self, stable: &VersionVector) -> Vec<FieldCell> {
         let forgotten = self.field(&FieldKey::ForgottenRequests);
-        if !forgotten.is_some_and(|forgotten| stable.covers(forgotten.shown().dot)) {
+        if !forgotten.is_some_and(|forgotten| stable.covers(forgotten.winner().dot)) {
             return Vec::new();
         }
         let records = self.forgotten_records();

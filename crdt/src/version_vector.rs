@@ -280,7 +280,7 @@ impl VersionVector {
     fn get_settled(&self, replica: ReplicaId) -> Seq {
         self.settled
             .binary_search_by_key(&replica, |(settled, _)| *settled)
-            .map_or(Seq::ZERO, |place| self.settled[place].1)
+            .map_or(Seq::ZERO, |index| self.settled[index].1)
     }
 }
 

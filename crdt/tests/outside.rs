@@ -60,7 +60,7 @@ proptest! {
         writes in writes(),
         seen in prop::array::uniform4(0_u64..5),
         frontier_ms in 0_u64..LATEST_MS,
-        wanted_ms in 0_u64..2 * LATEST_MS,
+        edit_ms in 0_u64..2 * LATEST_MS,
         mark in any::<u16>(),
     ) {
         let (entity, seen) = (entity(&writes), first(seen));
@@ -70,42 +70,42 @@ proptest! {
             entity: &entity,
             seen: &seen,
             frontier,
-            wanted: Timestamp::from_unix_ms(wanted_ms),
+            edit_time: Timestamp::from_unix_ms(edit_ms),
             latest,
             mark,
         };
         let dot = Dot::new(replica(9), Seq::new(1));
-        let held: Vec<_> = entity.field(&field()).into_iter().flat_map(grapevine_crdt::Field::cells).collect();
+        let stored: Vec<_> = entity.field(&field()).into_iter().flat_map(grapevine_crdt::Field::cells).collect();
         let (cell, beaten_by) = match edit.decide(field(), bytes("mine"), dot) {
             Verdict::Written(cell) => (cell, None),
-            Verdict::Beaten(cell, shown) => (cell, Some(shown)),
+            Verdict::Beaten(cell, winner) => (cell, Some(winner)),
             other => return Err(TestCaseError::fail(format!("{other:?}"))),
         };
         prop_assert_eq!(cell.check(), Ok(()));
         prop_assert!(cell.cell.rank <= Rank::at(latest));
         prop_assert!(cell.cell.rank > frontier || frontier == Rank::default());
         let rank_ms = cell.cell.rank.time().unix_ms();
-        prop_assert!(rank_ms + 1 >= wanted_ms.min(LATEST_MS + 1), "the rank is not earlier than the edit");
-        if let Some(shown) = beaten_by {
-            prop_assert!(!seen.covers(shown.dot), "only an unseen cell can win");
-            prop_assert!(shown.rank >= edit.rank(&field()));
+        prop_assert!(rank_ms + 1 >= edit_ms.min(LATEST_MS + 1), "the rank is not earlier than the edit");
+        if let Some(winner) = beaten_by {
+            prop_assert!(!seen.covers(winner.dot), "only an unseen cell can win");
+            prop_assert!(winner.rank >= edit.rank(&field()));
         }
-        for other in &held {
+        for other in &stored {
             prop_assert!(beaten_by.is_some() || cell.cell.beats(other), "a written edit is visible");
             prop_assert!(!seen.covers(other.dot) || cell.cell.seen.covers(other.dot));
         }
         let mut after = entity.clone();
         after.merge_cell(cell);
-        let is_shown = LwwMap::new(&after).get("title") == Some(&b"mine"[..]);
-        prop_assert_eq!(is_shown, beaten_by.is_none());
+        let is_visible = LwwMap::new(&after).get("title") == Some(&b"mine"[..]);
+        prop_assert_eq!(is_visible, beaten_by.is_none());
         // Neither the edit nor anything that its writer had not seen is lost.
         let after = after.field(&field()).expect("the edit was just merged");
         prop_assert!(after.cells().any(|cell| cell.dot == dot));
-        for other in held.iter().filter(|cell| !seen.covers(cell.dot)) {
+        for other in stored.iter().filter(|cell| !seen.covers(cell.dot)) {
             let known = after.cells().any(|cell| {
                 cell.dot == other.dot || (cell.dot != dot && cell.seen.covers(other.dot))
             });
-            let through_seen = held.iter().any(|cell| {
+            let through_seen = stored.iter().any(|cell| {
                 seen.covers(cell.dot) && cell.seen.covers(other.dot)
             });
             prop_assert!(known || through_seen);
@@ -116,28 +116,28 @@ proptest! {
     fn an_edit_that_arrives_twice_is_recognized_and_converges(
         writes in writes(),
         seen in prop::array::uniform4(0_u64..5),
-        wanted_ms in 0_u64..2 * LATEST_MS,
+        edit_ms in 0_u64..2 * LATEST_MS,
         apart_ms in 0_u64..1_000,
         mark in any::<u16>(),
     ) {
         let (entity, seen) = (entity(&writes), first(seen));
-        let edit = |entity, wanted_ms| OutsideEdit {
+        let edit = |entity, edit_ms| OutsideEdit {
             entity,
             seen: &seen,
             frontier: Rank::default(),
-            wanted: Timestamp::from_unix_ms(wanted_ms),
+            edit_time: Timestamp::from_unix_ms(edit_ms),
             latest: Timestamp::from_unix_ms(LATEST_MS + 1_000),
             mark,
         };
         let (here, there) = (Dot::new(replica(8), Seq::new(1)), Dot::new(replica(9), Seq::new(1)));
-        if let Verdict::Written(cell) = edit(&entity, wanted_ms).decide(field(), bytes("mine"), here) {
+        if let Verdict::Written(cell) = edit(&entity, edit_ms).decide(field(), bytes("mine"), here) {
             let mut once = entity.clone();
             once.merge_cell(cell);
             // The edit arrives again at the same node, whose clock now gives it another time.
-            let again = edit(&once, wanted_ms + apart_ms).decide(field(), bytes("mine"), here);
-            prop_assert_eq!(again, Verdict::Held);
+            let again = edit(&once, edit_ms + apart_ms).decide(field(), bytes("mine"), here);
+            prop_assert_eq!(again, Verdict::Unchanged);
             // The edit arrives at another node that has not received it.
-            let other = edit(&entity, wanted_ms + apart_ms).decide(field(), bytes("mine"), there);
+            let other = edit(&entity, edit_ms + apart_ms).decide(field(), bytes("mine"), there);
             if let Verdict::Written(cell) = other {
                 once.merge_cell(cell);
             }
@@ -157,7 +157,7 @@ fn an_offline_removal_keeps_what_its_writer_had_not_seen() {
             entity: &entity,
             seen,
             frontier: Rank::default(),
-            wanted: Timestamp::ZERO,
+            edit_time: Timestamp::ZERO,
             latest: Timestamp::MAX,
             mark: 0,
         };

@@ -15,7 +15,7 @@ type Plain = BTreeMap<ReplicaId, Seq>;
 const VECTORS: usize = 3;
 
 #[derive(Clone, Debug)]
-enum Act {
+enum Operation {
     Advance(u8, u64),
     /// Adds many entries at once, so that the limit of recent entries is passed.
     Extend(Vec<(u8, u64)>),
@@ -36,17 +36,17 @@ fn entry() -> impl Strategy<Value = (u8, u64)> {
     (any::<u8>(), 0..4_u64)
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        4 => entry().prop_map(|(replica, seq)| Act::Advance(replica, seq)),
-        2 => vec(entry(), 0..100).prop_map(Act::Extend),
-        2 => (0..VECTORS).prop_map(Act::Join),
-        1 => (0..VECTORS).prop_map(Act::Meet),
-        2 => (0..VECTORS).prop_map(Act::Clone),
-        1 => Just(Act::Settle),
-        1 => Just(Act::KeepSettled),
-        2 => (0..VECTORS).prop_map(Act::ShareSettled),
-        1 => Just(Act::Encode),
+        4 => entry().prop_map(|(replica, seq)| Operation::Advance(replica, seq)),
+        2 => vec(entry(), 0..100).prop_map(Operation::Extend),
+        2 => (0..VECTORS).prop_map(Operation::Join),
+        1 => (0..VECTORS).prop_map(Operation::Meet),
+        2 => (0..VECTORS).prop_map(Operation::Clone),
+        1 => Just(Operation::Settle),
+        1 => Just(Operation::KeepSettled),
+        2 => (0..VECTORS).prop_map(Operation::ShareSettled),
+        1 => Just(Operation::Encode),
     ]
 }
 
@@ -62,7 +62,7 @@ fn hash(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-fn take(act: &Act, number: usize, vectors: &mut [VersionVector], plains: &mut [Plain]) {
+fn take(act: &Operation, number: usize, vectors: &mut [VersionVector], plains: &mut [Plain]) {
     let pairs = |entries: &[(u8, u64)]| -> Vec<_> {
         let entries = entries.iter();
         entries
@@ -70,24 +70,24 @@ fn take(act: &Act, number: usize, vectors: &mut [VersionVector], plains: &mut [P
             .collect()
     };
     match act {
-        Act::Advance(number_of, seq) => {
+        Operation::Advance(number_of, seq) => {
             vectors[number].advance(replica(*number_of), Seq::new(*seq));
             raise(&mut plains[number], replica(*number_of), Seq::new(*seq));
         }
-        Act::Extend(entries) => {
+        Operation::Extend(entries) => {
             for (replica, seq) in pairs(entries) {
                 raise(&mut plains[number], replica, seq);
             }
             vectors[number].extend(pairs(entries));
         }
-        Act::Join(other) => {
+        Operation::Join(other) => {
             let (vector, plain) = (vectors[*other].clone(), plains[*other].clone());
             vectors[number].join(&vector);
             for (replica, seq) in plain {
                 raise(&mut plains[number], replica, seq);
             }
         }
-        Act::Meet(other) => {
+        Operation::Meet(other) => {
             vectors[number] = vectors[number].meet(&vectors[*other]);
             let other = plains[*other].clone();
             plains[number].retain(|replica, seq| {
@@ -95,23 +95,23 @@ fn take(act: &Act, number: usize, vectors: &mut [VersionVector], plains: &mut [P
                 *seq > Seq::ZERO
             });
         }
-        Act::Clone(other) => {
+        Operation::Clone(other) => {
             vectors[number] = vectors[*other].clone();
             plains[number] = plains[*other].clone();
         }
-        Act::Settle => vectors[number].settle(),
-        Act::KeepSettled => {
+        Operation::Settle => vectors[number].settle(),
+        Operation::KeepSettled => {
             let settled = vectors[number].settled();
             assert!(settled.shares_settled(&vectors[number]));
             assert!(vectors[number].includes(&settled));
             plains[number] = settled.iter().collect();
             vectors[number] = settled;
         }
-        Act::ShareSettled(other) => {
+        Operation::ShareSettled(other) => {
             let other = vectors[*other].clone();
             vectors[number].share_settled(&other);
         }
-        Act::Encode => {
+        Operation::Encode => {
             let bytes = encode_to_vec(&vectors[number], standard()).expect("memory suffices");
             let decoded = decode_from_slice(&bytes, standard());
             vectors[number] = decoded.expect("these bytes were just encoded").0;

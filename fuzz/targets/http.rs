@@ -26,7 +26,7 @@ use tower::ServiceExt;
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 
 const MAX_BODY_BYTES: usize = 64 * 1024;
-const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 /// A server without a socket, shared by all inputs.
 struct Server {
@@ -35,10 +35,10 @@ struct Server {
     _directory: tempfile::TempDir,
 }
 
-struct Alone;
+struct SingleNodeCluster;
 
 #[async_trait::async_trait]
-impl ClusterView for Alone {
+impl ClusterView for SingleNodeCluster {
     fn node(&self) -> NodeStatus {
         NodeStatus {
             name: "fuzz".to_owned(),
@@ -59,7 +59,7 @@ impl ClusterView for Alone {
         Err(ForgetError::Unknown)
     }
 
-    fn ask_peers(&self) {}
+    fn probe_peers(&self) {}
 
     async fn members(&self) -> Vec<MemberStatus> {
         Vec::new()
@@ -85,7 +85,7 @@ fn server() -> &'static Server {
             token_wait: Duration::ZERO,
             ..ServiceOptions::default()
         };
-        let service = Service::new(store, Arc::new(Alone), options);
+        let service = Service::new(store, Arc::new(SingleNodeCluster), options);
         let state = HttpState::new(Arc::new(service), limits).spooling_in(directory.path().into());
         Server {
             runtime: tokio::runtime::Builder::new_current_thread()
@@ -107,15 +107,15 @@ pub(super) fn run(bytes: &[u8]) {
         runtime, router, ..
     } = server();
     let (status, body) = runtime.block_on(async {
-        let answered = router.clone().oneshot(request).await;
-        let answer = answered.unwrap_or_else(|never| match never {});
-        let status = answer.status();
-        if answer.headers().get("content-type") == Some(&EVENTS) {
+        let result = router.clone().oneshot(request).await;
+        let response = result.unwrap_or_else(|never| match never {});
+        let status = response.status();
+        if response.headers().get("content-type") == Some(&EVENTS) {
             // A stream of events never ends.
             return (status, axum::body::Bytes::new());
         }
-        let body = axum::body::to_bytes(answer.into_body(), MAX_ANSWER_BYTES).await;
-        (status, body.expect("the answer is complete"))
+        let body = axum::body::to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await;
+        (status, body.expect("the response is complete"))
     });
     assert_ne!(status, StatusCode::INTERNAL_SERVER_ERROR, "{summary}");
     let text = String::from_utf8_lossy(&body);

@@ -19,9 +19,9 @@ const UNIX_MS: u64 = 1_700_000_000_000;
 const MAX_MESSAGES: usize = 64;
 const MAX_SKEW_MS: u64 = 60_000;
 
-struct Held(State);
+struct NodeView(State);
 
-impl View for Held {
+impl View for NodeView {
     fn root(&self) -> Root {
         self.0.root()
     }
@@ -37,7 +37,7 @@ impl View for Held {
 }
 
 pub(super) fn run(bytes: &[u8]) {
-    let mut held = Held(State::default());
+    let mut view = NodeView(State::default());
     let mut rows = MemoryRows::default();
     let mut engine = Engine::new(EngineConfig::default());
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(7);
@@ -61,7 +61,7 @@ pub(super) fn run(bytes: &[u8]) {
             monotonic_ms,
             unix_ms: UNIX_MS + monotonic_ms,
         };
-        engine.step(now, event, &held, &mut rng, &mut commands);
+        engine.step(now, event, &view, &mut rng, &mut commands);
         for command in commands.drain(..) {
             let Command::Apply {
                 ticket,
@@ -71,12 +71,12 @@ pub(super) fn run(bytes: &[u8]) {
             else {
                 continue;
             };
-            let mut write_batch = WriteBatch::new(&rows, std::mem::take(&mut held.0), SCHEMA);
+            let mut write_batch = WriteBatch::new(&rows, std::mem::take(&mut view.0), SCHEMA);
             let outcome = write_batch.apply(op, announced);
             group += 1;
             let (_, changes) = write_batch.finish(group);
             rows.apply(changes.rows);
-            held.0 = changes.state;
+            view.0 = changes.state;
             events.push(match outcome {
                 Ok(outcome) => Event::Applied(ticket, outcome),
                 Err(_) => Event::ApplyFailed(ticket),
@@ -85,10 +85,10 @@ pub(super) fn run(bytes: &[u8]) {
     }
     let latest_ms = UNIX_MS + monotonic_ms + grapevine_sync::engine::MAX_CLOCK_AHEAD_MS;
     assert!(
-        held.0.clock().unix_ms() <= latest_ms,
+        view.0.clock().unix_ms() <= latest_ms,
         "a peer must not move our clock too far ahead"
     );
-    for (_, partition) in held.0.partitions() {
+    for (_, partition) in view.0.partitions() {
         assert_eq!(
             partition.vector.get(US).get(),
             0,

@@ -2,12 +2,12 @@
 
 use grapevine_crdt::{Entity, VersionVector};
 use grapevine_model::{Collection, CommitRecord, EntityCells, EntityId};
-use grapevine_store::{Group, MemoryRows, Table, entity_hash, read_entity};
+use grapevine_store::{CommitGroup, MemoryRows, Table, entity_hash, read_entity};
 use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub(super) fn run(bytes: &[u8]) {
-    round_trips::<Group>(bytes);
+    round_trips::<CommitGroup>(bytes);
     round_trips::<Entity>(bytes);
     round_trips::<EntityCells>(bytes);
     round_trips::<CommitRecord>(bytes);

@@ -9,10 +9,10 @@ use utoipa::ToSchema;
 
 /// Defines an entry of a contact: `$shown` is in responses, and `$body` in requests.
 macro_rules! entry {
-    ($(#[$about:meta])* $shown:ident, $body:ident { $($(#[$attribute:meta])* $field:ident: $type:ty,)* }) => {
+    ($(#[$about:meta])* $element:ident, $body:ident { $($(#[$attribute:meta])* $field:ident: $type:ty,)* }) => {
         $(#[$about])*
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-        pub struct $shown {
+        pub struct $element {
             /// The id of this entry, unique in the contact. It never changes.
             pub id: String,
             /// The label, such as `home` or `work`.
@@ -33,9 +33,9 @@ macro_rules! entry {
             $($(#[$attribute])* pub $field: $type,)*
         }
 
-        impl From<$shown> for $body {
-            fn from(shown: $shown) -> Self {
-                Self { id: Some(shown.id), label: shown.label, $($field: shown.$field,)* }
+        impl From<$element> for $body {
+            fn from(element: $element) -> Self {
+                Self { id: Some(element.id), label: element.label, $($field: element.$field,)* }
             }
         }
     };

@@ -11,7 +11,7 @@ use super::{
     kv,
     nodes::NodeArgs,
     terminal::{
-        output::{counted, shown},
+        output::{counted, printable},
         progress,
     },
 };
@@ -53,14 +53,14 @@ impl Batch {
                     output.json_line(&result)?;
                 } else if let Some(problem) = &result.problem {
                     let why = problem["detail"].as_str().unwrap_or("?");
-                    output.line(&format!("{index}: {} {}", result.status, shown(why)))?;
+                    output.line(&format!("{index}: {} {}", result.status, printable(why)))?;
                 }
             }
             bar.inc(chunk.len() as u64);
         }
         bar.finish_and_clear();
         if !output.is_json() {
-            output.answer(&json!({}), |_| {
+            output.emit(&json!({}), |_| {
                 format!("{} done, {failed} failed", counted(done, "write", "writes"))
             })?;
         }

@@ -129,8 +129,8 @@ impl Export {
             node.bundles().export(since, file, progress).await
         };
         let verified = save_verified(&self.output, "exporting", written).await?;
-        let answer = json!({ "partitions": verified.partitions, "entities": verified.entities });
-        self.summary.print(&answer)
+        let result = json!({ "partitions": verified.partitions, "entities": verified.entities });
+        self.summary.print(&result)
     }
 }
 
@@ -139,8 +139,8 @@ impl Import {
     async fn run(self) -> anyhow::Result<()> {
         let node = self.node.client()?;
         verify(&self.file).await?;
-        let answer = node.bundles().import(&self.file).await?;
-        self.summary.print(&serde_json::to_value(&answer)?)
+        let result = node.bundles().import(&self.file).await?;
+        self.summary.print(&serde_json::to_value(&result)?)
     }
 }
 
@@ -149,7 +149,7 @@ pub(super) async fn save_verified(
     output: &Path,
     doing: &'static str,
     write: impl AsyncFnOnce(&mut File, &ProgressBar) -> Result<(), ClientError>,
-) -> anyhow::Result<bundle::Imported> {
+) -> anyhow::Result<bundle::ImportStats> {
     let cannot_write = || format!("cannot write {}", output.display());
     let partial = beside(output).with_context(cannot_write)?;
     let mut file = File::from_std(partial.reopen().with_context(cannot_write)?);
@@ -168,7 +168,7 @@ fn print(line: &str) -> anyhow::Result<()> {
     output.flush()
 }
 
-async fn verify(path: &Path) -> anyhow::Result<bundle::Imported> {
+async fn verify(path: &Path) -> anyhow::Result<bundle::ImportStats> {
     let path = path.to_owned();
     spawn_blocking(move || {
         let file =

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{
     nodes::NodeArgs,
     terminal::{
-        output::{Output, counted, rendered, shown, table},
+        output::{Output, counted, printable, rendered, table},
         stop::Stop,
     },
 };
@@ -134,9 +134,9 @@ impl Cluster {
             Action::Forget { member } => {
                 for replica in replicas(&client, &member).await? {
                     client.cluster().forget(&replica).await?;
-                    let answer = json!({ "replica": replica, "forgotten": true });
-                    output.answer(&answer, |_| {
-                        format!("removed {} ({replica})", shown(&member))
+                    let result = json!({ "replica": replica, "forgotten": true });
+                    output.emit(&result, |_| {
+                        format!("removed {} ({replica})", printable(&member))
                     })?;
                 }
             }
@@ -146,7 +146,7 @@ impl Cluster {
                     bail!("give exactly one --node: the node that leaves");
                 };
                 node.cluster().leave(Duration::from_secs(seconds)).await?;
-                output.answer(&json!({ "left": true }), |_| {
+                output.emit(&json!({ "left": true }), |_| {
                     "the node has left the cluster; stop it when no client reads from it".to_owned()
                 })?;
             }
@@ -157,7 +157,7 @@ impl Cluster {
                     }
                     Some(VotersAction::Show) | None => client.leases().voters().await?,
                 };
-                output.answer(&voters, voters_text)?;
+                output.emit(&voters, voters_text)?;
             }
             Action::Wait(wait) => wait.run(&client, &mut output).await?,
         }
@@ -169,25 +169,25 @@ impl Status {
     async fn run(&self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         if !self.watch {
             let status = client.cluster().status().await?;
-            return output.answer(&status, status_text);
+            return output.emit(&status, status_text);
         }
         let mut stop = Stop::catch()?;
         loop {
             let status = client.cluster().status().await;
             output.redraw()?;
             match status {
-                Ok(status) => output.answer(&status, status_text)?,
+                Ok(status) => output.emit(&status, status_text)?,
                 // Keep watching: the node may come back.
-                Err(error @ (ClientError::Unreachable { .. } | ClientError::Unanswered { .. })) => {
-                    let answer = json!({ "error": error.to_string() });
-                    output.answer(&answer, |_| error.to_string())?;
+                Err(error @ (ClientError::Unreachable { .. } | ClientError::NoResponse { .. })) => {
+                    let result = json!({ "error": error.to_string() });
+                    output.emit(&result, |_| error.to_string())?;
                 }
                 Err(error) => return Err(error.into()),
             }
             output.flush()?;
             tokio::select! {
                 () = sleep(Duration::from_secs(self.every)) => {}
-                asked = stop.requested() => return Ok(asked?),
+                signal = stop.requested() => return Ok(signal?),
             }
         }
     }
@@ -219,7 +219,7 @@ impl Wait {
             let left = deadline.saturating_duration_since(Instant::now());
             let disagreeing = client.cluster().converged(left.min(MAX_WAIT)).await?;
             if disagreeing.is_empty() {
-                return output.answer(&json!({ "converged": true }), |_| {
+                return output.emit(&json!({ "converged": true }), |_| {
                     "all live members have the same data".to_owned()
                 });
             }
@@ -242,12 +242,12 @@ async fn replicas(client: &Client, member: &str) -> anyhow::Result<Vec<String>> 
     let mut named = client.cluster().status().await?.members;
     named.retain(|known| known.name == member);
     match &named[..] {
-        [] => bail!("there is no member with the name {}", shown(member)),
+        [] => bail!("there is no member with the name {}", printable(member)),
         // If the member is alive, the node refuses the request and says why.
         [_] => {}
         _ if named.iter().all(|known| known.alive) => bail!(
             "several live members have the name {}; stop the one that you want to remove, or use its replica id",
-            shown(member)
+            printable(member)
         ),
         _ => named.retain(|known| !known.alive),
     }
@@ -258,20 +258,20 @@ fn status_text(status: &ClusterStatus) -> String {
     let node = &status.node;
     let mut text = format!(
         "{} of {}, version {}, up {}\n\n{}",
-        shown(&node.name),
-        shown(&node.cluster),
+        printable(&node.name),
+        printable(&node.cluster),
         node.version,
         duration(node.uptime_ms),
         members(&status.members)
     );
     if let Some(fault) = &node.clock_fault {
         text.push_str("\n\nrefuses writes: ");
-        text.push_str(&shown(fault));
+        text.push_str(&printable(fault));
     }
     let mut warn = |what: &str, name: &str, why: Option<&str>, lasted_ms: Option<u64>| {
-        text.extend(["\n\n", what, ": ", &shown(name)]);
+        text.extend(["\n\n", what, ": ", &printable(name)]);
         if let Some(why) = why {
-            text.extend([" (", &shown(why), ")"]);
+            text.extend([" (", &printable(why), ")"]);
         }
         if let Some(lasted_ms) = lasted_ms {
             text.extend([" for ", &duration(lasted_ms)]);
@@ -302,7 +302,7 @@ fn voters_text(voters: &Voters) -> String {
     let mut table = table(["NAME", "REACHABLE", "LEADS"]);
     for voter in &voters.voters {
         table.add_row([
-            shown(&voter.name),
+            printable(&voter.name),
             yes_no(voter.reachable),
             yes_no(voter.leading),
         ]);
@@ -321,7 +321,7 @@ fn members(members: &[Member]) -> String {
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     for member in members {
         table.add_row([
-            shown(&member.name),
+            printable(&member.name),
             yes_no(member.alive),
             yes_no(member.agrees),
             or_dash(member.lag.map(|lag| lag.to_string())),
@@ -331,8 +331,8 @@ fn members(members: &[Member]) -> String {
                     .clock_offset_ms
                     .map(|offset| format!("{offset:+} ms")),
             ),
-            shown(&member.http),
-            shown(&member.peer),
+            printable(&member.http),
+            printable(&member.peer),
         ]);
     }
     rendered(&table)

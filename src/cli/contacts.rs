@@ -4,7 +4,7 @@ pub(crate) mod export;
 pub(crate) mod fields;
 pub(crate) mod history;
 pub(crate) mod import;
-pub(crate) mod named;
+pub(crate) mod lookup;
 pub(crate) mod photo;
 
 use clap::{Args, Subcommand};
@@ -15,14 +15,14 @@ use self::{
     export::Export,
     fields::{Add, Edit},
     import::Import,
-    named::{exact_id_of, id_of},
+    lookup::{exact_id_of, id_of},
     photo::PhotoOf,
 };
 use super::{
     nodes::NodeArgs,
     terminal::{
-        listed::{self, ListLimit},
-        output::{Output, rendered, shown, table},
+        list_limit::{self, ListLimit},
+        output::{Output, printable, rendered, table},
     },
 };
 
@@ -193,20 +193,20 @@ impl Contacts {
             Action::Merge { id, other } => {
                 let (id, other) = (id_of(&client, &id).await?, id_of(&client, &other).await?);
                 let contact = client.contacts().merge(&id, &other).await?;
-                output.answer(&contact, described)?;
+                output.emit(&contact, described)?;
             }
             Action::Show(Id { id }) => {
                 let id = id_of(&client, &id).await?;
                 let contact = client.contacts().get(&id).await?.value;
-                output.answer(&contact, described)?;
+                output.emit(&contact, described)?;
             }
             Action::Add(add) => {
                 let contact = add.run(&client).await?;
-                output.answer(&contact, |contact| contact.id.clone())?;
+                output.emit(&contact, |contact| contact.id.clone())?;
             }
             Action::Edit(edit) => {
                 let contact = edit.run(&client).await?;
-                output.answer(&contact, described)?;
+                output.emit(&contact, described)?;
             }
             Action::Delete { ids } => remove(&client, &mut output, &ids).await?,
             Action::Photo(photo) => photo.run(&client, &mut output).await?,
@@ -223,7 +223,7 @@ impl Contacts {
             Action::Restore(Id { id }) => {
                 let id = id_of(&client, &id).await?;
                 let contact = client.contacts().restore(&id).await?.value;
-                output.answer(&contact, described)?;
+                output.emit(&contact, described)?;
             }
             Action::Conflicts { id, limit } => {
                 let list = match &id {
@@ -236,13 +236,13 @@ impl Contacts {
                 let id = id_of(&client, &settle.id).await?;
                 let contacts = client.contacts();
                 let contact = contacts.choose(&id, &settle.conflict).await?;
-                output.answer(&contact, described)?;
+                output.emit(&contact, described)?;
             }
             Action::Dismiss(settle) => {
                 let id = id_of(&client, &settle.id).await?;
                 let contacts = client.contacts();
                 let contact = contacts.dismiss(&id, &settle.conflict).await?;
-                output.answer(&contact, described)?;
+                output.emit(&contact, described)?;
             }
         }
         output.flush()
@@ -261,17 +261,18 @@ fn locale_of_reader() -> Option<String> {
 
 async fn duplicates(client: &Client, output: &mut Output, limit: &ListLimit) -> anyhow::Result<()> {
     let header = ["REASON", "VALUE", "CONTACTS"];
-    listed::print(
+    list_limit::print(
         output,
         client.contacts().duplicates(),
         limit,
         header,
         |group| {
             let named = group.contacts.iter();
-            let named = named.map(|named| format!("{} ({})", shown(&named.name), shown(&named.id)));
+            let named =
+                named.map(|named| format!("{} ({})", printable(&named.name), printable(&named.id)));
             let named: Vec<String> = named.collect();
             let reason = group.reason.name().to_owned();
-            [reason, shown(&group.value), named.join(", ")]
+            [reason, printable(&group.value), named.join(", ")]
         },
     )
     .await
@@ -297,13 +298,13 @@ async fn print(
     limit: &ListLimit,
 ) -> anyhow::Result<()> {
     let header = ["ID", "NAME", "ORGANIZATION", "PHONE", "E-MAIL", "CONFLICTS"];
-    listed::print(output, contacts, limit, header, |contact| {
-        let or_dash = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), shown);
+    list_limit::print(output, contacts, limit, header, |contact| {
+        let or_dash = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), printable);
         let phone = contact.phones.first().map(|phone| phone.number.as_str());
         let email = contact.emails.first().map(|email| email.address.as_str());
         [
-            shown(&contact.id),
-            shown(&contact.name),
+            printable(&contact.id),
+            printable(&contact.name),
             or_dash(contact.organization.as_deref()),
             or_dash(phone),
             or_dash(email),
@@ -319,23 +320,23 @@ async fn conflicts(
     limit: &ListLimit,
 ) -> anyhow::Result<()> {
     let header = ["CONTACT", "CONFLICT", "FIELD", "LOST", "SHOWN", "BY", "AT"];
-    listed::print(output, conflicts, limit, header, |conflict| {
+    list_limit::print(output, conflicts, limit, header, |conflict| {
         let field = match &conflict.element {
             Some(element) => format!("{}/{element}", conflict.field),
             None => conflict.field.clone(),
         };
         let text = history::text;
         [
-            shown(&conflict.contact),
+            printable(&conflict.contact),
             conflict.id.clone(),
-            shown(&field),
+            printable(&field),
             text(&conflict.lost.value),
             text(&conflict.shown.value),
             conflict
                 .lost
                 .node
                 .as_deref()
-                .map_or_else(|| "-".to_owned(), shown),
+                .map_or_else(|| "-".to_owned(), printable),
             conflict.lost.at.clone(),
         ]
     })
@@ -344,10 +345,10 @@ async fn conflicts(
 
 /// Returns a contact as text, one line for each field that it has.
 pub(super) fn described(contact: &Contact) -> String {
-    let mut rows: Vec<(&str, String)> = vec![("name", shown(&contact.name))];
+    let mut rows: Vec<(&str, String)> = vec![("name", printable(&contact.name))];
     let labelled = |text: &str, label: Option<&str>| match label {
-        Some(label) => format!("{} ({})", shown(text), shown(label)),
-        None => shown(text),
+        Some(label) => format!("{} ({})", printable(text), printable(label)),
+        None => printable(text),
     };
     if let Some(parts) = &contact.name_parts {
         for (part, text) in [
@@ -357,7 +358,7 @@ pub(super) fn described(contact: &Contact) -> String {
             ("family name", &parts.family),
             ("suffix", &parts.suffix),
         ] {
-            rows.extend(text.as_deref().map(|text| (part, shown(text))));
+            rows.extend(text.as_deref().map(|text| (part, printable(text))));
         }
     }
     for phone in &contact.phones {
@@ -365,7 +366,7 @@ pub(super) fn described(contact: &Contact) -> String {
         // A number that starts with `+` has its country code already.
         let is_plain = !phone.number.trim_start().starts_with('+');
         if let Some(e164) = phone.e164.as_deref().filter(|_| is_plain) {
-            text = format!("{text}: {}", shown(e164));
+            text = format!("{text}: {}", printable(e164));
         }
         rows.push(("phone", text));
     }
@@ -397,11 +398,11 @@ pub(super) fn described(contact: &Contact) -> String {
         ("address", &contact.address),
         ("note", &contact.note),
     ] {
-        let lines = |value: &str| value.lines().map(shown).collect::<Vec<_>>().join("\n");
+        let lines = |value: &str| value.lines().map(printable).collect::<Vec<_>>().join("\n");
         rows.extend(value.as_deref().map(|value| (name, lines(value))));
     }
     if !contact.groups.is_empty() {
-        rows.push(("groups", shown(&contact.groups.join(", "))));
+        rows.push(("groups", printable(&contact.groups.join(", "))));
     }
     if let Some(photo) = &contact.photo {
         rows.push(("photo", photo::described(photo, &contact.id)));
@@ -414,7 +415,7 @@ pub(super) fn described(contact: &Contact) -> String {
         let how = format!(
             "{} (grapevine contacts conflicts {})",
             contact.conflicts,
-            shown(&contact.id)
+            printable(&contact.id)
         );
         rows.push(("conflicts", how));
     }

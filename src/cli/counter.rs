@@ -6,8 +6,8 @@ use grapevine_client::{Client, ClientError, Condition, Counter};
 use super::{
     nodes::NodeArgs,
     terminal::{
-        listed::{self, ListLimit},
-        output::shown,
+        list_limit::{self, ListLimit},
+        output::printable,
     },
 };
 
@@ -91,18 +91,18 @@ impl CounterCommand {
             }
             Action::List { prefix, limit } => {
                 let counters = client.counters().list(&prefix);
-                listed::print(
+                list_limit::print(
                     &mut output,
                     counters,
                     &limit,
                     ["NAME", "VALUE"],
-                    |counter| [shown(&counter.name), counter.value.to_string()],
+                    |counter| [printable(&counter.name), counter.value.to_string()],
                 )
                 .await?;
                 return output.flush();
             }
         };
-        output.answer(&counter, |counter| counter.value.to_string())?;
+        output.emit(&counter, |counter| counter.value.to_string())?;
         output.flush()
     }
 }

@@ -129,16 +129,16 @@ fn name(index: u16) -> String {
 fn shared_secret(directory: &Path) -> anyhow::Result<Secrets> {
     let path = directory.join("secret");
     if !path.exists() {
-        let made = std::fs::create_dir_all(directory)
+        let created = std::fs::create_dir_all(directory)
             .with_context(|| format!("cannot create {}", directory.display()));
-        made?;
+        created?;
         NewFile::create(&path)?.write(&Secret::random().reveal())?;
     }
     Ok(Secrets::read(&path)?)
 }
 
 /// A running node, with its data for the table.
-struct Running {
+struct DevNode {
     name: String,
     data: PathBuf,
     node: Node,
@@ -195,16 +195,16 @@ fn check_addresses(config: &NodeConfig) -> anyhow::Result<()> {
 
 /// Starts the first node, then the others with the first as seed. If one fails to start, stops the ones
 /// before it.
-async fn start(configs: Vec<NodeConfig>) -> anyhow::Result<Vec<Running>> {
+async fn start(configs: Vec<NodeConfig>) -> anyhow::Result<Vec<DevNode>> {
     use_small_pages();
-    let mut nodes: Vec<Running> = Vec::new();
+    let mut nodes: Vec<DevNode> = Vec::new();
     for mut config in configs {
         if let Some(first) = nodes.first() {
             config.seeds = vec![first.node.peer_addr().to_string()];
         }
         let (name, data) = (config.name.clone(), config.data.clone());
         match Node::start(config).await {
-            Ok(node) => nodes.push(Running { name, data, node }),
+            Ok(node) => nodes.push(DevNode { name, data, node }),
             Err(error) => {
                 close(nodes).await;
                 return Err(error).with_context(|| format!("cannot start {name}"));
@@ -215,7 +215,7 @@ async fn start(configs: Vec<NodeConfig>) -> anyhow::Result<Vec<Running>> {
 }
 
 /// Waits until all nodes see each other and hold the same data, so that the first command of the user works.
-async fn joined(nodes: &[Running]) {
+async fn joined(nodes: &[DevNode]) {
     for running in nodes {
         let cluster = running.node.cluster();
         while cluster
@@ -233,7 +233,7 @@ async fn joined(nodes: &[Running]) {
 }
 
 /// Makes the first nodes the voters for leases, unless there are voters already.
-async fn name_voters(nodes: &[Running]) {
+async fn name_voters(nodes: &[DevNode]) {
     let Some(first) = nodes.first() else {
         return;
     };
@@ -241,17 +241,17 @@ async fn name_voters(nodes: &[Running]) {
     if !leasing.voters().await.is_empty() {
         return;
     }
-    let most = VOTER_COUNTS
+    let counts = VOTER_COUNTS
         .into_iter()
         .filter(|count| *count <= nodes.len());
-    let voters = nodes.iter().take(most.max().unwrap_or(1));
+    let voters = nodes.iter().take(counts.max().unwrap_or(1));
     let voters: Vec<String> = voters.map(|voter| voter.name.clone()).collect();
     if let Err(error) = leasing.set_voters(&voters, false).await {
         tracing::warn!(%error, "leases do not work yet; try `grapevine cluster voters set`");
     }
 }
 
-async fn close(nodes: Vec<Running>) {
+async fn close(nodes: Vec<DevNode>) {
     let mut closing = tokio::task::JoinSet::new();
     for running in nodes {
         closing.spawn(running.node.shutdown());
@@ -260,7 +260,7 @@ async fn close(nodes: Vec<Running>) {
 }
 
 /// Returns the text for the user: a table of the nodes, the address of the page, and commands to try.
-fn welcome(nodes: &[Running]) -> String {
+fn welcome(nodes: &[DevNode]) -> String {
     let mut table = Table::new();
     table.load_style(presets::UTF8_FULL_CONDENSED).set_header([
         "name",
@@ -275,7 +275,7 @@ fn welcome(nodes: &[Running]) -> String {
             url(running),
             redis(running),
             running.node.peer_addr().to_string(),
-            shown(&running.data),
+            display_path(&running.data),
         ]);
     }
     let of = |index: usize| &nodes[index.min(nodes.len() - 1)];
@@ -298,16 +298,16 @@ fn welcome(nodes: &[Running]) -> String {
     )
 }
 
-fn url(running: &Running) -> String {
+fn url(running: &DevNode) -> String {
     format!("http://{}", running.node.http_addr())
 }
 
-fn redis(running: &Running) -> String {
+fn redis(running: &DevNode) -> String {
     let address = running.node.redis_addr();
     address.map_or_else(String::new, |address| address.to_string())
 }
 
-fn shown(path: &Path) -> String {
+fn display_path(path: &Path) -> String {
     path.display().to_string()
 }
 

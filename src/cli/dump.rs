@@ -80,7 +80,7 @@ impl Dump {
 async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
     let bar = progress::counting("dumping");
     bar.enable_steady_tick(Duration::from_millis(200));
-    let mut dumping = Dumping {
+    let mut dumper = Dumper {
         client,
         out,
         counts: Counts::default(),
@@ -88,7 +88,7 @@ async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
     };
     let status = client.cluster().status().await?;
     let at = grapevine_crdt::Timestamp::from_unix_ms(SystemClock.unix_ms());
-    dumping.line(&json!({
+    dumper.line(&json!({
         "grapevine_dump": DUMP_VERSION,
         "id": Uuid::now_v7().to_string(),
         "cluster": status.node.cluster,
@@ -96,36 +96,36 @@ async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
         "at": rfc3339(at),
     }))?;
     let everything = client.everything();
-    dumping.all(Kind::Contact, everything.contacts()).await?;
+    dumper.all(Kind::Contact, everything.contacts()).await?;
     let mut counters = client.counters().list("");
     while let Some(counter) = counters.next().await? {
-        dumping.item(Kind::Counter, counter.to_json())?;
+        dumper.item(Kind::Counter, counter.to_json())?;
     }
-    dumping.key_values().await?;
-    dumping.all(Kind::Map, everything.maps()).await?;
-    dumping.sets().await?;
+    dumper.key_values().await?;
+    dumper.all(Kind::Map, everything.maps()).await?;
+    dumper.sets().await?;
     let mut topics = everything.topics();
     while let Some(topic) = topics.next().await? {
         let name = topic["topic"].as_str().unwrap_or_default().to_owned();
-        dumping.item(Kind::Topic, topic)?;
+        dumper.item(Kind::Topic, topic)?;
         let messages = everything.messages(&name);
-        dumping.all(Kind::Message, messages).await?;
+        dumper.all(Kind::Message, messages).await?;
     }
-    let end = json!({ "end": dumping.counts.to_json() });
-    dumping.line(&end)?;
-    dumping.out.flush().map_err(output_error)?;
-    dumping.bar.finish_and_clear();
-    Ok(dumping.counts)
+    let end = json!({ "end": dumper.counts.to_json() });
+    dumper.line(&end)?;
+    dumper.out.flush().map_err(output_error)?;
+    dumper.bar.finish_and_clear();
+    Ok(dumper.counts)
 }
 
-struct Dumping<'a, W> {
+struct Dumper<'a, W> {
     client: &'a Client,
     out: W,
     counts: Counts,
     bar: ProgressBar,
 }
 
-impl<W: Write> Dumping<'_, W> {
+impl<W: Write> Dumper<'_, W> {
     async fn all(&mut self, kind: Kind, mut list: List<Value>) -> anyhow::Result<()> {
         while let Some(item) = list.next().await? {
             self.item(kind, item)?;

@@ -16,14 +16,14 @@ use tokio::task::spawn_blocking;
 use super::{
     nodes::{LeaseArgs, NodeArgs},
     terminal::{
-        listed::{self, ListLimit},
-        output::{Output, shown},
+        list_limit::{self, ListLimit},
+        output::{Output, printable},
     },
 };
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
-/// The most bytes that are read from a file or standard input. The limit of a node is lower.
+/// Maximum number of bytes that are read from a file or standard input. The limit of a node is lower.
 const MAX_READ_BYTES: u64 = 64 * 1_024 * 1_024;
 
 /// Read and write key-values
@@ -123,11 +123,11 @@ impl Kv {
             Action::Put(put) => put.run(&client, &mut output).await?,
             Action::Incr(Count { key, by }) => {
                 let number = client.kv().add(&key, by).await?;
-                output.answer(&number, |number| number.value.to_string())?;
+                output.emit(&number, |number| number.value.to_string())?;
             }
             Action::Decr(Count { key, by }) => {
                 let number = client.kv().add(&key, -by).await?;
-                output.answer(&number, |number| number.value.to_string())?;
+                output.emit(&number, |number| number.value.to_string())?;
             }
             Action::Delete { keys } => {
                 for key in keys {
@@ -138,11 +138,11 @@ impl Kv {
             Action::List { prefix, limit } => {
                 let keys = client.kv().list(&prefix);
                 let header = ["KEY", "BYTES", "TYPE", "UPDATED"];
-                listed::print(&mut output, keys, &limit, header, |entry| {
+                list_limit::print(&mut output, keys, &limit, header, |entry| {
                     [
-                        shown(&entry.key),
+                        printable(&entry.key),
                         entry.size.to_string(),
-                        shown(&entry.content_type),
+                        printable(&entry.content_type),
                         entry.updated_at.clone(),
                     ]
                 })
@@ -155,7 +155,7 @@ impl Kv {
 
 async fn get(client: &Client, output: &mut Output, key: &str) -> anyhow::Result<()> {
     let Some(Tagged { value, tag }) = client.kv().get(key).await? else {
-        bail!("the key {} does not exist", shown(key));
+        bail!("the key {} does not exist", printable(key));
     };
     if !output.is_json() {
         output.bytes(&value.bytes)?;
@@ -168,17 +168,17 @@ async fn get(client: &Client, output: &mut Output, key: &str) -> anyhow::Result<
         content_type,
         bytes,
     } = value;
-    let mut answer = json!({
+    let mut result = json!({
         "key": key,
         "content_type": content_type,
         "size": bytes.len(),
         "etag": tag,
     });
     match std::str::from_utf8(&bytes) {
-        Ok(text) => answer["text"] = text.into(),
-        Err(_) => answer["base64"] = BASE64_STANDARD.encode(&bytes).into(),
+        Ok(text) => result["text"] = text.into(),
+        Err(_) => result["base64"] = BASE64_STANDARD.encode(&bytes).into(),
     }
-    output.json_line(&answer)
+    output.json_line(&result)
 }
 
 impl Put {

@@ -8,8 +8,8 @@ use serde_json::json;
 use super::{
     nodes::NodeArgs,
     terminal::{
-        listed::{self, ListLimit},
-        output::{rendered, shown, table},
+        list_limit::{self, ListLimit},
+        output::{printable, rendered, table},
     },
 };
 
@@ -54,8 +54,8 @@ const HEADER: [&str; 5] = ["NAME", "HOLDER", "TOKEN", "SINCE", "UNTIL"];
 
 fn row(lease: &Lease) -> [String; 5] {
     [
-        shown(&lease.name),
-        shown(&lease.holder),
+        printable(&lease.name),
+        printable(&lease.holder),
         lease.token.to_string(),
         lease.since.clone(),
         lease.until.clone(),
@@ -70,13 +70,13 @@ impl LeaseCommand {
         match self.action {
             Action::List { prefix, limit } => {
                 let leases = client.leases().list(&prefix);
-                listed::print(&mut output, leases, &limit, HEADER, row).await?;
+                list_limit::print(&mut output, leases, &limit, HEADER, row).await?;
             }
             Action::Show { name } => {
                 let Some(lease) = client.leases().get(&name).await? else {
-                    bail!("nobody holds the lease {}", shown(&name));
+                    bail!("nobody holds the lease {}", printable(&name));
                 };
-                output.answer(&lease, |lease| {
+                output.emit(&lease, |lease| {
                     let mut table = table(HEADER);
                     table.add_row(row(lease));
                     rendered(&table)
@@ -84,11 +84,14 @@ impl LeaseCommand {
             }
             Action::Release { name } => {
                 let Some(lease) = client.leases().get(&name).await? else {
-                    bail!("nobody holds the lease {}", shown(&name));
+                    bail!("nobody holds the lease {}", printable(&name));
                 };
                 client.leases().release(&name, lease.token).await?;
-                output.answer(&json!({ "name": name, "released": true }), |_| {
-                    format!("{} does not hold the lease any more", shown(&lease.holder))
+                output.emit(&json!({ "name": name, "released": true }), |_| {
+                    format!(
+                        "{} does not hold the lease any more",
+                        printable(&lease.holder)
+                    )
                 })?;
             }
         }

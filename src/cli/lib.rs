@@ -4,7 +4,7 @@
 //! answered with an error; 2 wrong command line or setting, and nothing was opened; 3 no node could be
 //! reached; 4 the result of a write is unknown.
 //!
-//! Answers go to standard output, everything else goes to standard error. An error is one line with its
+//! Results go to standard output, everything else goes to standard error. An error is one line with its
 //! causes. This crate does not know how a node works: it starts and stops nodes, and talks to running nodes
 //! through the client.
 

@@ -16,7 +16,7 @@ use tokio::{
 
 use super::{
     nodes::NodeArgs,
-    terminal::{output::shown, stop::Stop},
+    terminal::{output::printable, stop::Stop},
 };
 
 /// Run a command while holding a lease, so that only one machine runs it at a time
@@ -65,15 +65,15 @@ impl Lock {
             match timeout(wait, electing).await {
                 Ok(elected) => Ok(elected?),
                 Err(_elapsed) => match client.leases().get(&self.name).await? {
-                    Some(held) => bail!("{} holds the lease", shown(&held.holder)),
+                    Some(current) => bail!("{} holds the lease", printable(&current.holder)),
                     None => bail!("the lease was not free in time"),
                 },
             }
         };
         let leadership = tokio::select! {
             elected = electing => elected?,
-            asked = stop.requested() => {
-                asked?;
+            signal = stop.requested() => {
+                signal?;
                 return Ok(ExitCode::SUCCESS);
             }
         };
@@ -110,7 +110,7 @@ impl Lock {
             command.process_group(0);
         }
         let child = command.spawn();
-        let child = child.with_context(|| format!("cannot run {}", shown(program)))?;
+        let child = child.with_context(|| format!("cannot run {}", printable(program)))?;
         Ok((child, group))
     }
 }
@@ -139,8 +139,8 @@ async fn watch(
                 end(id, group, true);
                 killed_at = Some(Instant::now() + Duration::from_secs(1));
             }
-            asked = stop.requested() => {
-                asked?;
+            signal = stop.requested() => {
+                signal?;
                 end(id, group, false);
             }
         }

@@ -9,8 +9,8 @@ use super::{
     kv,
     nodes::{LeaseArgs, NodeArgs},
     terminal::{
-        listed::{self, ListLimit},
-        output::shown,
+        list_limit::{self, ListLimit},
+        output::printable,
     },
 };
 
@@ -111,15 +111,15 @@ impl MapCommand {
         match self.action {
             Action::Get { key, field } => {
                 let Some(map) = maps.get(&key).await? else {
-                    bail!("the map {} does not exist", shown(&key));
+                    bail!("the map {} does not exist", printable(&key));
                 };
                 match field {
-                    None => output.answer(&map.value, print)?,
+                    None => output.emit(&map.value, print)?,
                     Some(field) => {
                         let value = map.value.get(&field);
                         let value = value
-                            .with_context(|| format!("there is no field {}", shown(&field)))?;
-                        output.answer(value, |value| match value {
+                            .with_context(|| format!("there is no field {}", printable(&field)))?;
+                        output.emit(value, |value| match value {
                             Value::String(text) => text.clone(),
                             other => other.to_string(),
                         })?;
@@ -129,20 +129,20 @@ impl MapCommand {
             Action::Put { key, fields, ttl } => {
                 let fields = object(fields).await?;
                 let stored = maps.put(&key, &fields, ttl, &Condition::None).await?;
-                output.answer(&stored.value, print)?;
+                output.emit(&stored.value, print)?;
             }
             Action::Patch { key, changes } => {
                 let changes = object(changes).await?;
                 let stored = maps.patch(&key, &changes, &Condition::None).await?;
-                output.answer(&stored.value, print)?;
+                output.emit(&stored.value, print)?;
             }
             Action::Incr(Count { key, field, by }) => {
                 let number = maps.add(&key, &field, by).await?;
-                output.answer(&number, |number| number.value.to_string())?;
+                output.emit(&number, |number| number.value.to_string())?;
             }
             Action::Decr(Count { key, field, by }) => {
                 let number = maps.add(&key, &field, -by).await?;
-                output.answer(&number, |number| number.value.to_string())?;
+                output.emit(&number, |number| number.value.to_string())?;
             }
             Action::Delete { keys } => {
                 for key in keys {
@@ -152,9 +152,9 @@ impl MapCommand {
             }
             Action::List { prefix, limit } => {
                 let header = ["KEY", "FIELDS", "CONFLICTS", "UPDATED"];
-                listed::print(&mut output, maps.list(&prefix), &limit, header, |map| {
+                list_limit::print(&mut output, maps.list(&prefix), &limit, header, |map| {
                     [
-                        shown(&map.key),
+                        printable(&map.key),
                         map.fields.len().to_string(),
                         map.conflicts.to_string(),
                         map.updated_at.clone(),
@@ -165,10 +165,10 @@ impl MapCommand {
             Action::Conflicts { key } => {
                 let header = ["FIELD", "LOST VALUE", "AT"];
                 let limit = ListLimit::default();
-                listed::print(&mut output, maps.conflicts(&key), &limit, header, |lost| {
+                list_limit::print(&mut output, maps.conflicts(&key), &limit, header, |lost| {
                     [
-                        shown(&lost.field),
-                        shown(&lost.value.to_string()),
+                        printable(&lost.field),
+                        printable(&lost.value.to_string()),
                         lost.at.clone(),
                     ]
                 })

@@ -16,7 +16,7 @@ use super::terminal::output::Output;
 
 /// The environment variable with the access token.
 const TOKEN_VARIABLE: &str = "GRAPEVINE_TOKEN";
-/// The most bytes that are read from a token file or a certificate file.
+/// Maximum number of bytes that are read from a token file or a certificate file.
 const MAX_FILE_BYTES: u64 = 1_024 * 1_024;
 pub(super) const DEFAULT_NODE: &str = "http://127.0.0.1:7801";
 
@@ -125,7 +125,7 @@ impl NodeArgs {
     pub(super) fn options(&self) -> anyhow::Result<ClientOptions> {
         let mut options = ClientOptions::default();
         if let Some(seconds) = self.timeout {
-            options = options.answer_timeout(Duration::from_secs(seconds));
+            options = options.response_timeout(Duration::from_secs(seconds));
         }
         for node in &self.node {
             options = options.node(node)?;

@@ -27,19 +27,19 @@ impl Ping {
         let mut code = ExitCode::SUCCESS;
         for node in client.each_node()? {
             let address = node.nodes().map(ToString::to_string).collect::<String>();
-            let asked = Instant::now();
-            let answer = node.ping().await;
-            let ms = asked.elapsed().as_secs_f64() * 1_000.0;
-            if answer.is_err() {
+            let started = Instant::now();
+            let response = node.ping().await;
+            let ms = started.elapsed().as_secs_f64() * 1_000.0;
+            if response.is_err() {
                 code = ExitCode::from(failure::NOT_REACHED);
             }
-            let result = match &answer {
+            let result = match &response {
                 Ok(_) => json!({ "node": address, "answers": true, "ms": ms }),
                 Err(error) => {
                     json!({ "node": address, "answers": false, "why": error.to_string() })
                 }
             };
-            output.answer(&result, |_| match &answer {
+            output.emit(&result, |_| match &response {
                 Ok(_) => format!("{address} answered in {ms:.1} ms"),
                 Err(error) => error.to_string(),
             })?;

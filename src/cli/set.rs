@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::{
     nodes::NodeArgs,
     terminal::{
-        listed::{self, ListLimit},
-        output::shown,
+        list_limit::{self, ListLimit},
+        output::printable,
     },
 };
 
@@ -96,7 +96,7 @@ impl SetCommand {
                 for members in requests(&members) {
                     changed += sets.add(&key, &members).await?.changed;
                 }
-                output.answer(&json!({ "key": key, "changed": changed }), |_| {
+                output.emit(&json!({ "key": key, "changed": changed }), |_| {
                     changed.to_string()
                 })?;
             }
@@ -109,15 +109,15 @@ impl SetCommand {
                 for members in requests(&members) {
                     changed += sets.remove(&key, &members).await?.changed;
                 }
-                output.answer(&json!({ "key": key, "changed": changed }), |_| {
+                output.emit(&json!({ "key": key, "changed": changed }), |_| {
                     changed.to_string()
                 })?;
             }
             Action::Get { key, limit } => {
                 let members = sets.members(&key);
-                listed::print(&mut output, members, &limit, ["MEMBER"], |member| {
+                list_limit::print(&mut output, members, &limit, ["MEMBER"], |member| {
                     [match member {
-                        Value::String(text) => shown(text),
+                        Value::String(text) => printable(text),
                         other => other.to_string(),
                     }]
                 })
@@ -125,7 +125,7 @@ impl SetCommand {
             }
             Action::Has { key, member } => {
                 let is_in = sets.has(&key, &member).await?;
-                output.answer(
+                output.emit(
                     &json!({ "key": key, "member": member, "is_in": is_in }),
                     |_| {
                         if is_in {
@@ -140,12 +140,12 @@ impl SetCommand {
             }
             Action::Size { key } => {
                 let set = sets.get(&key).await?;
-                output.answer(&set, |set| set.size.to_string())?;
+                output.emit(&set, |set| set.size.to_string())?;
             }
             Action::List { prefix, limit } => {
                 let header = ["KEY", "MEMBERS"];
-                listed::print(&mut output, sets.list(&prefix), &limit, header, |set| {
-                    [shown(&set.key), set.size.to_string()]
+                list_limit::print(&mut output, sets.list(&prefix), &limit, header, |set| {
+                    [printable(&set.key), set.size.to_string()]
                 })
                 .await?;
             }

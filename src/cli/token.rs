@@ -22,9 +22,9 @@ use super::{
     nodes::NodeArgs,
     store::closed::cannot_open,
     terminal::{
-        listed::{self, ListLimit},
+        list_limit::{self, ListLimit},
         new_file::NewFile,
-        output::{Output, shown},
+        output::{Output, printable},
     },
 };
 
@@ -154,19 +154,20 @@ impl Token {
             }
             Action::Bootstrap(Bootstrap { data: None, out }) => {
                 let target = out.open()?;
-                let made = self.nodes.client()?.tokens().create_first().await;
+                let created = self.nodes.client()?.tokens().create_first().await;
                 output_token(
                     &mut output,
                     target,
-                    made.map_err(Into::into)
-                        .map(|made| (json!(made.info), made.token)),
+                    created
+                        .map_err(Into::into)
+                        .map(|created| (json!(created.info), created.token)),
                 )?;
             }
             Action::New(new) if new.data.is_some() => return new.create_offline(output).await,
             Action::New(new) => {
                 let target = new.out.open()?;
                 let client = self.nodes.client()?;
-                let made: anyhow::Result<NewToken> = client
+                let created: anyhow::Result<NewToken> = client
                     .tokens()
                     .create(&new.draft())
                     .await
@@ -174,13 +175,13 @@ impl Token {
                 output_token(
                     &mut output,
                     target,
-                    made.map(|made| (json!(made.info), made.token)),
+                    created.map(|created| (json!(created.info), created.token)),
                 )?;
             }
             Action::List { limit } => {
                 let list = self.nodes.client()?.tokens().list();
                 let header = ["ID", "NAME", "ROLE", "ONLY", "MADE", "UNTIL"];
-                listed::print(&mut output, list, &limit, header, |token| {
+                list_limit::print(&mut output, list, &limit, header, |token| {
                     let only = token
                         .collection
                         .as_deref()
@@ -192,9 +193,9 @@ impl Token {
                         });
                     [
                         token.id.clone(),
-                        shown(&token.name),
+                        printable(&token.name),
                         token.role.clone(),
-                        only.as_deref().map_or_else(|| "-".to_owned(), shown),
+                        only.as_deref().map_or_else(|| "-".to_owned(), printable),
                         token.created_at.clone(),
                         token.expires_at.clone().unwrap_or_else(|| "-".to_owned()),
                     ]
@@ -231,7 +232,7 @@ impl New {
         let limit = match &self.collection {
             None => None,
             Some(name) => {
-                let collection = Collection::of_users(name);
+                let collection = Collection::from_user_name(name);
                 let collection = collection.with_context(|| {
                     format!("there is no collection {name}; use contacts, counters, kv, maps, sets or topics")
                 })?;
@@ -278,10 +279,10 @@ impl Out {
 fn output_token(
     output: &mut Output,
     target: Option<NewFile>,
-    made: anyhow::Result<(Value, String)>,
+    created: anyhow::Result<(Value, String)>,
 ) -> anyhow::Result<()> {
-    let (mut info, token) = match made {
-        Ok(made) => made,
+    let (mut info, token) = match created {
+        Ok(created) => created,
         Err(error) => {
             if let Some(target) = target {
                 target.discard();
@@ -291,12 +292,12 @@ fn output_token(
     };
     if let Some(target) = target {
         target.write(&token)?;
-        output.answer(&info, |info| {
+        output.emit(&info, |info| {
             info["id"].as_str().unwrap_or_default().to_owned()
         })?;
     } else {
         info["token"] = token.clone().into();
-        output.answer(&info, |_| token)?;
+        output.emit(&info, |_| token)?;
     }
     output.flush()
 }
@@ -314,10 +315,10 @@ async fn create_offline(
         Ok(store) => store,
         Err(error) => return cannot_open(error),
     };
-    let made = async {
+    let created = async {
         let target = out.open()?;
-        let made = create(Grants::new(store.clone())).await;
-        let made = made.map_err(anyhow::Error::from).map(|(grant, bearer)| {
+        let created = create(Grants::new(store.clone())).await;
+        let created = created.map_err(anyhow::Error::from).map(|(grant, bearer)| {
             let info = json!({
                 "id": grant.id().to_string(),
                 "name": grant.name(),
@@ -325,9 +326,9 @@ async fn create_offline(
             });
             (info, bearer.to_text())
         });
-        output_token(&mut output, target, made)
+        output_token(&mut output, target, created)
     };
-    let made = made.await;
+    let created = created.await;
     store.close().await;
-    made.map(|()| ExitCode::SUCCESS)
+    created.map(|()| ExitCode::SUCCESS)
 }

@@ -8,8 +8,8 @@ use super::{
     nodes::NodeArgs,
     terminal::{
         following,
-        listed::{self, ListLimit},
-        output::shown,
+        list_limit::{self, ListLimit},
+        output::printable,
     },
 };
 
@@ -79,8 +79,8 @@ impl Topic {
         match self.action {
             Action::List { limit } => {
                 let topics = client.everything().topics();
-                listed::print(&mut output, topics, &limit, ["TOPIC"], |topic| {
-                    [shown(topic["topic"].as_str().unwrap_or("?"))]
+                list_limit::print(&mut output, topics, &limit, ["TOPIC"], |topic| {
+                    [printable(topic["topic"].as_str().unwrap_or("?"))]
                 })
                 .await?;
             }
@@ -95,7 +95,7 @@ impl Topic {
                     body
                 };
                 let message = topics.post(&topic, &author, &body).await?;
-                output.answer(&message, |message| message.id.clone())?;
+                output.emit(&message, |message| message.id.clone())?;
             }
             Action::Read {
                 topic,
@@ -109,11 +109,11 @@ impl Topic {
                     topics.messages(&topic, since.as_deref())
                 };
                 let header = ["AT", "AUTHOR", "BODY"];
-                listed::print(&mut output, messages, &limit, header, |message| {
+                list_limit::print(&mut output, messages, &limit, header, |message| {
                     [
                         message.at.clone(),
-                        shown(&message.author),
-                        shown(&message.body),
+                        printable(&message.author),
+                        printable(&message.body),
                     ]
                 })
                 .await?;
@@ -122,8 +122,8 @@ impl Topic {
                 let mut feed = topics.follow(&topic, since.as_deref());
                 loop {
                     let message: Message = following::next(&mut feed).await?;
-                    output.answer(&message, |message| {
-                        let (author, body) = (shown(&message.author), shown(&message.body));
+                    output.emit(&message, |message| {
+                        let (author, body) = (printable(&message.author), printable(&message.body));
                         format!("{}  {author}: {body}", message.at)
                     })?;
                     output.flush()?;

@@ -5,12 +5,12 @@ use grapevine_client::Change;
 
 use super::{
     nodes::NodeArgs,
-    terminal::{following, output::shown},
+    terminal::{following, output::printable},
 };
 
 /// The collection to watch.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Collection {
+enum CollectionArg {
     Contacts,
     Counters,
     Kv,
@@ -19,7 +19,7 @@ enum Collection {
     Topics,
 }
 
-impl Collection {
+impl CollectionArg {
     const fn name(self) -> &'static str {
         match self {
             Self::Contacts => "contacts",
@@ -42,7 +42,7 @@ pub(super) struct Watch {
     nodes: NodeArgs,
     /// Only changes in this collection
     #[arg(long, value_enum)]
-    collection: Option<Collection>,
+    collection: Option<CollectionArg>,
     /// Only changes of keys that start with this text
     #[arg(long)]
     prefix: Option<String>,
@@ -53,17 +53,17 @@ impl Watch {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.client()?;
         let mut output = self.nodes.output();
-        let collection = self.collection.map(Collection::name);
+        let collection = self.collection.map(CollectionArg::name);
         let mut feed = client.topics().watch(collection, self.prefix.as_deref());
         loop {
             let change: Change = following::next(&mut feed).await?;
-            output.answer(&change, |change| {
+            output.emit(&change, |change| {
                 let what = match &change.value {
                     _ if change.deleted => "deleted".to_owned(),
                     Some(value) => value.to_string(),
                     None => "too large to show".to_owned(),
                 };
-                let (collection, key) = (&change.collection, shown(&change.key));
+                let (collection, key) = (&change.collection, printable(&change.key));
                 format!("{collection} {key}  {what}")
             })?;
             output.flush()?;

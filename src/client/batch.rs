@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{call::Call, client::Client, error::ClientError};
 pub use grapevine_api::WriteResult;
 
-/// The most writes in one batch.
+/// Maximum number of writes in one batch.
 pub const MAX_BATCH: usize = 1_000;
 
 impl Client {
@@ -18,7 +18,7 @@ impl Client {
         let call = Call::new(Method::POST, "/v1/batch".to_owned())
             .with_idempotency_key(&Uuid::now_v7().to_string())?
             .json(&json!({ "writes": writes }))?;
-        let answer: BatchResults = self.send(call).await?.json()?;
-        Ok(answer.results)
+        let response: BatchResults = self.send(call).await?.json()?;
+        Ok(response.results)
     }
 }

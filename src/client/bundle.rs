@@ -9,7 +9,7 @@ use tokio::fs::File;
 use super::{body::Payload, call::Call, client::Client, error::ClientError};
 
 const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
-/// The time limit for a node to check and apply a file.
+/// The timeout for a node to check and apply a file.
 const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);
 
 /// The operations on bundles.
@@ -27,8 +27,8 @@ impl Client {
 impl Bundles<'_> {
     /// Returns a token that names all data of the node.
     pub async fn token(&self) -> Result<String, ClientError> {
-        let answer = self.0.send(Call::get("/v1/bundle/token")).await?;
-        let BundleToken { token } = answer.json()?;
+        let response = self.0.send(Call::get("/v1/bundle/token")).await?;
+        let BundleToken { token } = response.json()?;
         Ok(token)
     }
 
@@ -67,7 +67,7 @@ impl Bundles<'_> {
         file.sync_all().await.map_err(target_error)
     }
 
-    /// Imports a file into the node and returns its answer. Importing the same file again changes nothing.
+    /// Imports a file into the node and returns its response. Importing the same file again changes nothing.
     pub async fn import(&self, file: &Path) -> Result<BundleImported, ClientError> {
         let mut call = Call::new(Method::POST, "/v1/bundle".to_owned())
             .repeatable()

@@ -1,4 +1,4 @@
-//! Requests and answers, without the choice of a node.
+//! Requests and responses, without the choice of a node.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub(super) struct Call {
     pub(super) headers: HeaderMap,
     /// True if sending the request twice, also to two nodes, has the same effect as sending it once.
     pub(super) idempotent: bool,
-    /// Replaces the default time limit of the client.
+    /// Replaces the default timeout of the client.
     pub(super) timeout: Option<Duration>,
 }
 
@@ -124,7 +124,7 @@ impl Call {
         Ok(self.header(IDEMPOTENCY_KEY, key)?.repeatable())
     }
 
-    /// Adds a condition. The write is then not idempotent: if it happened and its answer was lost, its
+    /// Adds a condition. The write is then not idempotent: if it happened and its response was lost, its
     /// condition no longer holds.
     pub(super) fn with_condition(self, condition: &Condition) -> Result<Self, ClientError> {
         let mut call = match condition {
@@ -137,18 +137,18 @@ impl Call {
     }
 }
 
-/// The answer of a node.
+/// The response of a node.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct BufferedResponse {
     pub(super) node: String,
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
 }
 
-impl Answer {
-    /// The answer to a deletion that an earlier attempt has already done.
-    pub(super) fn of_deletion(node: &NodeAddress) -> Self {
+impl BufferedResponse {
+    /// The response to a deletion that an earlier attempt has already done.
+    pub(super) fn for_deletion(node: &NodeAddress) -> Self {
         Self {
             node: node.to_string(),
             status: StatusCode::NO_CONTENT,
@@ -169,7 +169,7 @@ impl Answer {
         Some(value.to_owned())
     }
 
-    /// Returns the value with the `ETag` of the answer.
+    /// Returns the value with the `ETag` of the response.
     pub(super) fn tagged<T: DeserializeOwned>(&self) -> Result<Tagged<T>, ClientError> {
         Ok(Tagged {
             value: self.json()?,

@@ -1,4 +1,4 @@
-//! Sends requests to one of several nodes, and retries them. `rounds` decides which node is next.
+//! Sends requests to one of several nodes, and retries them. `retry` decides which node is next.
 
 use std::{
     error::Error,
@@ -28,17 +28,17 @@ use tokio::{
 use super::{
     address::NodeAddress,
     body::Body,
-    call::{Answer, Call, escaped},
+    call::{BufferedResponse, Call, escaped},
     error::ClientError,
     options::ClientOptions,
-    rounds::{Failure, Rounds},
+    retry::{Failure, RetryState},
     session::Session,
     trust,
 };
 
-/// The most bytes of an answer that is held in memory. The largest is a page of a list: 8 MiB and one entity.
-const MAX_ANSWER_BYTES: usize = 32 * 1_024 * 1_024;
-/// The time limit to connect to a node.
+/// Maximum number of bytes of a response that is held in memory. The largest is a page of a list: 8 MiB and one entity.
+const MAX_RESPONSE_BYTES: usize = 32 * 1_024 * 1_024;
+/// The timeout to connect to a node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an idle connection is kept open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -159,49 +159,49 @@ impl Client {
         Ok(self.send(Call::get("/ping")).await?.node)
     }
 
-    /// Sends `call` until a node answers with success, and returns the answer.
-    pub(super) async fn send(&self, call: Call) -> Result<Answer, ClientError> {
-        let limit = call.timeout.unwrap_or(self.0.options.answer_timeout);
-        let mut rounds = self.rounds(&call);
-        while let Some(node) = rounds.next().await {
-            let answering = async {
+    /// Sends `call` until a node answers with success, and returns the response.
+    pub(super) async fn send(&self, call: Call) -> Result<BufferedResponse, ClientError> {
+        let limit = call.timeout.unwrap_or(self.0.options.response_timeout);
+        let mut retry = self.retry(&call);
+        while let Some(node) = retry.next().await {
+            let attempt = async {
                 let response = self.open(node, &call).await?;
-                self.read_answer(node, response).await
+                self.read_response(node, response).await
             };
-            let answer = timeout(limit, answering)
+            let result = timeout(limit, attempt)
                 .await
                 .unwrap_or_else(|_| Err(Failure::timed_out(limit)));
-            match answer {
-                Ok(answer) => {
-                    self.0.preferred.store(rounds.node(), Ordering::Relaxed);
-                    return Ok(answer);
+            match result {
+                Ok(response) => {
+                    self.0.preferred.store(retry.node(), Ordering::Relaxed);
+                    return Ok(response);
                 }
-                Err(Failure::Refused(problem)) if rounds.deleted_before(&problem) => {
-                    return Ok(Answer::of_deletion(node));
+                Err(Failure::Refused(problem)) if retry.deleted_before(&problem) => {
+                    return Ok(BufferedResponse::for_deletion(node));
                 }
-                Err(failure) => rounds.failed(failure)?,
+                Err(failure) => retry.failed(failure)?,
             }
         }
-        Err(rounds.into_error())
+        Err(retry.into_error())
     }
 
-    /// Like [`Self::send`], but returns as soon as the answer begins, with the address of the node. The
-    /// length of the answer is not limited.
+    /// Like [`Self::send`], but returns as soon as the response begins, with the address of the node. The
+    /// length of the response is not limited.
     pub(super) async fn stream(
         &self,
         call: &Call,
     ) -> Result<(String, Response<Incoming>), ClientError> {
-        let limit = call.timeout.unwrap_or(self.0.options.answer_timeout);
-        let mut rounds = self.rounds(call);
-        while let Some(node) = rounds.next().await {
+        let limit = call.timeout.unwrap_or(self.0.options.response_timeout);
+        let mut retry = self.retry(call);
+        while let Some(node) = retry.next().await {
             let beginning = async {
                 let response = self.open(node, call).await?;
                 if response.status().is_success() {
                     return Ok(response);
                 }
-                Err(match self.read_answer(node, response).await {
+                Err(match self.read_response(node, response).await {
                     Ok(_) => {
-                        Failure::Unanswered("the status of the answer is contradictory".to_owned())
+                        Failure::NoResponse("the status of the answer is contradictory".to_owned())
                     }
                     Err(failure) => failure,
                 })
@@ -211,16 +211,16 @@ impl Client {
                 .unwrap_or_else(|_| Err(Failure::timed_out(limit)));
             match begun {
                 Ok(response) => {
-                    self.0.preferred.store(rounds.node(), Ordering::Relaxed);
+                    self.0.preferred.store(retry.node(), Ordering::Relaxed);
                     return Ok((node.to_string(), response));
                 }
-                Err(failure) => rounds.failed(failure)?,
+                Err(failure) => retry.failed(failure)?,
             }
         }
-        Err(rounds.into_error())
+        Err(retry.into_error())
     }
 
-    /// Writes an answer of any length to `target`. Calls `progress` with the number of bytes so far.
+    /// Writes a response of any length to `target`. Calls `progress` with the number of bytes so far.
     pub(super) async fn download(
         &self,
         call: &Call,
@@ -232,7 +232,7 @@ impl Client {
         let mut body = response.into_body();
         let mut bytes = 0;
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| ClientError::Unanswered {
+            let frame = frame.map_err(|error| ClientError::NoResponse {
                 node: node.clone(),
                 why: root_cause(&error),
                 write: false,
@@ -246,12 +246,12 @@ impl Client {
         target.flush().await.map_err(target_error)
     }
 
-    fn rounds<'a>(&'a self, call: &'a Call) -> Rounds<'a> {
+    fn retry<'a>(&'a self, call: &'a Call) -> RetryState<'a> {
         let first = self.0.preferred.load(Ordering::Relaxed);
-        Rounds::new(&self.0.options, call, first)
+        RetryState::new(&self.0.options, call, first)
     }
 
-    /// Sends a request to one node, and returns the answer without its body.
+    /// Sends a request to one node, and returns the response without its body.
     async fn open(&self, node: &NodeAddress, call: &Call) -> Result<Response<Incoming>, Failure> {
         let body = call.payload.open().await?;
         let mut request = Request::new(body);
@@ -274,9 +274,9 @@ impl Client {
         let response = self.0.http.request(request).await.map_err(|error| {
             let why = root_cause(&error);
             if error.is_connect() {
-                Failure::Unreached(why)
+                Failure::Unreachable(why)
             } else {
-                Failure::Unanswered(why)
+                Failure::NoResponse(why)
             }
         })?;
         if self.0.options.session {
@@ -285,25 +285,25 @@ impl Client {
         Ok(response)
     }
 
-    /// Reads the body of an answer.
-    async fn read_answer(
+    /// Reads the body of a response.
+    async fn read_response(
         &self,
         node: &NodeAddress,
         response: Response<Incoming>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<BufferedResponse, Failure> {
         let (parts, body) = response.into_parts();
-        let body = Limited::new(body, MAX_ANSWER_BYTES).collect().await;
-        let body = body.map_err(|error| Failure::Unanswered(root_cause(&*error)))?;
-        let answer = Answer {
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
+        let body = body.map_err(|error| Failure::NoResponse(root_cause(&*error)))?;
+        let response = BufferedResponse {
             node: node.to_string(),
             status: parts.status,
             headers: parts.headers,
             body: body.to_bytes(),
         };
-        if answer.status.is_success() {
-            Ok(answer)
+        if response.status.is_success() {
+            Ok(response)
         } else {
-            Err(Failure::Refused(Box::new(answer.problem())))
+            Err(Failure::Refused(Box::new(response.problem())))
         }
     }
 }

@@ -21,7 +21,7 @@ use super::{
 };
 
 const MERGE_PATCH: &str = "application/merge-patch+json";
-/// The time limit for a node to import the cards of one request.
+/// The timeout for a node to import the cards of one request.
 const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 
 /// The address book of a cluster.
@@ -87,13 +87,13 @@ impl Contacts<'_> {
 
     /// Returns the photo of the contact `id`. If the nodes do not store one, the problem says why.
     pub async fn photo(&self, id: &str) -> Result<Tagged<PhotoBytes>, ClientError> {
-        let answer = self.0.send(Call::get(photo_path(id))).await?;
-        let media_type = answer.text_header(&header::CONTENT_TYPE);
+        let response = self.0.send(Call::get(photo_path(id))).await?;
+        let media_type = response.text_header(&header::CONTENT_TYPE);
         Ok(Tagged {
-            tag: answer.text_header(&header::ETAG),
+            tag: response.text_header(&header::ETAG),
             value: PhotoBytes {
                 media_type: media_type.unwrap_or_else(|| "application/octet-stream".to_owned()),
-                bytes: answer.body,
+                bytes: response.body,
             },
         })
     }
@@ -216,11 +216,11 @@ impl Contacts<'_> {
     ) -> Result<Option<Tagged<Contact>>, ClientError> {
         let call =
             Call::new(Method::POST, format!("{}/undo", path(id))).with_condition(condition)?;
-        let answer = self.0.send(call).await?;
-        if answer.body.is_empty() {
+        let response = self.0.send(call).await?;
+        if response.body.is_empty() {
             return Ok(None);
         }
-        answer.tagged().map(Some)
+        response.tagged().map(Some)
     }
 
     /// Restores a removed contact.

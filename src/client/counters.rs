@@ -29,7 +29,7 @@ impl Counters<'_> {
         self.0.send(Call::get(path(name, ""))).await?.tagged()
     }
 
-    /// Increments a counter by `by`. The client does not retry this request: if there is no answer, the
+    /// Increments a counter by `by`. The client does not retry this request: if there is no response, the
     /// result is unknown. To retry safely, use [`Self::increment_once`].
     pub async fn increment(&self, name: &str, by: u64) -> Result<Counter, ClientError> {
         self.count(name, "increment", by, None).await

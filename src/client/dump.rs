@@ -62,7 +62,7 @@ impl Everything<'_> {
             .await
     }
 
-    /// Stores `bytes` under `key`, for `ttl_s` seconds or without a time limit.
+    /// Stores `bytes` under `key`, for `ttl_s` seconds or without a TTL.
     pub async fn put_kv(
         &self,
         key: &str,

@@ -34,7 +34,7 @@ pub enum ClientError {
         /// The cause.
         source: std::io::Error,
     },
-    /// The answer of a node cannot be written to its target.
+    /// The response of a node cannot be written to its target.
     #[error("cannot write the answer of the node")]
     Target {
         /// The cause.
@@ -51,7 +51,7 @@ pub enum ClientError {
         "{node} did not answer: {why}{}",
         if *write { "; it is unknown whether the write happened" } else { "" }
     )]
-    Unanswered {
+    NoResponse {
         /// The address of the node.
         node: String,
         /// The reason.
@@ -62,7 +62,7 @@ pub enum ClientError {
     /// A node answered with an error. [`Problem::may_have_happened`] says whether a write may have happened.
     #[error("{0}")]
     Problem(Box<Problem>),
-    /// The answer has an unknown format: the server is not a Grapevine node, or has another version. A write
+    /// The response has an unknown format: the server is not a Grapevine node, or has another version. A write
     /// may have happened.
     #[error("unexpected answer from {node}: {why}")]
     Unexpected {
@@ -101,7 +101,7 @@ impl ClientError {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Unanswered { .. } => true,
+            Self::Unreachable { .. } | Self::NoResponse { .. } => true,
             Self::Problem(problem) => problem.is_retryable(),
             Self::Address { .. }
             | Self::NoNode
@@ -124,7 +124,7 @@ impl ClientError {
             | Self::Source { .. }
             | Self::Target { .. }
             | Self::Unreachable { .. } => false,
-            Self::Unanswered { write, .. } => *write,
+            Self::NoResponse { write, .. } => *write,
             Self::Problem(problem) => problem.may_have_happened(),
             Self::Unexpected { .. } => true,
         }

@@ -20,7 +20,7 @@ const OVERFLOW: &str = "overflow";
 const SILENCE: Duration = Duration::from_secs(60);
 /// The pause before a feed reconnects.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The most bytes of one event.
+/// Maximum number of bytes of one event.
 const MAX_EVENT_BYTES: usize = 16 * 1_024 * 1_024;
 
 /// A server-sent event.

@@ -15,9 +15,9 @@ use super::{
     problem::Problem,
 };
 
-/// The time limit for the upload, before the node starts to report.
+/// The timeout for the upload, before the node starts to report.
 const UPLOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);
-/// The most bytes of the report on one card.
+/// Maximum number of bytes of the report on one card.
 const MAX_LINE_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// A file of contacts to import.
@@ -40,7 +40,7 @@ impl ContactsFile {
     }
 
     /// A file in memory.
-    pub fn of(bytes: impl Into<Bytes>, content_type: impl Into<String>) -> Self {
+    pub fn from_bytes(bytes: impl Into<Bytes>, content_type: impl Into<String>) -> Self {
         Self {
             content_type: content_type.into(),
             map: None,
@@ -95,7 +95,7 @@ impl ContactsFile {
                 }
             }
         }
-        Err(ClientError::Unanswered {
+        Err(ClientError::NoResponse {
             node: lines.node,
             why: "the report on the import is incomplete".to_owned(),
             write: true,
@@ -124,7 +124,7 @@ impl Lines {
             let Some(frame) = self.response.body_mut().frame().await else {
                 return Ok(None);
             };
-            let frame = frame.map_err(|error| ClientError::Unanswered {
+            let frame = frame.map_err(|error| ClientError::NoResponse {
                 node: self.node.clone(),
                 why: root_cause(&error),
                 write: true,

@@ -54,17 +54,17 @@ impl Client {
 impl KeyValues<'_> {
     /// Returns the value of `key`, or `None` if the key does not exist.
     pub async fn get(&self, key: &str) -> Result<Option<Tagged<Value>>, ClientError> {
-        let answer = match self.0.send(Call::get(path(key))).await {
-            Ok(answer) => answer,
+        let response = match self.0.send(Call::get(path(key))).await {
+            Ok(response) => response,
             Err(error) if error.is_not_found() => return Ok(None),
             Err(error) => return Err(error),
         };
-        let content_type = answer.text_header(&header::CONTENT_TYPE);
+        let content_type = response.text_header(&header::CONTENT_TYPE);
         Ok(Some(Tagged {
-            tag: answer.text_header(&header::ETAG),
+            tag: response.text_header(&header::ETAG),
             value: Value {
                 content_type: content_type.unwrap_or_else(|| DEFAULT_CONTENT_TYPE.to_owned()),
-                bytes: answer.body,
+                bytes: response.body,
             },
         }))
     }
@@ -111,7 +111,7 @@ impl KeyValues<'_> {
     }
 
     /// Adds `by`, which may be negative, to the number under `key`. A missing key stands at 0. The client does not retry
-    /// this request: if there is no answer, the result is unknown.
+    /// this request: if there is no response, the result is unknown.
     pub async fn add(&self, key: &str, by: i64) -> Result<Number, ClientError> {
         let call = Call::new(Method::POST, path(key)).json(&AddBody { by })?;
         self.0.send(call).await?.json()

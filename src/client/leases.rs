@@ -27,7 +27,7 @@ const MAX_WAIT: Duration = Duration::from_secs(60);
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
 /// The pause after an election that no node could hold.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The time limit for the new voters.
+/// The timeout for the new voters.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The operations on leases.
@@ -54,14 +54,14 @@ impl Leases<'_> {
         ttl: Duration,
         wait: Duration,
     ) -> Result<Lease, ClientError> {
-        let asked = AcquireBody {
+        let body = AcquireBody {
             holder: holder.to_owned(),
             ttl: ttl.as_secs(),
             wait: wait.as_secs(),
         };
         let mut call = Call::new(Method::POST, path(name, "/acquire"))
             .with_idempotency_key(&Uuid::now_v7().to_string())?
-            .json(&asked)?;
+            .json(&body)?;
         call.timeout = Some(wait + WAIT_MARGIN);
         self.0.send(call).await?.json()
     }
@@ -71,7 +71,7 @@ impl Leases<'_> {
         self.renew_within(name, token, None).await
     }
 
-    /// Renews a lease. After `limit` without an answer, the client asks another node.
+    /// Renews a lease. After `limit` without a response, the client asks another node.
     async fn renew_within(
         &self,
         name: &str,
@@ -93,7 +93,7 @@ impl Leases<'_> {
     /// Returns a lease, or `None` if nobody holds it.
     pub async fn get(&self, name: &str) -> Result<Option<Lease>, ClientError> {
         match self.0.send(Call::get(path(name, ""))).await {
-            Ok(answer) => Ok(Some(answer.json()?)),
+            Ok(response) => Ok(Some(response.json()?)),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }

@@ -49,7 +49,7 @@ mod list;
 mod maps;
 mod options;
 mod problem;
-mod rounds;
+mod retry;
 mod session;
 mod sets;
 mod tokens;

@@ -18,7 +18,7 @@ pub struct List<T> {
     cursor: Option<String>,
     items: VecDeque<T>,
     ended: bool,
-    /// False if the first answer has all items.
+    /// False if the first response has all items.
     paged: bool,
 }
 
@@ -34,7 +34,7 @@ impl<T: DeserializeOwned> List<T> {
         }
     }
 
-    /// A short list that a node returns in one answer, without pages.
+    /// A short list that a node returns in one response, without pages.
     pub(super) fn single_page(client: &Client, call: Call) -> Self {
         Self {
             paged: false,

@@ -31,7 +31,7 @@ impl Maps<'_> {
     /// Returns the fields of a map, or `None` if it does not exist.
     pub async fn get(&self, key: &str) -> Result<Option<Tagged<Fields>>, ClientError> {
         match self.0.send(Call::get(path(key, ""))).await {
-            Ok(answer) => answer.tagged().map(Some),
+            Ok(response) => response.tagged().map(Some),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
@@ -63,7 +63,7 @@ impl Maps<'_> {
     }
 
     /// Adds `by`, which may be negative, to the number in a field. A missing field stands at 0. The client does not retry
-    /// this request: if there is no answer, the result is unknown.
+    /// this request: if there is no response, the result is unknown.
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber, ClientError> {
         let path = path(key, &format!("/fields/{}/increment", escaped(field)));
         let call = Call::new(Method::POST, path).json(&AddBody { by })?;

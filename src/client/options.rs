@@ -1,4 +1,4 @@
-//! The options of a client: nodes, time limits, retries and access.
+//! The options of a client: nodes, timeouts, retries and access.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use hyper::header::HeaderValue;
 
 use super::{address::NodeAddress, error::ClientError};
 
-/// The most nodes of one client.
+/// Maximum number of nodes of one client.
 pub const MAX_NODES: usize = 64;
 
 /// The options of a client. The defaults suit a program near the cluster.
@@ -26,7 +26,7 @@ pub const MAX_NODES: usize = 64;
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
     pub(super) nodes: Vec<NodeAddress>,
-    pub(super) answer_timeout: Duration,
+    pub(super) response_timeout: Duration,
     pub(super) rounds: u32,
     pub(super) round_pause: Duration,
     pub(super) session: bool,
@@ -39,7 +39,7 @@ impl Default for ClientOptions {
     fn default() -> Self {
         Self {
             nodes: Vec::new(),
-            answer_timeout: Duration::from_secs(35),
+            response_timeout: Duration::from_secs(35),
             rounds: 3,
             round_pause: Duration::from_millis(100),
             session: true,
@@ -62,11 +62,11 @@ impl ClientOptions {
         Ok(self)
     }
 
-    /// Sets the time limit for a complete answer of one node. Default: 35 s, a little more than the limit of
+    /// Sets the timeout for a complete response of one node. Default: 35 s, a little more than the limit of
     /// the nodes.
     #[must_use]
-    pub fn answer_timeout(mut self, timeout: Duration) -> Self {
-        self.answer_timeout = timeout;
+    pub fn response_timeout(mut self, timeout: Duration) -> Self {
+        self.response_timeout = timeout;
         self
     }
 
@@ -122,8 +122,8 @@ mod tests {
             .expect("the address is valid");
         let options = options.access_token("hush").expect("the token is valid");
         let client = options.clone().connect().expect("the options are valid");
-        for shown in [format!("{options:?}"), format!("{client:?}")] {
-            assert!(!shown.contains("hush"), "{shown}");
+        for text in [format!("{options:?}"), format!("{client:?}")] {
+            assert!(!text.contains("hush"), "{text}");
         }
     }
 }

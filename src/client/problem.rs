@@ -1,4 +1,4 @@
-//! The error answers of a node: problem documents (RFC 9457).
+//! The error responses of a node: problem documents (RFC 9457).
 
 use std::{fmt, time::Duration};
 
@@ -53,7 +53,7 @@ impl Problem {
         }
     }
 
-    /// Returns true if a write with this answer may have happened.
+    /// Returns true if a write with this response may have happened.
     #[must_use]
     pub fn may_have_happened(&self) -> bool {
         self.kind

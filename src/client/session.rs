@@ -22,38 +22,40 @@ impl Session {
     }
 
     pub(super) fn token(&self) -> Option<String> {
-        let held = self.held();
-        let text = held.as_ref()?.to_str().ok()?;
+        let current = self.current();
+        let text = current.as_ref()?.to_str().ok()?;
         Some(text.to_owned())
     }
 
     pub(super) fn put(&self, headers: &mut HeaderMap) {
-        if let Some(token) = &*self.held() {
+        if let Some(token) = &*self.current() {
             headers.insert(HEADER, token.clone());
         }
     }
 
-    /// Stores the token of an answer. It includes the token of the request, so it replaces that one. If
-    /// another answer has changed the token in the meantime, the two are merged. If the result is too large,
-    /// the token of this answer is kept.
-    pub(super) fn take(&self, sent: Option<&HeaderValue>, answer: &HeaderMap) {
-        let Some(answered) = answer.get(HEADER) else {
+    /// Stores the token of a response. It includes the token of the request, so it replaces that one. If
+    /// another response has changed the token in the meantime, the two are merged. If the result is too large,
+    /// the token of this response is kept.
+    pub(super) fn take(&self, sent: Option<&HeaderValue>, headers: &HeaderMap) {
+        let Some(received) = headers.get(HEADER) else {
             return;
         };
-        let mut held = self.held();
-        let token = if held.as_ref() == sent {
+        let mut current = self.current();
+        let token = if current.as_ref() == sent {
             None
         } else {
-            held.as_ref().and_then(|held| joined(held, answered))
+            current
+                .as_ref()
+                .and_then(|current| joined(current, received))
         };
-        *held = Some(token.unwrap_or_else(|| answered.clone()));
+        *current = Some(token.unwrap_or_else(|| received.clone()));
     }
 
-    /// Merges a token from the body of an answer into the session.
+    /// Merges a token from the body of a response into the session.
     pub(super) fn join(&self, token: &str) {
         if let Ok(value) = HeaderValue::try_from(token) {
-            let answer = HeaderMap::from_iter([(HEADER, value)]);
-            self.take(None, &answer);
+            let headers = HeaderMap::from_iter([(HEADER, value)]);
+            self.take(None, &headers);
         }
     }
 
@@ -61,7 +63,7 @@ impl Session {
         headers.get(HEADER)
     }
 
-    fn held(&self) -> std::sync::MutexGuard<'_, Option<HeaderValue>> {
+    fn current(&self) -> std::sync::MutexGuard<'_, Option<HeaderValue>> {
         self.0.lock().expect("no holder of the lock panics")
     }
 }
@@ -88,18 +90,18 @@ mod tests {
             token.insert(PartitionId::new(partition), dot);
             token
         };
-        let answer = |token: &SessionToken| {
+        let headers = |token: &SessionToken| {
             let value = HeaderValue::try_from(token.to_text()).expect("a token is ASCII");
             HeaderMap::from_iter([(HEADER, value)])
         };
         let session = Session::default();
-        // Both requests are sent before the first answer arrives.
-        session.take(None, &answer(&token(1)));
-        session.take(None, &answer(&token(2)));
-        let held = session.token().expect("the session has a token");
-        let held = SessionToken::from_text(&held).expect("the token is valid");
+        // Both requests are sent before the first response arrives.
+        session.take(None, &headers(&token(1)));
+        session.take(None, &headers(&token(2)));
+        let current = session.token().expect("the session has a token");
+        let current = SessionToken::from_text(&current).expect("the token is valid");
         let mut both = token(1);
         both.join(&token(2));
-        assert_eq!(held, both);
+        assert_eq!(current, both);
     }
 }

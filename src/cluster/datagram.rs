@@ -4,12 +4,12 @@
 
 use chitchat::{ChitchatMessage, Deserializable, Serializable};
 
-/// The most bytes of a datagram: the limit of UDP over IPv4.
+/// Maximum number of bytes of a datagram: the limit of UDP over IPv4.
 pub const MAX_DATAGRAM_BYTES: usize = 65_507;
 
 const VERSION: u8 = 1;
 
-/// The most compressed blocks in a message. chitchat unpacks any number of them, each to as much as 64 KiB.
+/// Maximum number of compressed blocks in a message. chitchat unpacks any number of them, each to as much as 64 KiB.
 const MAX_BLOCKS: usize = 128;
 /// Every compressed block has these bytes: the part of the magic number that all versions of zstd share.
 const ZSTD_MAGIC: [u8; 3] = [0xb5, 0x2f, 0xfd];

@@ -200,8 +200,8 @@ impl Gossip {
         for (id, state) in chitchat.node_states() {
             // After a restore from a backup, the running generation can be lower than the dead one.
             let rank = (alive.contains(&id), id.generation_id);
-            let held = latest.get(&*id.node_id).map(|(rank, _)| *rank);
-            if id.node_id != ourselves.node_id && held < Some(rank) {
+            let current_rank = latest.get(&*id.node_id).map(|(rank, _)| *rank);
+            if id.node_id != ourselves.node_id && current_rank < Some(rank) {
                 latest.insert(&id.node_id, (rank, state));
             }
         }

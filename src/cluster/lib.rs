@@ -13,7 +13,7 @@
 //! Invariants: gossip starts without waiting for a name server or a seed. No datagram and no send error ends
 //! gossip. If chitchat itself fails, it is restarted under a higher generation.
 //!
-//! With a cluster secret, a datagram that was sealed with another key is dropped, and no answer is longer
+//! With a cluster secret, a datagram that was sealed with another key is dropped, and no reply is longer
 //! than the datagram that it answers.
 //!
 //! The [`transport`] carries frames between peers. The [`driver`] runs the sync engine with it and
@@ -35,11 +35,11 @@ mod window;
 pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
 pub use gossip::{Gossip, GossipConfig, GossipPeer, GossipTotals};
 pub use member_list::{
-    Eviction, Listed, MAX_EVICTIONS, MAX_MEMBERS, Member, MemberList, MemberListError,
+    Eviction, MAX_EVICTIONS, MAX_MEMBERS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
 pub use sealed_datagram::{SEALED_EXTRA_BYTES, SealError, is_sealed_datagram};
 pub use tcp_fallback::{Carrier, TcpFallback};
 pub use view::{
-    Alarms, BlockedWhy, Blocker, ClusterView, Collection, Divergence, ForgetError, Health,
+    Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Health,
     LeaveError, MemberStatus, NodeStatus, RefusedStatus,
 };

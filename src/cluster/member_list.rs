@@ -27,10 +27,10 @@ use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The most members that are read. If there are more, those with the lowest replica ids are read.
+/// Maximum number of members that are read. If there are more, those with the lowest replica ids are read.
 pub const MAX_MEMBERS: usize = 10_000;
 
-/// The most evictions that are remembered. If there are more, those of the youngest incarnations are kept. If the
+/// Maximum number of evictions that are remembered. If there are more, those of the youngest incarnations are kept. If the
 /// eviction of a node is forgotten before the node returns, it does not have to rejoin.
 pub const MAX_EVICTIONS: usize = 1_000;
 
@@ -72,7 +72,7 @@ pub struct Eviction {
 
 /// The content of the member list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Listed {
+pub struct MemberListSnapshot {
     /// The members.
     pub members: BTreeMap<ReplicaId, Member>,
     /// Members whose entry cannot be read, or whose tombstone is not covered by the version vector yet.
@@ -81,7 +81,7 @@ pub struct Listed {
     pub evictions: Vec<Eviction>,
 }
 
-impl Listed {
+impl MemberListSnapshot {
     /// Returns the names that more than one store uses, with the incarnations that use them.
     ///
     /// Names are for people. Nothing depends on them, so no node is refused or removed because of its name.
@@ -190,8 +190,9 @@ impl MemberList {
             let Some(bytes) = bytes_of(edit.entity) else {
                 // The entry's tombstone may belong to a write that no member holds completely any more. A new
                 // tombstone replaces it.
-                let held = edit.entity.field(&field());
-                return held.map_or_else(Vec::new, |_| vec![cell(edit, field(), Value::Tombstone)]);
+                let stored = edit.entity.field(&field());
+                return stored
+                    .map_or_else(Vec::new, |_| vec![cell(edit, field(), Value::Tombstone)]);
             };
             let mut cells = vec![cell(edit, field(), Value::Tombstone)];
             let member = codec::decode_versioned::<Member>(FORMAT, bytes);
@@ -209,8 +210,8 @@ impl MemberList {
     pub async fn clear(&self, eviction: Eviction) -> Result<(), MemberListError> {
         let key = evicted(eviction.store, eviction.by, eviction.mark);
         self.change(eviction.incarnation, move |edit| {
-            let held = edit.entity.field(&key);
-            if held.is_some_and(|held| held.shown().bytes().is_some()) {
+            let stored = edit.entity.field(&key);
+            if stored.is_some_and(|stored| stored.winner().bytes().is_some()) {
                 vec![cell(edit, key, Value::Tombstone)]
             } else {
                 Vec::new()
@@ -237,7 +238,7 @@ impl MemberList {
     }
 
     /// Returns the content of the member list. Blocks while it reads.
-    pub fn read(&self) -> Result<Listed, StoreError> {
+    pub fn read(&self) -> Result<MemberListSnapshot, StoreError> {
         listed(&self.store.snapshot())
     }
 
@@ -256,14 +257,14 @@ impl std::fmt::Debug for MemberList {
     }
 }
 
-fn listed(snapshot: &Snapshot) -> Result<Listed, StoreError> {
+fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     let listing = Listing {
         collection: Collection::Members,
         prefix: "",
         after: None,
     };
-    let mut listed = Listed::default();
-    let member_list = snapshot.state().partition(PartitionId::of_member_list());
+    let mut listed = MemberListSnapshot::default();
+    let member_list = snapshot.state().partition(PartitionId::member_list());
     let is_whole = |dot| member_list.vector.covers(dot);
     snapshot.list(&listing, &mut |id, entity| {
         let Ok(incarnation) = Uuid::parse_str(id.key()) else {
@@ -283,8 +284,8 @@ fn listed(snapshot: &Snapshot) -> Result<Listed, StoreError> {
                 listed.unreadable.insert(incarnation);
             }
             None => {
-                let held = entity.field(&field()).map(Field::shown);
-                if held.is_some_and(|held| !is_whole(held.dot)) {
+                let stored = entity.field(&field()).map(Field::winner);
+                if stored.is_some_and(|stored| !is_whole(stored.dot)) {
                     listed.unreadable.insert(incarnation);
                 }
             }
@@ -314,8 +315,8 @@ fn evictions_of(
         };
         let (store, rest) = name.strip_prefix(EVICTED)?.split_once('/')?;
         let (by, mark) = rest.split_once('/')?;
-        let shown = field.shown();
-        if shown.value == Value::Tombstone && is_whole(shown.dot) {
+        let visible = field.winner();
+        if visible.value == Value::Tombstone && is_whole(visible.dot) {
             return None;
         }
         Some(Eviction {
@@ -336,7 +337,7 @@ fn field() -> FieldKey {
 }
 
 fn bytes_of(entity: &Entity) -> Option<&Vec<u8>> {
-    match &entity.field(&field())?.shown().value {
+    match &entity.field(&field())?.winner().value {
         Value::Bytes(bytes) => Some(bytes),
         Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) | Value::Part(_) => {
             None
@@ -462,11 +463,11 @@ mod tests {
         let incarnation = |number| ReplicaId::from_bytes([number; 16]);
         let members = [("ann", 1), ("ann", 1), ("bob", 2), ("bob", 3), ("cay", 4)];
         let members = members.into_iter().zip(1_u8..);
-        let listed = Listed {
+        let listed = MemberListSnapshot {
             members: members
                 .map(|((name, store), number)| (incarnation(number), member(name, store)))
                 .collect(),
-            ..Listed::default()
+            ..MemberListSnapshot::default()
         };
         let bobs = BTreeSet::from([incarnation(3), incarnation(4)]);
         assert_eq!(

@@ -53,20 +53,20 @@ pub(super) enum Kind {
     Message,
     /// A request for a token.
     Greeting,
-    /// An answer with a token, for a datagram without a valid proof.
-    Answer,
+    /// A reply with a token, for a datagram without a valid proof.
+    Reply,
 }
 
 /// The decrypted content of a datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SealedDatagram {
     pub(super) kind: Kind,
-    /// In a message, the token that the receiver gave out for the sender's address. In an answer, the first
+    /// In a message, the token that the receiver gave out for the sender's address. In a reply, the first
     /// 8 bytes of the process id, and the number, of the datagram that is answered.
     pub(super) proof: Token,
     /// The token with which the receiver can prove its own address later.
     pub(super) offer: Token,
-    /// The address to which it is sent. In an answer, the address to which the answered datagram was sent.
+    /// The address to which it is sent. In a reply, the address to which the answered datagram was sent.
     pub(super) sent_to: SocketAddr,
     /// The gossip message; empty in other kinds.
     pub(super) body: Vec<u8>,
@@ -140,7 +140,7 @@ pub(super) fn open<'a>(
         .find_map(|seal| seal.0.decrypt(XNonce::from_slice(nonce), payload()).ok())
         .ok_or(SealError::Stranger)?;
     let sealed_datagram = SealedDatagram::decode(&plain).ok_or(SealError::Garbage)?;
-    Ok((DatagramId::of(nonce), sealed_datagram))
+    Ok((DatagramId::from_nonce(nonce), sealed_datagram))
 }
 
 /// Returns true if the bytes are a datagram sealed with these keys, or the decrypted content of one. Used for
@@ -161,7 +161,7 @@ impl DatagramId {
         nonce
     }
 
-    fn of(nonce: &[u8; NONCE_BYTES]) -> Self {
+    fn from_nonce(nonce: &[u8; NONCE_BYTES]) -> Self {
         let (process, number) = nonce.split_at(PROCESS_ID_BYTES);
         let mut id = Self {
             process: [0; PROCESS_ID_BYTES],
@@ -181,7 +181,7 @@ impl SealedDatagram {
         plain.push(match self.kind {
             Kind::Message => 0,
             Kind::Greeting => 1,
-            Kind::Answer => 2,
+            Kind::Reply => 2,
         });
         plain.extend_from_slice(&self.proof);
         plain.extend_from_slice(&self.offer);
@@ -199,7 +199,7 @@ impl SealedDatagram {
         let kind = match kind {
             0 => Kind::Message,
             1 => Kind::Greeting,
-            2 => Kind::Answer,
+            2 => Kind::Reply,
             _ => return None,
         };
         if kind != Kind::Message && !body.is_empty() {

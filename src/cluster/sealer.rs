@@ -10,8 +10,8 @@
 //!   answers at the address it sends from. A token is a keyed hash of that address. Its key is drawn when
 //!   this process starts. So an attacker cannot replay a recorded message to a process that started later, to
 //!   another node, or from another address. No clock is needed.
-//! - **No answer is longer than the datagram that it answers.** A datagram without a valid token is answered
-//!   with a token and no body. Only a node that receives this answer and can decrypt it gets any further.
+//! - **No reply is longer than the datagram that it answers.** A datagram without a valid token is answered
+//!   with a token and no body. Only a node that receives this reply and can decrypt it gets any further.
 //!
 //! Each message also offers a token to its receiver, so two nodes that meet need only one extra round trip.
 //! When [`MAX_PROCESSES`] process ids are known, the token key changes and all windows are cleared. Old
@@ -35,17 +35,17 @@ use super::{
     window::Window,
 };
 
-/// The most processes whose replay windows are kept.
+/// Maximum number of processes whose replay windows are kept.
 const MAX_PROCESSES: usize = 4_096;
 
-/// The most addresses whose tokens are kept.
+/// Maximum number of addresses whose tokens are kept.
 const MAX_ADDRESSES: usize = 4_096;
 
-/// The most messages that wait for a token. At most one waits for each address.
+/// Maximum number of messages that wait for a token. At most one waits for each address.
 const MAX_WAITING: usize = 64;
 
-/// The most datagrams for which an answer is accepted.
-const MAX_UNANSWERED: usize = 1_024;
+/// Maximum number of datagrams for which a reply is accepted.
+const MAX_OUTSTANDING: usize = 1_024;
 
 /// The context for deriving the next token key from the current one.
 const NEXT_KEY_CONTEXT: &str = "grapevine 2026 gossip tokens, next key";
@@ -89,9 +89,9 @@ pub(super) struct Sealer {
     /// The tokens that prove our address to other nodes, by the address of the other node.
     tokens: BTreeMap<SocketAddr, Token>,
     windows: BTreeMap<ProcessId, Window>,
-    /// The last messages and greetings of this process, as an answer names them. One answer to each is accepted: the
+    /// The last messages and greetings of this process, as a reply names them. One reply to each is accepted: the
     /// answer to a recording has a token for the address of the attacker.
-    unanswered: BTreeSet<Token>,
+    outstanding: BTreeSet<Token>,
     waiting: BTreeMap<SocketAddr, Vec<u8>>,
 }
 
@@ -105,7 +105,7 @@ impl Sealer {
             number: 0,
             tokens: BTreeMap::new(),
             windows: BTreeMap::new(),
-            unanswered: BTreeSet::new(),
+            outstanding: BTreeSet::new(),
             waiting: BTreeMap::new(),
         }
     }
@@ -170,17 +170,17 @@ impl Sealer {
             }
             Kind::Message if self.has_received(id) => Err(SealError::Repeated),
             Kind::Message | Kind::Greeting => {
-                let answer = SealedDatagram {
-                    kind: Kind::Answer,
-                    proof: answer_proof(id),
+                let reply = SealedDatagram {
+                    kind: Kind::Reply,
+                    proof: reply_proof(id),
                     offer: self.token(from),
                     sent_to: sealed_datagram.sent_to,
                     body: Vec::new(),
                 };
-                Ok(Incoming::Unproven(self.close(&answer)))
+                Ok(Incoming::Unproven(self.close(&reply)))
             }
-            Kind::Answer => {
-                if !self.unanswered.remove(&sealed_datagram.proof) {
+            Kind::Reply => {
+                if !self.outstanding.remove(&sealed_datagram.proof) {
                     return Err(SealError::Repeated);
                 }
                 self.mark_received(id)?;
@@ -256,10 +256,10 @@ impl Sealer {
             number: self.number,
         };
         self.number += 1;
-        if sealed_datagram.kind != Kind::Answer {
-            self.unanswered.insert(answer_proof(id));
-            if self.unanswered.len() > MAX_UNANSWERED {
-                self.unanswered.pop_first();
+        if sealed_datagram.kind != Kind::Reply {
+            self.outstanding.insert(reply_proof(id));
+            if self.outstanding.len() > MAX_OUTSTANDING {
+                self.outstanding.pop_first();
             }
         }
         let seal = self.seals.iter().flatten().next();
@@ -273,8 +273,8 @@ impl std::fmt::Debug for Sealer {
     }
 }
 
-/// Names the datagram that an answer is for: half of its process id, and its number.
-fn answer_proof(id: DatagramId) -> Token {
+/// Names the datagram that a reply is for: half of its process id, and its number.
+fn reply_proof(id: DatagramId) -> Token {
     let mut proof = id.process;
     proof[8..].copy_from_slice(&id.number.to_be_bytes());
     proof

@@ -19,15 +19,15 @@ const RESOLVE_PERIOD: Duration = Duration::from_secs(10);
 /// The time between a failed lookup and the next one.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
-/// The most addresses that are used for one name.
+/// Maximum number of addresses that are used for one name.
 const MAX_ADDRESSES: usize = 64;
 
-type Resolved = BTreeMap<String, BTreeSet<SocketAddr>>;
+type SeedAddresses = BTreeMap<String, BTreeSet<SocketAddr>>;
 
 /// The addresses from the last successful lookup of each name.
 #[derive(Clone, Debug)]
 pub(super) struct Seeds {
-    resolved: watch::Receiver<Resolved>,
+    resolved: watch::Receiver<SeedAddresses>,
 }
 
 impl Seeds {
@@ -37,7 +37,7 @@ impl Seeds {
         stopping: &CancellationToken,
         tasks: &TaskTracker,
     ) -> Self {
-        let (sender, resolved) = watch::channel(Resolved::new());
+        let (sender, resolved) = watch::channel(SeedAddresses::new());
         let sender = Arc::new(sender);
         for name in names {
             let (sender, stopping) = (Arc::clone(&sender), stopping.clone());
@@ -56,7 +56,7 @@ impl Seeds {
     }
 }
 
-async fn keep_resolving(name: String, resolved: &watch::Sender<Resolved>) {
+async fn keep_resolving(name: String, resolved: &watch::Sender<SeedAddresses>) {
     let mut failed = false;
     loop {
         match lookup_host(name.as_str()).await {

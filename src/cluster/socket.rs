@@ -31,9 +31,9 @@ const BUFFER_BYTES: usize = datagram::MAX_DATAGRAM_BYTES + 1;
 
 /// Gives the already bound socket to each chitchat instance.
 #[derive(Clone)]
-pub(super) struct BoundSocket(Arc<Bound>);
+pub(super) struct BoundSocket(Arc<SocketState>);
 
-struct Bound {
+struct SocketState {
     socket: UdpSocket,
     counters: Arc<Mutex<GossipTotals>>,
     sealer: Mutex<Sealer>,
@@ -43,7 +43,7 @@ struct Bound {
 }
 
 struct DatagramSocket {
-    bound: Arc<Bound>,
+    bound: Arc<SocketState>,
     buffer: Box<[u8]>,
 }
 
@@ -58,7 +58,7 @@ impl BoundSocket {
             Some(TcpFallback { carrier, incoming }) => (Some(carrier), Some(incoming)),
             None => (None, None),
         };
-        Self(Arc::new(Bound {
+        Self(Arc::new(SocketState {
             socket,
             counters,
             sealer: Mutex::new(sealer),
@@ -130,7 +130,7 @@ impl Socket for DatagramSocket {
     }
 }
 
-impl Bound {
+impl SocketState {
     fn sealer(&self) -> MutexGuard<'_, Sealer> {
         self.sealer.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -173,14 +173,14 @@ impl Bound {
         let incoming = self.sealer().take(from, datagram);
         match incoming {
             Ok(Incoming::Message(message)) => self.read(from, &message),
-            Ok(Incoming::Unproven(answer)) => {
+            Ok(Incoming::Unproven(reply)) => {
                 self.counters().unproven += 1;
-                self.answer(from, &answer);
+                self.reply(from, &reply);
                 None
             }
             Ok(Incoming::Token(waited)) => {
                 if let Some((to, datagram)) = waited {
-                    self.answer(to, &datagram);
+                    self.reply(to, &datagram);
                 }
                 None
             }
@@ -206,7 +206,7 @@ impl Bound {
     }
 
     /// Never waits, because chitchat may cancel a receive at any moment.
-    fn answer(&self, to: SocketAddr, datagram: &[u8]) {
+    fn reply(&self, to: SocketAddr, datagram: &[u8]) {
         match self.socket.try_send_to(datagram, to) {
             Ok(_) => self.counters().sent += 1,
             Err(error) => {

@@ -72,7 +72,7 @@ pub struct RefusedStatus {
 
 /// Why a member blocks garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BlockedWhy {
+pub enum BlockReason {
     /// It is away and lacks writes. Or it has not reported its version vectors since its own start or since
     /// the start of the answering node.
     Silent,
@@ -88,7 +88,7 @@ pub enum BlockedWhy {
     Unmet,
 }
 
-impl BlockedWhy {
+impl BlockReason {
     /// The name in the API and in the metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -111,14 +111,14 @@ pub struct Blocker {
     /// The replica id of its incarnation.
     pub replica: ReplicaId,
     /// The reason.
-    pub why: BlockedWhy,
+    pub why: BlockReason,
     /// How long it has blocked.
     pub lasted: Duration,
 }
 
 /// The progress of garbage collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Collection {
+pub struct GcStatus {
     /// The number of partitions, of 256, in which something was collected.
     pub partitions_collected: u64,
     /// The number of entities with tombstones that can be collected once every member has them.
@@ -160,7 +160,7 @@ pub struct Alarms {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// The progress of garbage collection.
-    pub collection: Collection,
+    pub collection: GcStatus,
     /// The partitions that differ from a member's copy. They are being repaired.
     pub divergences: Vec<Divergence>,
     /// The alarms since the start.
@@ -262,5 +262,5 @@ pub trait ClusterView: Send + Sync + 'static {
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>>;
 
     /// Starts a comparison with every peer, which fetches what is missing here. Does not wait for the result.
-    fn ask_peers(&self);
+    fn probe_peers(&self);
 }

@@ -13,7 +13,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 
-use super::{ConfigError, Origin, error::shown};
+use super::{ConfigError, Origin, error::redact};
 
 /// The most characters of the name of a node or a cluster.
 pub const MAX_NAME_CHARS: usize = 63;
@@ -26,14 +26,14 @@ const MAX_HOST_CHARS: usize = 253;
 
 /// A parser that returns `None` for what is not allowed, and the description of what is.
 #[derive(Clone)]
-pub(super) struct Allowed<T> {
+pub(super) struct CheckedParser<T> {
     pub(super) description: String,
     pub(super) parse: Parse<T>,
 }
 
 type Parse<T> = Arc<dyn Fn(&str) -> Option<T> + Send + Sync>;
 
-impl<T> Allowed<T> {
+impl<T> CheckedParser<T> {
     /// Checks the value, or the list of values, that a program has given to the setting `key`.
     pub(super) fn check(&self, key: &'static str, value: &Value) -> Result<(), ConfigError> {
         let text = match value {
@@ -50,7 +50,7 @@ impl<T> Allowed<T> {
         }
         Err(ConfigError::NotAllowed {
             key,
-            value: shown(&text).to_owned(),
+            value: redact(&text).to_owned(),
             origin: Origin::Program,
             allowed: self.description.clone(),
         })
@@ -60,21 +60,21 @@ impl<T> Allowed<T> {
 fn allowed<T>(
     description: impl Into<String>,
     parse: impl Fn(&str) -> Option<T> + Send + Sync + 'static,
-) -> Allowed<T> {
-    Allowed {
+) -> CheckedParser<T> {
+    CheckedParser {
         description: description.into(),
         parse: Arc::new(parse),
     }
 }
 
-fn text(description: impl Into<String>, is_allowed: fn(&str) -> bool) -> Allowed<String> {
+fn text(description: impl Into<String>, is_allowed: fn(&str) -> bool) -> CheckedParser<String> {
     allowed(description, move |text| {
         is_allowed(text).then(|| text.to_owned())
     })
 }
 
 /// A whole number in `range`. `T` is the type of the field.
-pub(super) fn number<T>(range: RangeInclusive<T>, unit: &str) -> Allowed<T>
+pub(super) fn number<T>(range: RangeInclusive<T>, unit: &str) -> CheckedParser<T>
 where
     T: Display + FromStr + PartialOrd + Send + Sync + 'static,
 {
@@ -86,7 +86,7 @@ where
 }
 
 /// The name of a node or a cluster.
-pub(super) fn name() -> Allowed<String> {
+pub(super) fn name() -> CheckedParser<String> {
     let description = format!("1 to {MAX_NAME_CHARS} characters of a-z, A-Z, 0-9, `-`, `_`, `.`");
     text(description, |text| {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
@@ -95,14 +95,14 @@ pub(super) fn name() -> Allowed<String> {
 }
 
 /// The path of a `kind` of file. The cluster secret itself is refused, because a path is shown in messages.
-pub(super) fn path(kind: &str) -> Allowed<PathBuf> {
+pub(super) fn path(kind: &str) -> CheckedParser<PathBuf> {
     allowed(format!("the path of a {kind}"), |text| {
         (!text.is_empty() && !Secret::is_like(text)).then(|| text.into())
     })
 }
 
 /// An address to listen on.
-pub(super) fn address() -> Allowed<SocketAddr> {
+pub(super) fn address() -> CheckedParser<SocketAddr> {
     allowed(
         "an IP address and a port from 0 to 65535, such as 127.0.0.1:7801 or [::1]:7801 (port 0: any free port)",
         |text| text.parse().ok(),
@@ -110,7 +110,7 @@ pub(super) fn address() -> Allowed<SocketAddr> {
 }
 
 /// An address that others can reach.
-pub(super) fn reachable() -> Allowed<SocketAddr> {
+pub(super) fn reachable() -> CheckedParser<SocketAddr> {
     allowed(
         "an IP address other than 0.0.0.0 and [::], and a port from 0 to 65535, such as 192.0.2.7:7901 (port 0: the port on which the node listens)",
         |text| {
@@ -121,7 +121,7 @@ pub(super) fn reachable() -> Allowed<SocketAddr> {
 }
 
 /// One of several addresses `host:port`.
-pub(super) fn seed() -> Allowed<String> {
+pub(super) fn seed() -> CheckedParser<String> {
     let description = format!(
         "up to {MAX_LIST_VALUES} addresses host:port, with an IP address or a DNS name and a port from 1 to 65535"
     );
@@ -129,7 +129,7 @@ pub(super) fn seed() -> Allowed<String> {
 }
 
 /// One of several origins of web pages, as a browser sends them.
-pub(super) fn origin() -> Allowed<String> {
+pub(super) fn origin() -> CheckedParser<String> {
     let description = format!(
         "up to {MAX_LIST_VALUES} origins such as https://example.org or http://localhost:8080, or * for all"
     );
@@ -137,7 +137,7 @@ pub(super) fn origin() -> Allowed<String> {
 }
 
 /// One of several IP addresses or networks.
-pub(super) fn network() -> Allowed<IpNet> {
+pub(super) fn network() -> CheckedParser<IpNet> {
     let description = format!(
         "up to {MAX_LIST_VALUES} IP addresses or networks such as 10.0.0.7, 10.0.0.0/8 or fd00::/8, but not a network of all addresses"
     );
@@ -149,7 +149,7 @@ pub(super) fn network() -> Allowed<IpNet> {
 }
 
 /// A region with its own telephone numbers.
-pub(super) fn region() -> Allowed<Region> {
+pub(super) fn region() -> CheckedParser<Region> {
     allowed(
         "the two-letter code of a country or territory (ISO 3166-1 alpha-2), such as FR",
         Region::named,
@@ -157,13 +157,13 @@ pub(super) fn region() -> Allowed<Region> {
 }
 
 /// A language, optionally with a country (BCP 47).
-pub(super) fn locale() -> Allowed<SortLocale> {
+pub(super) fn locale() -> CheckedParser<SortLocale> {
     allowed("a language, such as sv or vi-VN", SortLocale::named)
 }
 
 /// The text of a [`log_filter`].
 #[cfg(feature = "clap")]
-pub(super) fn log_level() -> Allowed<String> {
+pub(super) fn log_level() -> CheckedParser<String> {
     text(
         "off, error, warn, info, debug or trace, or levels by module such as info,grapevine=debug",
         |text| log_filter(text).is_some(),

@@ -10,12 +10,12 @@ use grapevine_secret::{Secret, SecretError, SecretFileError};
 pub(super) const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
 
 /// Stands for a value that must not be shown.
-pub(super) const NOT_SHOWN: &str = "(not shown)";
+pub(super) const REDACTED: &str = "(not shown)";
 
 /// Returns a value for a message, unless it is a cluster secret at the wrong place.
-pub(super) fn shown(value: &str) -> &str {
+pub(super) fn redact(value: &str) -> &str {
     if Secret::is_like(value) {
-        NOT_SHOWN
+        REDACTED
     } else {
         value
     }

@@ -20,7 +20,7 @@ use serde_json::{Map, Value};
 
 use super::{
     ConfigError, LogConfig, MAX_LIST_VALUES, NodeConfig, Origin, SETTINGS, Setting,
-    error::{NOT_SHOWN, SECRET_VARIABLE, shown},
+    error::{REDACTED, SECRET_VARIABLE, redact},
     setting::Settings,
 };
 
@@ -43,7 +43,7 @@ const CLIENT_VARIABLES: [&str; 4] = [
 
 /// One value, or several for a list, and their source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Given {
+struct SourcedValue {
     values: Vec<String>,
     origin: Origin,
 }
@@ -51,7 +51,7 @@ struct Given {
 /// The given settings, each from the source with the highest priority.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layers {
-    given: BTreeMap<&'static str, Given>,
+    given: BTreeMap<&'static str, SourcedValue>,
     /// The secrets in the environment variable.
     secrets: Option<Secrets>,
 }
@@ -130,7 +130,7 @@ impl Layers {
     /// Checks each value.
     pub(super) fn parse(&self) -> Result<Settings, ConfigError> {
         let mut flags = Vec::new();
-        for (key, Given { values, origin }) in &self.given {
+        for (key, SourcedValue { values, origin }) in &self.given {
             let setting = Setting::find(key).expect("only settings are given");
             if values.len() > MAX_LIST_VALUES {
                 let count = format!("{} values", values.len());
@@ -176,7 +176,8 @@ impl Layers {
             let texts = texts.map(|text| text.trim().to_owned());
             values = texts.filter(|text| !text.is_empty()).collect();
         }
-        self.given.insert(setting.key(), Given { values, origin });
+        self.given
+            .insert(setting.key(), SourcedValue { values, origin });
     }
 
     fn variable(&mut self, name: String, value: &OsStr) -> Result<(), ConfigError> {
@@ -197,7 +198,9 @@ impl Layers {
             let setting = find(&key, &text, origin, |setting| setting.key().to_owned())?;
             let origin = origin.clone();
             match setting.values(&value) {
-                Ok(values) => self.given.insert(setting.key(), Given { values, origin }),
+                Ok(values) => self
+                    .given
+                    .insert(setting.key(), SourcedValue { values, origin }),
                 Err(hint) => return Err(not_allowed(setting, &text, origin, hint)),
             };
         }
@@ -222,7 +225,7 @@ fn find(
         let is_secret = sounds.iter().any(|it| name.to_uppercase().contains(it));
         ConfigError::Unknown {
             key: name.to_owned(),
-            value: if is_secret { NOT_SHOWN } else { shown(value) }.to_owned(),
+            value: if is_secret { REDACTED } else { redact(value) }.to_owned(),
             origin: origin.clone(),
             known: known.join(", "),
         }
@@ -232,7 +235,7 @@ fn find(
 fn not_allowed(setting: &'static Setting, value: &str, origin: Origin, hint: &str) -> ConfigError {
     ConfigError::NotAllowed {
         key: setting.key(),
-        value: shown(value).to_owned(),
+        value: redact(value).to_owned(),
         origin,
         allowed: setting.allowed() + hint,
     }

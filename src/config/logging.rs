@@ -59,7 +59,7 @@ impl Logging {
         };
         if started.is_ok() {
             let now = Mutex::new(first.clone());
-            let _only_once = RUNNING.set(Running { handle, first, now });
+            let _only_once = LOG_STATE.set(LogState { handle, first, now });
         }
     }
 }
@@ -116,9 +116,9 @@ pub fn escaped(text: &str, is_harmful: impl Fn(char) -> bool) -> Cow<'_, str> {
 }
 
 /// The logger of this process, once it has started.
-static RUNNING: OnceLock<Running> = OnceLock::new();
+static LOG_STATE: OnceLock<LogState> = OnceLock::new();
 
-struct Running {
+struct LogState {
     handle: reload::Handle<EnvFilter, Registry>,
     first: String,
     now: Mutex<String>,
@@ -141,14 +141,14 @@ pub enum LogLevelError {
 
 /// Returns the current log level, or levels by module.
 pub fn level() -> Result<String, LogLevelError> {
-    let running = RUNNING.get().ok_or(LogLevelError::NotOurs)?;
+    let running = LOG_STATE.get().ok_or(LogLevelError::NotOurs)?;
     let now = running.now.lock().expect("no holder of the lock panics");
     Ok(now.clone())
 }
 
 /// Changes the log level of the whole process. `None` restores the level of the start.
 pub fn set_level(level: Option<&str>) -> Result<(), LogLevelError> {
-    let running = RUNNING.get().ok_or(LogLevelError::NotOurs)?;
+    let running = LOG_STATE.get().ok_or(LogLevelError::NotOurs)?;
     let level = level.unwrap_or(&running.first);
     let filter = match log_filter(level) {
         Some(filter) => filter,

@@ -280,8 +280,8 @@ impl NodeConfig {
             ("redis", self.redis),
             ("peer", Some(self.peer)),
         ];
-        for (place, (first, address)) in listens.into_iter().enumerate() {
-            let mut others = listens[place + 1..].iter();
+        for (index, (first, address)) in listens.into_iter().enumerate() {
+            let mut others = listens[index + 1..].iter();
             if let Some(address) = address.filter(|address| address.port() != 0)
                 && let Some((second, _)) = others.find(|(_, other)| *other == Some(address))
             {

@@ -10,7 +10,7 @@ use clap::{
 };
 use serde_json::Value;
 
-use super::{LogConfig, NodeConfig, allowed::Allowed, node_config::IDENTITY_HEADINGS};
+use super::{LogConfig, NodeConfig, allowed::CheckedParser, node_config::IDENTITY_HEADINGS};
 
 /// The settings that `-h` shows, each with a short line. `--help` shows all settings.
 const SHORT_HELP: [(&str, &str); 9] = [
@@ -35,7 +35,7 @@ pub(super) struct Settings {
     pub(super) log: LogConfig,
 }
 
-impl<T: Clone + Send + Sync + 'static> TypedValueParser for Allowed<T> {
+impl<T: Clone + Send + Sync + 'static> TypedValueParser for CheckedParser<T> {
     type Value = T;
 
     fn parse_ref(&self, _: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<T, Error> {

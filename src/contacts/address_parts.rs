@@ -28,7 +28,7 @@ impl AddressParts {
     pub(super) const STREET: usize = 2;
 
     /// Makes an address of parts in the order of [`Self::PARTS`]; `None` if all of them are empty.
-    pub(super) fn of(parts: [Option<String>; Self::COUNT]) -> Option<Self> {
+    pub(super) fn from_parts(parts: [Option<String>; Self::COUNT]) -> Option<Self> {
         let parts = parts.map(|part| part.filter(|part| !part.is_empty()));
         parts.iter().any(Option::is_some).then_some(Self(parts))
     }
@@ -51,7 +51,7 @@ impl AddressParts {
         for (name, part) in Self::PARTS.into_iter().zip(&mut parts) {
             *part = checked(part.take(), at(name), Self::check)?;
         }
-        Self::of(parts).ok_or_else(|| {
+        Self::from_parts(parts).ok_or_else(|| {
             let detail = format!(
                 "is missing: give at least one of {}",
                 Self::PARTS.join(", ")
@@ -72,7 +72,7 @@ impl AddressParts {
     }
 
     /// Reads the text that [`Self::content`] made. Missing parts are `None`.
-    pub(super) fn of_content(content: &str) -> Self {
+    pub(super) fn from_content(content: &str) -> Self {
         let mut parts = content.split(SEPARATOR);
         let part = |_| {
             let part = parts.next().filter(|part| !part.is_empty());
@@ -100,7 +100,7 @@ mod tests {
             ("country", "UK"),
         ]);
         let parts = parts.expect("the address is valid");
-        assert_eq!(AddressParts::of_content(&parts.content()), parts);
+        assert_eq!(AddressParts::from_content(&parts.content()), parts);
         for (part, text, field) in [
             ("street", "", "addresses[0].street"),
             ("country", &*"x".repeat(513), "addresses[0].country"),
@@ -115,8 +115,8 @@ mod tests {
     #[test]
     fn any_content_from_a_peer_can_be_read() {
         for content in ["", "a", &"\u{1f}b".repeat(20)] {
-            let parts = AddressParts::of_content(content);
-            assert_eq!(AddressParts::of_content(&parts.content()), parts);
+            let parts = AddressParts::from_content(content);
+            assert_eq!(AddressParts::from_content(&parts.content()), parts);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The names of the attributes in which a contact is stored. Elements and kept properties have names of their own.
+//! The names of the attributes in which a contact is stored. Elements and raw properties have names of their own.
 
 use grapevine_crdt::{Entity, FieldKey};
 
-pub(super) use grapevine_model::{Attributes, shown_attributes as shown};
+pub(super) use grapevine_model::{Attributes, visible_attributes as visible};
 
 /// The scalar fields, in the order in which they are shown.
 pub(super) const SCALARS: [&str; 7] = [

@@ -158,8 +158,8 @@ proptest! {
         let back = entities.iter().rev().fold(Entity::default(), |all, entity| merged(&all, entity));
         let mut turned = writes.clone();
         if !turned.is_empty() {
-            let place = order.index(turned.len());
-            turned.rotate_left(place);
+            let index = order.index(turned.len());
+            turned.rotate_left(index);
             turned.reverse();
         }
         let mut pushed = Entity::default();
@@ -171,7 +171,7 @@ proptest! {
         prop_assert_eq!(&conflicts(&back), &listed);
         prop_assert_eq!(&conflicts(&pushed), &listed);
         prop_assert_eq!(count(&forth), listed.len());
-        prop_assert!(listed.is_sorted_by(|one, next| one.place < next.place));
+        prop_assert!(listed.is_sorted_by(|one, next| one.position < next.position));
         let ids: BTreeSet<&str> = listed.iter().map(|conflict| conflict.id.as_str()).collect();
         prop_assert_eq!(ids.len(), listed.len());
     }
@@ -190,8 +190,8 @@ proptest! {
             let seen = cells.iter().any(|other| {
                 other.field == cell.field && other.cell.seen.covers(cell.cell.dot)
             });
-            let shown = all.field(&cell.field).expect("the field was written").shown();
-            let same = shown.value == cell.cell.value;
+            let winner = all.field(&cell.field).expect("the field was written").winner();
+            let same = winner.value == cell.cell.value;
             let deleted = cell.cell.value == Value::Tombstone;
             if seen || same || deleted || !all.is_visible() {
                 continue;
@@ -215,9 +215,9 @@ proptest! {
         let listed = conflicts(&all);
         prop_assume!(!listed.is_empty());
         let chosen: &Conflict = which.get(&listed);
-        for (settlement, wanted) in [
+        for (settlement, expected) in [
             (Settlement::Choose, &chosen.lost.value),
-            (Settlement::Dismiss, &chosen.shown.value),
+            (Settlement::Dismiss, &chosen.winner.value),
         ] {
             let cells = settled(&all, &chosen.id, settlement, stamp(9, 1_000)).expect("the conflict was just listed");
             for node in [&all, &entities[0], &entities[1], &entities[2]] {
@@ -235,9 +235,9 @@ proptest! {
                 };
                 prop_assert_eq!(others(&left), others(&listed));
                 let cell = cells[0].field.clone();
-                let shown = node.field(&cell).expect("the field was written").shown();
-                prop_assert_eq!(shown.value == Value::Tombstone, wanted.is_null());
-                prop_assert_eq!(shown.dot, stamp(9, 1_000).dot);
+                let winner = node.field(&cell).expect("the field was written").winner();
+                prop_assert_eq!(winner.value == Value::Tombstone, expected.is_null());
+                prop_assert_eq!(winner.dot, stamp(9, 1_000).dot);
                 prop_assert_eq!(settled(&node, &chosen.id, settlement, stamp(9, 1_001)), None);
             }
         }
@@ -268,7 +268,7 @@ const NOW: Timestamp = Timestamp::from_unix_ms(10_000);
 fn two_nodes_that_trim_at_the_same_time_keep_the_same_latest_conflicts() {
     let original = conflicted(40);
     assert_eq!(count(&original), 39);
-    let shown = read_contact(ID, &original).expect("the contact is visible");
+    let visible = read_contact(ID, &original).expect("the contact is visible");
     let trims = [201, 202].map(|replica| trim(&original, stamp(replica, 9).dot, NOW));
     let mut nodes = [original.clone(), original.clone()];
     for (node, cells) in nodes.iter_mut().zip(&trims) {
@@ -285,8 +285,8 @@ fn two_nodes_that_trim_at_the_same_time_keep_the_same_latest_conflicts() {
     );
     assert_eq!(trim(&forth, stamp(201, 11).dot, NOW), []);
     let after = read_contact(ID, &forth).expect("the contact is visible");
-    assert_eq!(after.note, shown.note);
-    assert_eq!(after.updated_at, shown.updated_at, "trimming is no edit");
+    assert_eq!(after.note, visible.note);
+    assert_eq!(after.updated_at, visible.updated_at, "trimming is no edit");
     // A node that still holds the trimmed values does not bring them back.
     assert_eq!(merged(&forth, &original), forth);
     // The next edit also removes the markers of the trimming.
@@ -316,11 +316,11 @@ fn old_conflicts_are_trimmed_and_newer_ones_stay() {
     let mut node = original.clone();
     let cells = trim(&original, stamp(201, 1).dot, at(3));
     merge(&mut node, &cells);
-    let kept: Vec<Json> = conflicts(&node)
+    let retained: Vec<Json> = conflicts(&node)
         .into_iter()
         .map(|conflict| conflict.lost.value)
         .collect();
-    assert_eq!(kept, [json!("note 3")]);
+    assert_eq!(retained, [json!("note 3")]);
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn a_conflict_stays_if_trimming_it_would_also_trim_a_newer_one() {
     };
     let now = Timestamp::from_unix_ms(3 * MAX_CONFLICT_AGE_MS);
     let fresh = now.unix_ms() - 1;
-    // The first two are recent: the shown value and a conflict. The others are old: three of the same
+    // The first two are recent: the winning value and a conflict. The others are old: three of the same
     // replicas, before and after the recent writes, and one of another replica.
     let cells = [
         note(1, 3, fresh),

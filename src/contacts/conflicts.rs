@@ -1,5 +1,5 @@
 //! The conflicts of a contact, and how they are resolved. A conflict is a value that lost a merge, and that
-//! the writer of the shown value had not seen.
+//! the writer of the winning value had not seen.
 //!
 //! Conflicts are read from the cells alone, in the order of the fields and then of the cells. So every node
 //! that holds the same cells lists the same conflicts in the same order. A value that is equal to the shown
@@ -19,9 +19,9 @@ use serde_json::{Value as Json, json};
 use super::{
     attributes::{GROUP_PREFIX, TOUCHED, is_bookkeeping, is_contact},
     element::{Element, Kind},
-    kept::{KEPT_PREFIX, KeptProperty},
     name_parts::NameParts,
     photo::view::{self as photo, PHOTO},
+    raw_property::{RAW_PREFIX, RawProperty},
 };
 use crate::name_parts::NamePartsExt as _;
 
@@ -44,7 +44,7 @@ pub struct Conflict {
     /// The id of the conflict in its contact, the same on every node. It is lower-case hexadecimal.
     pub id: String,
     /// The position of the conflict in the list.
-    pub place: Place,
+    pub position: ConflictPosition,
     /// The field of the contact, such as `note` or `phones`.
     pub field: String,
     /// The element of the field, if it has elements: the id of a phone, e-mail, web or postal address, or the
@@ -53,12 +53,12 @@ pub struct Conflict {
     /// The value that lost.
     pub lost: Version,
     /// The value that is shown.
-    pub shown: Version,
+    pub winner: Version,
 }
 
 /// The position of a conflict among those of its contact: sorted by attribute, then the latest write first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Place {
+pub struct ConflictPosition {
     attribute: String,
     order: core::cmp::Reverse<(Rank, Dot)>,
 }
@@ -77,24 +77,24 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
         if field.conflicts().is_empty() {
             continue;
         }
-        let (shown_field, element) = split(name);
-        let shown = Version::read(name, field.shown());
+        let (api_field, element) = split(name);
+        let winner = Version::read(name, field.winner());
         for cell in field.conflicts() {
             let lost = Version::read(name, cell);
-            if lost.deleted || lost.value == shown.value {
+            if lost.deleted || lost.value == winner.value {
                 continue;
             }
-            let place = Place {
+            let position = ConflictPosition {
                 attribute: name.to_owned(),
                 order: core::cmp::Reverse((cell.rank, cell.dot)),
             };
             found.push(Conflict {
-                id: place.id(),
-                place,
-                field: shown_field.to_owned(),
+                id: position.id(),
+                position,
+                field: api_field.to_owned(),
                 element: element.map(str::to_owned),
                 lost,
-                shown: shown.clone(),
+                winner: winner.clone(),
             });
         }
     }
@@ -121,13 +121,13 @@ pub fn settle(
     time: Timestamp,
 ) -> Option<Vec<FieldCell>> {
     let conflict = conflicts(entity).into_iter().find(|found| found.id == id)?;
-    let name = conflict.place.attribute;
+    let name = conflict.position.attribute;
     let field = entity.field(&FieldKey::Attribute(name.clone()))?;
-    let wanted = match settlement {
-        Settlement::Choose => conflict.place.order.0.1,
-        Settlement::Dismiss => field.shown().dot,
+    let chosen_dot = match settlement {
+        Settlement::Choose => conflict.position.order.0.1,
+        Settlement::Dismiss => field.winner().dot,
     };
-    let chosen = field.cells().find(|cell| cell.dot == wanted)?;
+    let chosen = field.cells().find(|cell| cell.dot == chosen_dot)?;
     let map = LwwMap::new(entity);
     Some(match chosen.bytes() {
         Some(bytes) => map.set(&name, bytes, dot, time),
@@ -140,7 +140,7 @@ pub fn settle(
     })
 }
 
-impl Place {
+impl ConflictPosition {
     fn id(&self) -> String {
         let (rank, dot) = self.order.0;
         let mut bytes = dot.replica.as_bytes().to_vec();
@@ -156,7 +156,7 @@ impl Version {
         Self {
             value: cell
                 .bytes()
-                .map_or(Json::Null, |bytes| shown_value(attribute, bytes)),
+                .map_or(Json::Null, |bytes| json_value(attribute, bytes)),
             deleted: cell.value == Value::Tombstone,
             replica: cell.dot.replica,
             at: cell.rank.time(),
@@ -176,24 +176,24 @@ pub(super) fn split(attribute: &str) -> (&str, Option<&str>) {
 
 /// Returns the value of an attribute as the contact shows it. A value that cannot be decoded is shown as
 /// text, so that it is not overlooked.
-pub(super) fn shown_value(attribute: &str, bytes: &[u8]) -> Json {
+pub(super) fn json_value(attribute: &str, bytes: &[u8]) -> Json {
     decoded(attribute, bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes).into())
 }
 
 /// Returns the value of an attribute as the contact shows it; `None` if it cannot be decoded.
 pub(super) fn decoded(attribute: &str, bytes: &[u8]) -> Option<Json> {
-    Some(if let Some((kind, id)) = Kind::of_attribute(attribute) {
+    Some(if let Some((kind, id)) = Kind::from_attribute(attribute) {
         let element = Element::decode(id, bytes)?;
-        Json::Object(kind.shown(element.label.as_deref(), &element.content))
+        Json::Object(kind.to_json(element.label.as_deref(), &element.content))
     } else if attribute == NameParts::FIELD {
         json!(NameParts::decode(bytes)?)
     } else if let Some(group) = attribute.strip_prefix(GROUP_PREFIX) {
         group.into()
-    } else if attribute.starts_with(KEPT_PREFIX) {
-        let kept = KeptProperty::decode(bytes)?;
+    } else if attribute.starts_with(RAW_PREFIX) {
+        let raw = RawProperty::decode(bytes)?;
         match attribute {
-            PHOTO => photo::value(&kept),
-            _ => Json::String(kept.line),
+            PHOTO => photo::value(&raw),
+            _ => Json::String(raw.line),
         }
     } else {
         String::from_utf8_lossy(bytes).into()

@@ -22,8 +22,8 @@ use super::{
     attributes::{CREATED, GROUP_PREFIX, REQUEST, SCALARS, is_contact},
     conflicts::conflicts,
     element::{Element, ElementDraft, Kind},
-    kept::KeptProperty,
     photo::view as photo,
+    raw_property::RawProperty,
 };
 use crate::name_parts::NamePartsExt as _;
 
@@ -43,7 +43,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
     let updated = updated(entity);
     let created = map.get(CREATED).and_then(decode_time).unwrap_or(updated);
     let [name, nickname, organization, title, birthday, address, note] = SCALARS.map(text);
-    let kept = KeptProperty::shown(entity);
+    let raw = RawProperty::read_all(entity);
     Some(Contact {
         id: id.to_owned(),
         name: name.unwrap_or_default(),
@@ -59,13 +59,13 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
         address,
         note,
         groups: groups(entity).into_iter().map(str::to_owned).collect(),
-        photo: photo::shown_photo(id, &kept),
+        photo: photo::visible_photo(id, &raw),
         created_at: rfc3339(created),
         updated_at: rfc3339(updated),
         revived: entity.is_revived(),
         conflicts: conflicts(entity).len(),
-        vcard: kept.into_iter().map(|(_, kept)| kept.property).collect(),
-        version: EntityVersion::of(entity).to_text(),
+        vcard: raw.into_iter().map(|(_, raw)| raw.property).collect(),
+        version: EntityVersion::from_entity(entity).to_text(),
     })
 }
 
@@ -95,7 +95,7 @@ pub(super) fn element_drafts(contact: &Contact, kind: Kind) -> Vec<ElementDraft>
 }
 
 fn elements<T: From<Element>>(entity: &Entity, kind: Kind) -> Vec<T> {
-    let elements = Element::shown(entity, kind).into_iter();
+    let elements = Element::read_all(entity, kind).into_iter();
     elements.map(T::from).collect()
 }
 
@@ -132,7 +132,7 @@ impl From<Element> for Url {
 
 impl From<Element> for PostalAddress {
     fn from(element: Element) -> Self {
-        let parts = AddressParts::of_content(&element.content);
+        let parts = AddressParts::from_content(&element.content);
         let [
             po_box,
             extended,
@@ -173,7 +173,7 @@ impl From<Entry> for ElementDraft {
                     it.postal_code,
                     it.country,
                 ];
-                let parts = AddressParts::of(parts).unwrap_or_default();
+                let parts = AddressParts::from_parts(parts).unwrap_or_default();
                 (it.id, it.label, parts.content(), None)
             }
         };

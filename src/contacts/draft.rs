@@ -119,11 +119,11 @@ impl ContactDraft {
     /// Adds an element. It replaces the one with the same id, or comes last.
     pub fn put_element(&mut self, kind: Kind, element: ElementDraft) -> Result<(), InvalidField> {
         let elements = self.elements_mut(kind);
-        let held = elements
+        let stored = elements
             .iter_mut()
-            .find(|held| element.id.is_some() && held.id == element.id);
-        match held {
-            Some(held) => *held = element,
+            .find(|stored| element.id.is_some() && stored.id == element.id);
+        match stored {
+            Some(stored) => *stored = element,
             None => elements.push(element),
         }
         check_length(kind.list(), elements.len(), "")
@@ -172,17 +172,17 @@ impl ContactDraft {
     /// Adds `text` to the scalar `field`, because a card may have a property several times. Returns whether
     /// the field had a value before; `None` if a contact cannot hold both values.
     pub(super) fn join_scalar(&mut self, field: &str, text: String) -> Option<bool> {
-        let Some(held) = self.scalar(field).filter(|held| !held.is_empty()) else {
+        let Some(stored) = self.scalar(field).filter(|stored| !stored.is_empty()) else {
             self.set_scalar(field, Some(text));
             return Some(false);
         };
         let separator = match field {
             "note" => "\n",
             "nickname" | "organization" | "title" => "; ",
-            _ => return (held == text).then_some(true),
+            _ => return (stored == text).then_some(true),
         };
-        if held.split(separator).all(|held| held != text) {
-            let joined = format!("{held}{separator}{text}");
+        if stored.split(separator).all(|stored| stored != text) {
+            let joined = format!("{stored}{separator}{text}");
             check_scalar(field, &joined).ok()?;
             self.set_scalar(field, Some(joined));
         }
@@ -268,7 +268,7 @@ pub(super) fn fit_group(text: &str) -> Option<String> {
 }
 
 fn check_address(content: &str) -> Result<(), String> {
-    let address = AddressParts::of_content(content);
+    let address = AddressParts::from_content(content);
     let mut parts = address.parts().into_iter().flatten().peekable();
     if parts.peek().is_none() {
         return Err("must have at least one part".to_owned());

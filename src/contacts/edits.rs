@@ -12,10 +12,10 @@ use super::{
     },
     contact::{Contact, encode_time, request},
     draft::ContactDraft,
-    element::{Element, Kind, place},
-    kept::KEPT_PREFIX,
+    element::{Element, Kind, arrange},
     name_parts::NameParts,
     photo::view::photos,
+    raw_property::RAW_PREFIX,
 };
 use crate::{name_parts::NamePartsExt as _, read_contact};
 
@@ -49,7 +49,7 @@ pub enum Change {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Creation {
     /// The contact is created with these cells.
-    Made(Vec<FieldCell>),
+    Created(Vec<FieldCell>),
     /// The same request created the contact before.
     Repeated,
     /// The contact was created before, and deleted since.
@@ -66,16 +66,16 @@ pub fn put(
     draft: &ContactDraft,
     stamp: WriteStamp<'_>,
 ) -> (Vec<FieldCell>, Change) {
-    let mut wanted = wanted(entity, draft, stamp.region);
+    let mut target = draft_attributes(entity, draft, stamp.region);
     if entity.is_visible() {
-        keep(entity, &mut wanted, &[KEPT_PREFIX, SOURCE, REQUEST]);
+        keep(entity, &mut target, &[RAW_PREFIX, SOURCE, REQUEST]);
         if draft.removes_photo {
             for name in photos(entity) {
-                wanted.remove(&name);
+                target.remove(&name);
             }
         }
     }
-    diff(entity, wanted, stamp)
+    diff(entity, target, stamp)
 }
 
 /// Creates the contact once, however often the request is repeated. `request_hash` is a hash of the request.
@@ -96,9 +96,9 @@ pub fn create(
     if !entity.is_empty() {
         return Creation::Deleted;
     }
-    let mut wanted = wanted(entity, draft, stamp.region);
-    wanted.insert(REQUEST.to_owned(), request_hash.to_vec());
-    Creation::Made(diff(entity, wanted, stamp).0)
+    let mut target = draft_attributes(entity, draft, stamp.region);
+    target.insert(REQUEST.to_owned(), request_hash.to_vec());
+    Creation::Created(diff(entity, target, stamp).0)
 }
 
 /// Deletes the contact in its current state. Returns no cells if it is not visible.
@@ -118,53 +118,57 @@ pub fn after(id: &str, entity: &Entity, cells: &[FieldCell]) -> Option<Contact> 
 }
 
 /// Returns the attributes that make `entity` show `draft`. Local phone numbers are read as in `region`.
-pub(super) fn wanted(entity: &Entity, draft: &ContactDraft, region: Option<Region>) -> Attributes {
-    let mut wanted = Attributes::new();
+pub(super) fn draft_attributes(
+    entity: &Entity,
+    draft: &ContactDraft,
+    region: Option<Region>,
+) -> Attributes {
+    let mut target = Attributes::new();
     for field in SCALARS {
         if let Some(text) = draft.scalar(field) {
-            wanted.insert(field.to_owned(), text.as_bytes().to_vec());
+            target.insert(field.to_owned(), text.as_bytes().to_vec());
         }
     }
     if let Some(parts) = &draft.name_parts {
-        wanted.insert(NameParts::FIELD.to_owned(), parts.encode());
+        target.insert(NameParts::FIELD.to_owned(), parts.encode());
     }
     for kind in Kind::ALL {
-        let held = Element::shown(entity, kind);
-        let placed = place(&held, draft.elements(kind), kind, region);
-        wanted.extend(placed.into_iter().map(|element| element.encode(kind)));
+        let stored = Element::read_all(entity, kind);
+        let arranged = arrange(&stored, draft.elements(kind), kind, region);
+        target.extend(arranged.into_iter().map(|element| element.encode(kind)));
     }
     for group in &draft.groups {
-        wanted.insert(format!("{GROUP_PREFIX}{group}"), Vec::new());
+        target.insert(format!("{GROUP_PREFIX}{group}"), Vec::new());
     }
-    wanted
+    target
 }
 
-/// Adds to `wanted` the shown attributes whose names begin with one of `prefixes`, unless `wanted` has them.
-pub(super) fn keep(entity: &Entity, wanted: &mut Attributes, prefixes: &[&str]) {
+/// Adds to `target` the shown attributes whose names begin with one of `prefixes`, unless `target` has them.
+pub(super) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) {
     for (name, bytes) in LwwMap::new(entity).iter() {
-        if prefixes.iter().any(|prefix| name.starts_with(prefix)) && !wanted.contains_key(name) {
-            wanted.insert(name.to_owned(), bytes.to_vec());
+        if prefixes.iter().any(|prefix| name.starts_with(prefix)) && !target.contains_key(name) {
+            target.insert(name.to_owned(), bytes.to_vec());
         }
     }
 }
 
-/// Returns the cells of the write `stamp` after which `entity` shows only `wanted` and the bookkeeping.
+/// Returns the cells of the write `stamp` after which `entity` shows only `target` and the bookkeeping.
 pub(super) fn diff(
     entity: &Entity,
-    mut wanted: Attributes,
+    mut target: Attributes,
     stamp: WriteStamp<'_>,
 ) -> (Vec<FieldCell>, Change) {
     let map = LwwMap::new(entity);
     let visible = entity.is_visible();
     if visible {
         let own = [CREATED, TOUCHED, MERGED_PREFIX, CARD_NAME, CARD_UID];
-        keep(entity, &mut wanted, &own);
+        keep(entity, &mut target, &own);
     } else {
         // A restored contact keeps the time of its creation.
-        let created = wanted.entry(CREATED.to_owned());
+        let created = target.entry(CREATED.to_owned());
         created.or_insert_with(|| encode_time(stamp.time));
     }
-    let Difference { set, deleted } = difference(entity, &wanted, stamp.dot, stamp.time);
+    let Difference { set, deleted } = difference(entity, &target, stamp.dot, stamp.time);
     let mut cells = [set, deleted].concat();
     if cells.iter().all(|cell| cell.cell.value == Value::Tombstone) && !cells.is_empty() {
         // Tombstones are garbage-collected, so `touched` records the time of the edit.

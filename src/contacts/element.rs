@@ -12,7 +12,7 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{Region, address_parts::AddressParts, phone_reading::e164};
+use super::{Region, address_parts::AddressParts, phone_parser::e164};
 
 const FORMAT: u8 = 1;
 /// The distance between the positions of neighbours, so that other elements fit between them.
@@ -37,7 +37,7 @@ impl Kind {
     pub const ALL: [Self; 4] = [Self::Phone, Self::Email, Self::Url, Self::Address];
 
     /// Splits the name of an attribute into kind and id; `None` if it is not an element.
-    pub(super) fn of_attribute(name: &str) -> Option<(Self, &str)> {
+    pub(super) fn from_attribute(name: &str) -> Option<(Self, &str)> {
         Self::ALL
             .into_iter()
             .find_map(|kind| Some((kind, name.strip_prefix(kind.prefix())?)))
@@ -79,20 +79,20 @@ impl Kind {
     }
 
     /// Returns an element with this label and content as JSON, without its id.
-    pub(super) fn shown(self, label: Option<&str>, content: &str) -> Map<String, Value> {
-        let mut shown = Map::new();
-        shown.insert("label".to_owned(), json!(label));
+    pub(super) fn to_json(self, label: Option<&str>, content: &str) -> Map<String, Value> {
+        let mut object = Map::new();
+        object.insert("label".to_owned(), json!(label));
         match self {
             Self::Phone | Self::Email | Self::Url => {
-                shown.insert(self.fields()[0].to_owned(), json!(content));
+                object.insert(self.fields()[0].to_owned(), json!(content));
             }
             Self::Address => {
-                let parts = AddressParts::of_content(content);
+                let parts = AddressParts::from_content(content);
                 let fields = AddressParts::PARTS.into_iter().zip(parts.into_parts());
-                shown.extend(fields.map(|(name, part)| (name.to_owned(), json!(part))));
+                object.extend(fields.map(|(name, part)| (name.to_owned(), json!(part))));
             }
         }
-        shown
+        object
     }
 }
 
@@ -126,7 +126,7 @@ pub struct ElementDraft {
 
 impl Element {
     /// The elements that `entity` shows, in order.
-    pub(super) fn shown(entity: &Entity, kind: Kind) -> Vec<Self> {
+    pub(super) fn read_all(entity: &Entity, kind: Kind) -> Vec<Self> {
         let mut elements: Vec<_> = LwwMap::new(entity)
             .iter()
             .filter_map(|(name, bytes)| Self::decode(name.strip_prefix(kind.prefix())?, bytes))
@@ -153,11 +153,11 @@ impl Element {
     pub(super) fn drafted(
         (id, order): (String, i64),
         draft: &ElementDraft,
-        held: &[Self],
+        stored: &[Self],
         (kind, region): (Kind, Option<Region>),
     ) -> Self {
         let same = |element: &&Self| element.id == id && element.content == draft.content;
-        let e164 = match held.iter().find(same) {
+        let e164 = match stored.iter().find(same) {
             Some(element) => element.e164.clone(),
             None => draft
                 .e164
@@ -175,36 +175,37 @@ impl Element {
 }
 
 /// Gives each draft an id, a position and an E.164 form as in `region`. Law: the result shows `drafts` in
-/// their order, and elements of `held` that are wanted unchanged and in their old order stay unchanged.
-pub(super) fn place(
-    held: &[Element],
+/// their order, and elements of `stored` that are wanted unchanged and in their old order stay unchanged.
+pub(super) fn arrange(
+    stored: &[Element],
     drafts: &[ElementDraft],
     kind: Kind,
     region: Option<Region>,
 ) -> Vec<Element> {
-    let ids = identify(held, drafts, kind);
+    let ids = identify(stored, drafts, kind);
     let old_order = |id: &str| {
-        held.iter()
+        stored
+            .iter()
             .find(|element| element.id == id)
             .map(|e| e.order)
     };
-    let mut kept: Vec<Option<i64>> = Vec::with_capacity(ids.len());
+    let mut retained: Vec<Option<i64>> = Vec::with_capacity(ids.len());
     let mut highest = None;
     for id in &ids {
         let order = old_order(id).filter(|order| highest.is_none_or(|highest| *order > highest));
         highest = order.or(highest);
-        kept.push(order);
+        retained.push(order);
     }
-    let mut placed: Vec<Element> = Vec::with_capacity(ids.len());
+    let mut arranged: Vec<Element> = Vec::with_capacity(ids.len());
     for (index, (id, draft)) in ids.into_iter().zip(drafts).enumerate() {
-        let before = placed.last().map(|element: &Element| element.order);
-        let after = kept[index + 1..].iter().find_map(|order| *order);
-        let order = kept[index]
+        let before = arranged.last().map(|element: &Element| element.order);
+        let after = retained[index + 1..].iter().find_map(|order| *order);
+        let order = retained[index]
             .filter(|order| before.is_none_or(|before| *order > before))
             .unwrap_or_else(|| between(before, after));
-        placed.push(Element::drafted((id, order), draft, held, (kind, region)));
+        arranged.push(Element::drafted((id, order), draft, stored, (kind, region)));
     }
-    placed
+    arranged
 }
 
 /// Returns a position above `before`, and below `after` if there is one free.
@@ -219,7 +220,7 @@ fn between(before: Option<i64>, after: Option<i64>) -> i64 {
 
 /// Chooses the id of each draft: the given id, else that of an equal element, else that of an element with
 /// equal content, else a new id.
-fn identify(held: &[Element], drafts: &[ElementDraft], kind: Kind) -> Vec<String> {
+fn identify(stored: &[Element], drafts: &[ElementDraft], kind: Kind) -> Vec<String> {
     let mut ids: Vec<Option<String>> = drafts.iter().map(|draft| draft.id.clone()).collect();
     let mut taken: BTreeSet<String> = ids.iter().flatten().cloned().collect();
     for same_label in [true, false] {
@@ -227,7 +228,7 @@ fn identify(held: &[Element], drafts: &[ElementDraft], kind: Kind) -> Vec<String
             if id.is_some() {
                 continue;
             }
-            let like = held.iter().find(|element| {
+            let like = stored.iter().find(|element| {
                 element.content == draft.content
                     && (!same_label || element.label == draft.label)
                     && !taken.contains(&element.id)
@@ -238,7 +239,7 @@ fn identify(held: &[Element], drafts: &[ElementDraft], kind: Kind) -> Vec<String
             }
         }
     }
-    taken.extend(held.iter().map(|element| element.id.clone()));
+    taken.extend(stored.iter().map(|element| element.id.clone()));
     ids.into_iter()
         .zip(drafts)
         .map(|(id, draft)| id.unwrap_or_else(|| new_id(kind, &draft.content, &mut taken)))
@@ -289,27 +290,27 @@ mod tests {
 
     #[test]
     fn an_element_inserted_in_front_does_not_change_the_others() {
-        let first = place(
+        let first = arrange(
             &[],
             &[draft(None, "1"), draft(None, "2")],
             Kind::Phone,
             None,
         );
-        let wanted = [draft(None, "0"), draft(None, "1"), draft(None, "2")];
-        let second = place(&first, &wanted, Kind::Phone, None);
+        let target = [draft(None, "0"), draft(None, "1"), draft(None, "2")];
+        let second = arrange(&first, &target, Kind::Phone, None);
         assert_eq!(second[1..], first[..]);
         assert_eq!(contents(&second), ["0", "1", "2"]);
     }
 
     #[test]
     fn a_reversed_list_is_shown_reversed() {
-        let first = place(
+        let first = arrange(
             &[],
             &["1", "2", "3"].map(|c| draft(None, c)),
             Kind::Phone,
             None,
         );
-        let second = place(
+        let second = arrange(
             &first,
             &["3", "2", "1"].map(|c| draft(None, c)),
             Kind::Phone,
@@ -320,20 +321,20 @@ mod tests {
 
     #[test]
     fn the_same_number_twice_gets_two_ids() {
-        let placed = place(
+        let arranged = arrange(
             &[],
             &[draft(None, "1"), draft(None, "1")],
             Kind::Phone,
             None,
         );
-        assert_ne!(placed[0].id, placed[1].id);
+        assert_ne!(arranged[0].id, arranged[1].id);
     }
 
     #[test]
     fn a_new_element_does_not_take_the_id_of_a_different_element() {
-        let first = place(&[], &[draft(None, "1")], Kind::Phone, None);
-        let edited = place(&first, &[draft(Some(&first[0].id), "2")], Kind::Phone, None);
-        let both = place(
+        let first = arrange(&[], &[draft(None, "1")], Kind::Phone, None);
+        let edited = arrange(&first, &[draft(Some(&first[0].id), "2")], Kind::Phone, None);
+        let both = arrange(
             &edited,
             &[draft(None, "2"), draft(None, "1")],
             Kind::Phone,
@@ -345,20 +346,20 @@ mod tests {
 
     #[test]
     fn elements_stay_in_order_when_no_position_is_free() {
-        let held = [("a", 5), ("b", 6)].map(|(id, order)| Element {
+        let stored = [("a", 5), ("b", 6)].map(|(id, order)| Element {
             id: id.to_owned(),
             order,
             label: None,
             content: id.to_owned(),
             e164: None,
         });
-        let wanted = [
+        let target = [
             draft(Some("a"), "a"),
             draft(None, "x"),
             draft(Some("b"), "b"),
         ];
         assert_eq!(
-            contents(&place(&held, &wanted, Kind::Email, None)),
+            contents(&arrange(&stored, &target, Kind::Email, None)),
             ["a", "x", "b"]
         );
     }
@@ -369,19 +370,19 @@ mod tests {
 
     #[test]
     fn an_unchanged_number_keeps_its_e164_form_in_another_region() {
-        let wanted = [draft(None, "01 23 45 67 89")];
-        let first = place(&[], &wanted, Kind::Phone, Some(region("FR")));
+        let target = [draft(None, "01 23 45 67 89")];
+        let first = arrange(&[], &target, Kind::Phone, Some(region("FR")));
         assert_eq!(first[0].e164.as_deref(), Some("+33123456789"));
         for region in [None, Some(region("FR")), Some(region("US"))] {
-            assert_eq!(place(&first, &wanted, Kind::Phone, region), first);
+            assert_eq!(arrange(&first, &target, Kind::Phone, region), first);
         }
         let id = first[0].id.as_str();
         let edited = [draft(Some(id), "020 7946 0000")];
-        let second = place(&first, &edited, Kind::Phone, Some(region("GB")));
+        let second = arrange(&first, &edited, Kind::Phone, Some(region("GB")));
         assert_eq!(second[0].e164.as_deref(), Some("+442079460000"));
-        let unread = place(&second, &[draft(Some(id), "020")], Kind::Phone, None);
+        let unread = arrange(&second, &[draft(Some(id), "020")], Kind::Phone, None);
         assert_eq!(unread[0].e164, None);
-        let later = place(
+        let later = arrange(
             &unread,
             &[draft(Some(id), "020")],
             Kind::Phone,
@@ -415,12 +416,12 @@ mod tests {
 
     #[test]
     fn an_email_address_is_not_read_as_a_phone_number() {
-        let placed = place(
+        let arranged = arrange(
             &[],
             &[draft(None, "+33123456789")],
             Kind::Email,
             Some(region("FR")),
         );
-        assert_eq!(placed[0].e164, None);
+        assert_eq!(arranged[0].e164, None);
     }
 }

@@ -10,9 +10,9 @@ use unicode_normalization::{UnicodeNormalization, char::canonical_combining_clas
 
 /// Canonical combining classes of marks that belong to their letter: nukta, the voicing marks of kana, and
 /// virama.
-const KEPT_MARKS: [u8; 3] = [7, 8, 9];
+const RETAINED_MARKS: [u8; 3] = [7, 8, 9];
 
-/// The most positions inside words at which a search can begin, for each run of text without spaces.
+/// Maximum number of positions inside words at which a search can begin, for each run of text without spaces.
 const MAX_INNER_STARTS: usize = 32;
 
 /// The versions of the Unicode tables that folding uses. If they change, all folded text must be folded
@@ -102,10 +102,10 @@ const fn begins_syllable(c: char) -> bool {
             | '\u{17b4}'..='\u{17d3}' | '\u{3099}'..='\u{309a}')
 }
 
-/// Returns at most the first `most` bytes of a text, without splitting a character.
-pub(super) fn cut(text: &str, most: usize) -> &str {
+/// Returns at most the first `max` bytes of a text, without splitting a character.
+pub(super) fn cut(text: &str, max: usize) -> &str {
     let fits = |end: &usize| text.is_char_boundary(*end);
-    let end = (0..=most.min(text.len())).rev().find(fits);
+    let end = (0..=max.min(text.len())).rev().find(fits);
     &text[..end.unwrap_or_default()]
 }
 
@@ -114,7 +114,7 @@ pub(super) fn cut(text: &str, most: usize) -> &str {
 fn is_dropped(c: char) -> bool {
     let class = canonical_combining_class(c);
     let shows = matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}');
-    shows || (class != 0 && !KEPT_MARKS.contains(&class))
+    shows || (class != 0 && !RETAINED_MARKS.contains(&class))
 }
 
 /// Returns the replacement for a letter that has no decomposition.

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::{
-    attributes::{Attributes, NAME, is_bookkeeping, shown},
-    conflicts::{shown_value, split},
+    attributes::{Attributes, NAME, is_bookkeeping, visible},
+    conflicts::{json_value, split},
     edits::{WriteStamp, delete, diff},
     photo::view::{self as photo, PHOTO},
 };
@@ -73,14 +73,14 @@ impl ContactVersion {
         }
     }
 
-    /// Returns the fields that changed. `shown` holds the attributes after the change, and is set back to
+    /// Returns the fields that changed. `visible` holds the attributes after the change, and is set back to
     /// those before it.
-    fn step_back(&self, shown: &mut Attributes) -> Vec<FieldChange> {
+    fn step_back(&self, visible: &mut Attributes) -> Vec<FieldChange> {
         let mut fields = Vec::new();
         for (name, before) in &self.before {
             let after = match before {
-                Some(bytes) => shown.insert(name.clone(), bytes.clone()),
-                None => shown.remove(name),
+                Some(bytes) => visible.insert(name.clone(), bytes.clone()),
+                None => visible.remove(name),
             };
             if is_bookkeeping(name) {
                 continue;
@@ -89,8 +89,8 @@ impl ContactVersion {
                 None => Json::Null,
                 // A photo is shown without its bytes, because a history has many versions and photos are
                 // large.
-                Some(bytes) if name == PHOTO => photo::brief(shown_value(name, bytes)),
-                Some(bytes) => shown_value(name, bytes),
+                Some(bytes) if name == PHOTO => photo::brief(json_value(name, bytes)),
+                Some(bytes) => json_value(name, bytes),
             };
             let (field, element) = split(name);
             fields.push(FieldChange {
@@ -114,9 +114,9 @@ impl ContactVersion {
             ChangeKind::Removed => restore(entity, Some(self), stamp),
             ChangeKind::CameBack => Some(delete(entity, stamp.dot)),
             ChangeKind::Edited => {
-                let mut wanted = shown(entity);
-                self.step_back(&mut wanted);
-                Some(diff(entity, wanted, stamp).0)
+                let mut target = visible(entity);
+                self.step_back(&mut target);
+                Some(diff(entity, target, stamp).0)
             }
         }
     }
@@ -128,9 +128,9 @@ pub fn field_changes<'v>(
     entity: &Entity,
     versions: impl IntoIterator<Item = &'v ContactVersion>,
 ) -> impl Iterator<Item = Vec<FieldChange>> {
-    let mut shown = shown(entity);
+    let mut visible = visible(entity);
     let versions = versions.into_iter();
-    versions.map(move |version| version.step_back(&mut shown))
+    versions.map(move |version| version.step_back(&mut visible))
 }
 
 /// Returns the cells of the write `stamp` that restores a deleted contact to its last state: from the cells
@@ -142,17 +142,17 @@ pub fn restore(
     stamp: WriteStamp<'_>,
 ) -> Option<Vec<FieldCell>> {
     let remembered = version.filter(|version| version.kind() == ChangeKind::Removed);
-    let held = entity.fields().filter_map(|(key, field)| {
-        let bytes = field.shown().bytes()?;
+    let stored = entity.fields().filter_map(|(key, field)| {
+        let bytes = field.winner().bytes()?;
         Some((key.attribute()?.to_owned(), bytes.to_vec()))
     });
-    let mut wanted: Attributes = held.collect();
-    if let (false, Some(version)) = (wanted.contains_key(NAME), remembered) {
+    let mut target: Attributes = stored.collect();
+    if let (false, Some(version)) = (target.contains_key(NAME), remembered) {
         let before = version.before.iter();
-        wanted = before
+        target = before
             .filter_map(|(name, bytes)| Some((name.clone(), bytes.clone()?)))
             .collect();
     }
-    let known = wanted.contains_key(NAME) && !entity.is_visible();
-    known.then(|| diff(entity, wanted, stamp).0)
+    let known = target.contains_key(NAME) && !entity.is_visible();
+    known.then(|| diff(entity, target, stamp).0)
 }

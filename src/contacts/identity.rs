@@ -105,7 +105,7 @@ impl CardText {
     }
 
     /// The identity of a vCard with this `id` or `uid`; `draft` was read from it.
-    pub(super) fn of_card(
+    pub(super) fn card_identity(
         self,
         id: Option<String>,
         uid: Option<&str>,
@@ -120,7 +120,7 @@ impl CardText {
     }
 
     /// The identity of a CSV row with this `id`; `draft` was read from it.
-    pub(super) fn of_row(self, id: Option<&str>, draft: &ContactDraft) -> CardIdentity {
+    pub(super) fn row_identity(self, id: Option<&str>, draft: &ContactDraft) -> CardIdentity {
         let given_id = id.map(|id| contact_key(id).unwrap_or_else(|_| id_of_uid(id)));
         self.identity(given_id, || derived(self.written), draft)
     }
@@ -269,7 +269,7 @@ pub fn is_same_person(current: &Contact, card: &ContactDraft, in_one_file: bool)
     }
     let addresses = |it: &ContactDraft| {
         let phones = it.phones.iter().map(|phone| {
-            let digits = PhoneDigits::of(&phone.content);
+            let digits = PhoneDigits::new(&phone.content);
             digits.same.unwrap_or_else(|| fold(&phone.content))
         });
         let emails = it.emails.iter().map(|email| fold(&email.content));
@@ -311,23 +311,23 @@ impl Source {
         self.0.iter().any(|it| !it.ends_with(&card.text))
     }
 
-    /// Returns the new value of the `source` attribute, of which `held` is the old one; `None` if the contact
+    /// Returns the new value of the `source` attribute, of which `stored` is the old one; `None` if the contact
     /// has the last card already.
-    pub(super) fn joined(&self, held: &[u8]) -> Option<Vec<u8>> {
-        let (sources, _) = held.as_chunks::<SOURCE_BYTES>();
-        let is_held = self.0.last().is_none_or(|last| sources.contains(last));
-        (!is_held).then(|| self.0.as_flattened().to_vec())
+    pub(super) fn joined(&self, stored: &[u8]) -> Option<Vec<u8>> {
+        let (sources, _) = stored.as_chunks::<SOURCE_BYTES>();
+        let is_stored = self.0.last().is_none_or(|last| sources.contains(last));
+        (!is_stored).then(|| self.0.as_flattened().to_vec())
     }
 }
 
 /// Whether the text of `card` was the last that was imported into a contact with the `source` attribute
-/// `held`, in any charset.
-pub(super) fn was_last(held: &[u8], card: &CardIdentity) -> bool {
-    held.ends_with(&card.text)
+/// `stored`, in any charset.
+pub(super) fn was_last(stored: &[u8], card: &CardIdentity) -> bool {
+    stored.ends_with(&card.text)
 }
 
-/// Whether the text of `card` is among those in the `source` attribute `held`.
-pub(super) fn is_among(held: &[u8], card: &CardIdentity) -> bool {
-    let (sources, _) = held.as_chunks::<SOURCE_BYTES>();
+/// Whether the text of `card` is among those in the `source` attribute `stored`.
+pub(super) fn is_among(stored: &[u8], card: &CardIdentity) -> bool {
+    let (sources, _) = stored.as_chunks::<SOURCE_BYTES>();
     sources.iter().any(|it| it.ends_with(&card.text))
 }

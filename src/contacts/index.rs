@@ -28,9 +28,9 @@ use crate::name_parts::NamePartsExt as _;
 pub const MAX_SORT_BYTES: usize = 128;
 /// The index keeps this many bytes of a folded word.
 pub const MAX_WORD_BYTES: usize = 64;
-/// The most words of one contact in the index, apart from those of its name.
+/// Maximum number of words of one contact in the index, apart from those of its name.
 pub const MAX_INDEXED_WORDS: usize = 512;
-/// The most phones, e-mail addresses, groups and merged contacts in the index, for each contact and kind. A
+/// Maximum number of phones, e-mail addresses, groups and merged contacts in the index, for each contact and kind. A
 /// contact only has more if concurrent edits added up.
 pub const MAX_INDEXED_ELEMENTS: usize = 256;
 /// Longer groups, numbers and addresses are not in the index.
@@ -89,7 +89,7 @@ impl IndexList {
         }
     }
 
-    const fn of_tag(tag: u8) -> Option<Self> {
+    const fn from_tag(tag: u8) -> Option<Self> {
         Some(match tag {
             1 => Self::NameWords,
             2 => Self::OtherWords,
@@ -122,7 +122,7 @@ impl<'a> IndexRow<'a> {
     #[must_use]
     pub fn read(key: &'a [u8]) -> Option<Self> {
         let (tag, rest) = key.split_first()?;
-        let list = IndexList::of_tag(*tag)?;
+        let list = IndexList::from_tag(*tag)?;
         let mut parts = core::str::from_utf8(rest)
             .ok()?
             .splitn(list.parts() + 1, '\0');
@@ -164,7 +164,7 @@ pub struct ContactTerms {
 impl ContactTerms {
     /// Returns the terms of the contact that `entity` shows; `None` if it is hidden.
     #[must_use]
-    pub fn of(entity: &Entity) -> Option<Self> {
+    pub fn from_entity(entity: &Entity) -> Option<Self> {
         if !is_contact(entity) {
             return None;
         }
@@ -218,8 +218,8 @@ impl ContactTerms {
         }
         terms.add_words(&organization);
         for phone in phones {
-            let digits = PhoneDigits::of(&phone.content);
-            let read = phone.e164.as_deref().map(PhoneDigits::of);
+            let digits = PhoneDigits::new(&phone.content);
+            let read = phone.e164.as_deref().map(PhoneDigits::new);
             let read = read.unwrap_or_default();
             let same = read.same.or(digits.same);
             terms
@@ -325,7 +325,7 @@ fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
 /// Returns the index rows of the contact `id`; none if it is hidden.
 #[must_use]
 pub fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
-    let Some(terms) = ContactTerms::of(entity) else {
+    let Some(terms) = ContactTerms::from_entity(entity) else {
         return group_rows(id, entity);
     };
     let mut rows = terms.rows(id);
@@ -367,7 +367,7 @@ mod tests {
         entity
     }
 
-    fn shown(rows: &BTreeSet<Bytes>) -> Vec<String> {
+    fn visible(rows: &BTreeSet<Bytes>) -> Vec<String> {
         let sorted = rows.iter().filter(|row| OrderRow::read(row).is_some());
         assert!(
             sorted.count() >= 3,
@@ -388,7 +388,7 @@ mod tests {
         }));
         let id = EntityId::new(Collection::Contacts, "x").expect("the id is valid");
         assert_eq!(
-            shown(&SCHEMA.index_rows(&id, &entity)),
+            visible(&SCHEMA.index_rows(&id, &entity)),
             [
                 "1 dang|dang le|x",
                 "1 le|dang le|x",
@@ -421,7 +421,7 @@ mod tests {
             })
             .collect();
         let entity = entity(&json!({"name": "ﷺ".repeat(256), "groups": groups}));
-        let terms = ContactTerms::of(&entity).expect("the contact is visible");
+        let terms = ContactTerms::from_entity(&entity).expect("the contact is visible");
         assert!(terms.name.len() <= MAX_SORT_BYTES);
         assert_eq!(terms.other_words.len(), MAX_INDEXED_WORDS);
     }

@@ -41,8 +41,8 @@ fn read(entity: &Entity) -> Value {
 }
 
 /// Returns the fields that a client wrote, without the ids that the server chose.
-fn shown(contact: &Value) -> Value {
-    let mut shown = json!({});
+fn visible_fields(contact: &Value) -> Value {
+    let mut visible_fields = json!({});
     for field in [
         "name",
         "name_parts",
@@ -51,17 +51,17 @@ fn shown(contact: &Value) -> Value {
         "note",
         "groups",
     ] {
-        shown[field] = contact[field].clone();
+        visible_fields[field] = contact[field].clone();
     }
     for (list, content) in [("phones", "number"), ("emails", "address"), ("urls", "url")] {
         let items = contact[list].as_array().cloned().unwrap_or_default();
         let bare = |item: Value| json!({"label": item["label"], "content": item[content]});
-        shown[list] = items.into_iter().map(bare).collect();
+        visible_fields[list] = items.into_iter().map(bare).collect();
     }
     let addresses = contact["addresses"].as_array().cloned().unwrap_or_default();
     let bare = |item: Value| json!([item["label"], item["street"], item["country"]]);
-    shown["addresses"] = addresses.into_iter().map(bare).collect();
-    shown
+    visible_fields["addresses"] = addresses.into_iter().map(bare).collect();
+    visible_fields
 }
 
 /// Only a few texts, so that equal texts are frequent and elements are matched.
@@ -115,7 +115,7 @@ proptest! {
     fn a_contact_is_read_as_it_was_written(puts in vec((contact(), any::<bool>()), 1..6)) {
         let mut entity = Entity::default();
         let mut seq = 0;
-        for (wanted, remove_first) in puts {
+        for (target, remove_first) in puts {
             seq += 1;
             if remove_first {
                 let cells = edits::delete(&entity, stamp(1, seq).dot);
@@ -125,9 +125,9 @@ proptest! {
             }
             let visible = entity.is_visible();
             let before = visible.then(|| read(&entity));
-            let change = put(&mut entity, &wanted, stamp(1, seq));
+            let change = put(&mut entity, &target, stamp(1, seq));
             let after = read(&entity);
-            prop_assert_eq!(shown(&after), shown(&wanted));
+            prop_assert_eq!(visible_fields(&after), visible_fields(&target));
             prop_assert_eq!(&after["revived"], &json!(false));
             prop_assert_eq!(change == Change::Created, !visible);
             prop_assert_eq!(change == Change::Unchanged, before.as_ref() == Some(&after));
@@ -167,13 +167,13 @@ proptest! {
     }
 
     #[test]
-    fn the_same_contact_created_on_two_nodes_has_no_conflicts(wanted in contact()) {
+    fn the_same_contact_created_on_two_nodes_has_no_conflicts(target in contact()) {
         let (mut here, mut there) = (Entity::default(), Entity::default());
-        put(&mut here, &wanted, stamp(1, 1));
-        put(&mut there, &wanted, stamp(2, 1));
+        put(&mut here, &target, stamp(1, 1));
+        put(&mut there, &target, stamp(2, 1));
         here.merge(&there);
         let contact = read(&here);
-        prop_assert_eq!(shown(&contact), shown(&wanted));
+        prop_assert_eq!(visible_fields(&contact), visible_fields(&target));
         prop_assert_eq!(&contact["conflicts"], &json!(0));
     }
 }
@@ -332,8 +332,8 @@ fn nodes_in_different_regions_show_the_same_e164_number() {
     let (mut apart, mut other) = (Entity::default(), Entity::default());
     put(&mut apart, &number, french);
     put(&mut other, &number, same_time_there);
-    let held = apart.clone();
+    let stored = apart.clone();
     apart.merge(&other);
-    other.merge(&held);
+    other.merge(&stored);
     assert_eq!(read(&apart), read(&other));
 }

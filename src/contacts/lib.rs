@@ -19,7 +19,6 @@ pub mod fold;
 pub mod history;
 pub mod identity;
 pub mod index;
-mod kept;
 #[cfg(test)]
 mod laws;
 mod merge;
@@ -28,9 +27,10 @@ mod offline;
 pub mod order;
 mod patch;
 mod phone_digits;
-mod phone_reading;
+mod phone_parser;
 pub mod photo;
 mod query;
+mod raw_property;
 mod rules;
 mod trim;
 pub mod vcard;
@@ -46,13 +46,13 @@ pub use grapevine_model::Region;
 pub use history::{ChangeKind, ContactVersion, FieldChange};
 pub use identity::{CardIdentity, Source};
 pub use index::{ContactTerms, IndexList, IndexRow};
-pub use kept::{KeptProperty, MAX_KEPT_BYTES, MAX_KEPT_PROPERTIES, MAX_KEPT_PROPERTY_BYTES};
 pub use merge::{MAX_MERGED, has_merged, merge_into};
 pub use name_parts::NameParts;
 pub use order::{ContactOrder, OrderRow, SortBy, SortLocale};
 pub use photo::image_type::sniffed as sniffed_image;
 pub use photo::{InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, Photo, PhotoContent};
 pub use query::{ContactQuery, InvalidQuery, MAX_QUERY_BYTES, MAX_QUERY_WORDS};
+pub use raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RawProperty};
 pub use rules::{
     MAX_ADDRESS_CHARS, MAX_ADDRESS_PART_CHARS, MAX_CONTACT_ID_CHARS, MAX_ELEMENT_ID_CHARS,
     MAX_ELEMENTS, MAX_EMAIL_CHARS, MAX_GROUP_CHARS, MAX_LABEL_CHARS, MAX_LINE_CHARS,

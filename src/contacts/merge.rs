@@ -11,11 +11,11 @@ use super::{
     attributes::{MERGED_PREFIX, REQUEST, SOURCE},
     contact::Contact,
     draft::ContactDraft,
-    edits::{WriteStamp, diff, keep, wanted},
+    edits::{WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
     fold::fold,
-    kept::{KEPT_PREFIX, KeptProperty, MAX_KEPT_BYTES, MAX_KEPT_PROPERTIES},
     phone_digits::PhoneDigits,
+    raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
     rules::InvalidField,
 };
 use crate::read_contact;
@@ -41,25 +41,25 @@ pub fn merge_into(
     let (Some(current), Some(second)) = both else {
         return Ok(Vec::new());
     };
-    let mut wanted = wanted(entity, &joined(&current, &second)?, stamp.region);
-    let held: BTreeSet<String> = KeptProperty::shown(entity)
+    let mut target = draft_attributes(entity, &joined(&current, &second)?, stamp.region);
+    let stored: BTreeSet<String> = RawProperty::read_all(entity)
         .into_iter()
-        .map(|(_, kept)| kept.property)
+        .map(|(_, raw)| raw.property)
         .collect();
-    for (name, kept) in KeptProperty::shown(other) {
-        let is_taken = SINGLE.contains(&kept.property.as_str()) && held.contains(&kept.property);
+    for (name, raw) in RawProperty::read_all(other) {
+        let is_taken = SINGLE.contains(&raw.property.as_str()) && stored.contains(&raw.property);
         if !is_taken && let Some(bytes) = LwwMap::new(other).get(&name) {
-            wanted.insert(name, bytes.to_vec());
+            target.insert(name, bytes.to_vec());
         }
     }
-    keep(entity, &mut wanted, &[KEPT_PREFIX, SOURCE, REQUEST]);
-    let kept = wanted
+    keep(entity, &mut target, &[RAW_PREFIX, SOURCE, REQUEST]);
+    let raw = target
         .iter()
-        .filter(|(name, _)| name.starts_with(KEPT_PREFIX));
-    let (lines, bytes) = kept.fold((0, 0), |(lines, bytes), (_, value)| {
+        .filter(|(name, _)| name.starts_with(RAW_PREFIX));
+    let (lines, bytes) = raw.fold((0, 0), |(lines, bytes), (_, value)| {
         (lines + 1, bytes + value.len())
     });
-    if lines > MAX_KEPT_PROPERTIES || bytes > MAX_KEPT_BYTES {
+    if lines > MAX_RAW_PROPERTIES || bytes > MAX_RAW_BYTES {
         return Err(InvalidField::new(
             "vcard",
             "has too many or too large properties for one contact",
@@ -75,12 +75,12 @@ pub fn merge_into(
     let names = [(format!("{MERGED_PREFIX}{other_id}"), source)].into_iter();
     let names = names.chain(by_other.map(|(name, source)| (name.to_owned(), source)));
     let free = MAX_MERGED.saturating_sub(merged_into(entity).count());
-    wanted.extend(
+    target.extend(
         names
             .take(free)
             .map(|(name, source)| (name, source.to_vec())),
     );
-    Ok(diff(entity, wanted, stamp).0)
+    Ok(diff(entity, target, stamp).0)
 }
 
 /// Whether `other` was merged into the contact that `entity` shows.
@@ -108,11 +108,11 @@ fn joined(current: &Contact, other: &Contact) -> Result<ContactDraft, InvalidFie
     Ok(draft)
 }
 
-/// Adds the elements of `others` whose content `held` does not have yet.
-fn add_new(kind: Kind, held: &mut Vec<ElementDraft>, others: &[ElementDraft]) {
-    let mut known: BTreeSet<String> = held.iter().map(|it| comparison_key(kind, it)).collect();
+/// Adds the elements of `others` whose content `stored` does not have yet.
+fn add_new(kind: Kind, stored: &mut Vec<ElementDraft>, others: &[ElementDraft]) {
+    let mut known: BTreeSet<String> = stored.iter().map(|it| comparison_key(kind, it)).collect();
     let new = |other: &&ElementDraft| known.insert(comparison_key(kind, other));
-    held.extend(others.iter().filter(new).map(|other| ElementDraft {
+    stored.extend(others.iter().filter(new).map(|other| ElementDraft {
         id: None,
         ..other.clone()
     }));
@@ -124,7 +124,9 @@ fn comparison_key(kind: Kind, element: &ElementDraft) -> String {
     match kind {
         Kind::Phone => {
             let number = element.e164.as_ref().unwrap_or(content);
-            PhoneDigits::of(number).same.unwrap_or_else(|| fold(number))
+            PhoneDigits::new(number)
+                .same
+                .unwrap_or_else(|| fold(number))
         }
         Kind::Email | Kind::Address => fold(content),
         // The path of a URL is case-sensitive.

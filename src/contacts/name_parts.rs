@@ -18,7 +18,7 @@ pub(crate) trait NamePartsExt: Sized {
     const PARTS: [&'static str; 5] = ["family", "given", "additional", "prefix", "suffix"];
 
     /// Makes a name of parts in the order of [`Self::PARTS`]; `None` if all of them are empty.
-    fn of(parts: [Option<String>; 5]) -> Option<Self>;
+    fn from_parts(parts: [Option<String>; 5]) -> Option<Self>;
 
     /// The parts, in the order of [`Self::PARTS`].
     fn parts(&self) -> [Option<&str>; 5];
@@ -36,7 +36,7 @@ pub(crate) trait NamePartsExt: Sized {
 }
 
 impl NamePartsExt for NameParts {
-    fn of(parts: [Option<String>; 5]) -> Option<Self> {
+    fn from_parts(parts: [Option<String>; 5]) -> Option<Self> {
         let [family, given, additional, prefix, suffix] =
             parts.map(|part| part.filter(|part| !part.is_empty()));
         let parts = Self {
@@ -72,12 +72,12 @@ impl NamePartsExt for NameParts {
         for (name, part) in Self::PARTS.into_iter().zip(&mut parts) {
             *part = checked(part.take(), format!("{}.{name}", Self::FIELD), check)?;
         }
-        Ok(Self::of(parts))
+        Ok(Self::from_parts(parts))
     }
 
     fn composed(&self) -> String {
         let [family, given, additional, prefix, suffix] = self.parts();
-        let order = NameOrder::of(&[family, given, additional]);
+        let order = NameOrder::from_parts(&[family, given, additional]);
         let ordered = match order {
             NameOrder::GivenFirst => [prefix, given, additional, family, suffix],
             NameOrder::FamilyFirst | NameOrder::Joined => {
@@ -117,7 +117,7 @@ const VIETNAMESE: [&str; 12] = [
 
 impl NameOrder {
     /// Guesses the order from the letters of the name. The first part is the family name.
-    fn of(parts: &[Option<&str>; 3]) -> Self {
+    fn from_parts(parts: &[Option<&str>; 3]) -> Self {
         let letters = || parts.iter().flatten().flat_map(|part| part.chars());
         let is_joined = |c: char| {
             matches!(c, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}')
@@ -161,7 +161,7 @@ mod tests {
         ] {
             let some = |text: &str| Some(text.to_owned());
             let parts = [some(family), some(given), some(additional), None, None];
-            let parts = NameParts::of(parts).expect("the name has parts");
+            let parts = NameParts::from_parts(parts).expect("the name has parts");
             assert_eq!(parts.composed(), name);
         }
     }
@@ -192,8 +192,8 @@ mod tests {
             assert_eq!(read(&none), Ok(None));
         }
         let long = Some("é".repeat(MAX_LINE_CHARS));
-        let parts =
-            NameParts::of([long.clone(), long, None, None, None]).expect("the name has parts");
+        let parts = NameParts::from_parts([long.clone(), long, None, None, None])
+            .expect("the name has parts");
         assert_eq!(parts.composed().chars().count(), MAX_NAME_CHARS);
     }
 }

@@ -2,7 +2,7 @@
 
 use grapevine_crdt::{FieldCell, FieldKey, OutsideEdit};
 use grapevine_model::{
-    Fate, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
+    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
     offline_edit::{remove, text, traced},
 };
 use serde_json::{Map, Value};
@@ -69,9 +69,9 @@ impl OfflineOperation for Operation {
         &self,
         edit: &OfflineEdit,
         outside: &OutsideEdit<'_>,
-        meeting: Meeting<'_>,
-    ) -> (Vec<FieldCell>, Fate) {
-        let (dot, region) = (meeting.dot, meeting.region);
+        context: MergeContext<'_>,
+    ) -> (Vec<FieldCell>, EditOutcome) {
+        let (dot, region) = (context.dot, context.region);
         let trace = FieldKey::Attribute(edit.trace());
         match self {
             Self::Create(draft, hash) => {
@@ -79,23 +79,23 @@ impl OfflineOperation for Operation {
                     dot,
                     time: outside.rank(&FieldKey::Attribute(NAME.to_owned())).time(),
                     // Fields that were collected under the same key must not come back.
-                    collected: Some(&meeting.frontier.vector),
+                    collected: Some(&context.frontier.vector),
                     region,
                 };
                 match edits::create(outside.entity, draft, hash, stamp) {
-                    Creation::Made(cells) => (cells, Fate::Applied(Vec::new())),
-                    Creation::Repeated => (Vec::new(), Fate::AlreadyThere),
-                    Creation::Deleted => (Vec::new(), Fate::Gone),
+                    Creation::Created(cells) => (cells, EditOutcome::Applied(Vec::new())),
+                    Creation::Repeated => (Vec::new(), EditOutcome::AlreadyThere),
+                    Creation::Deleted => (Vec::new(), EditOutcome::Gone),
                     Creation::KeyReused => {
                         let why = "another contact has this key".to_owned();
-                        (Vec::new(), Fate::Rejected(why))
+                        (Vec::new(), EditOutcome::Rejected(why))
                     }
                 }
             }
             Self::Patch(patch) => traced(outside, trace, dot, || {
                 patch.decide(outside, edit.at_ms, (dot, region))
             }),
-            Self::Remove if !outside.entity.is_visible() => (Vec::new(), Fate::AlreadyThere),
+            Self::Remove if !outside.entity.is_visible() => (Vec::new(), EditOutcome::AlreadyThere),
             Self::Remove => traced(outside, trace, dot, || {
                 remove(outside, dot, &patch::later_value)
             }),

@@ -140,8 +140,8 @@ impl SortLocale {
             ("sr", Some(script)) if script.as_str() == "Latn" => "hr",
             (code, _) => code,
         };
-        let place = LANGUAGES.iter().position(|it| it.codes.contains(&code));
-        let language = place.and_then(|place| u8::try_from(place).ok());
+        let index = LANGUAGES.iter().position(|it| it.codes.contains(&code));
+        let language = index.and_then(|index| u8::try_from(index).ok());
         Some(Self { language })
     }
 }
@@ -163,13 +163,13 @@ impl fmt::Display for ContactOrder {
 }
 
 impl ContactOrder {
-    /// Returns the place of the contact `id` in this order. `entity` is the contact.
+    /// Returns the sort key of the contact `id` in this order. `entity` is the contact.
     #[must_use]
-    pub fn place(self, id: &str, entity: &Entity) -> Vec<u8> {
+    pub fn sort_key(self, id: &str, entity: &Entity) -> Vec<u8> {
         let text = &texts(entity)[self.by as usize];
         let language = self.locale.language.map(usize::from);
         let own = language.filter(|language| own_languages(text).contains(language));
-        place(
+        sort_key(
             &own.map_or_else(|| key(0, text), |own| own_key(own, text)),
             id,
         )
@@ -181,10 +181,10 @@ impl ContactOrder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrderRow<'a> {
     /// The sort key and the id. Rows are sorted by them.
-    pub place: &'a [u8],
+    pub sort_key: &'a [u8],
     /// The id of the contact.
     pub id: &'a str,
-    /// A bit for each language in which the contact has this place; the first is for the common rules.
+    /// A bit for each language in which the contact has this sort key; the first is for the common rules.
     languages: u16,
 }
 
@@ -192,30 +192,30 @@ impl<'a> OrderRow<'a> {
     /// Parses a row; `None` if it is invalid.
     #[must_use]
     pub fn read(row: &'a [u8]) -> Option<Self> {
-        let ([TAG, by, place @ ..], languages) = row.split_last_chunk()? else {
+        let ([TAG, by, sort_key @ ..], languages) = row.split_last_chunk()? else {
             return None;
         };
         SortBy::ALL.get(usize::from(*by))?;
-        let place = place.strip_suffix(&[0])?;
-        let id = place.iter().position(|byte| *byte == 0)? + 1;
+        let sort_key = sort_key.strip_suffix(&[0])?;
+        let id = sort_key.iter().position(|byte| *byte == 0)? + 1;
         Some(Self {
-            place,
-            id: core::str::from_utf8(&place[id..]).ok()?,
+            sort_key,
+            id: core::str::from_utf8(&sort_key[id..]).ok()?,
             languages: u16::from_le_bytes(*languages),
         })
     }
 
-    /// Returns a key between the rows for `by` up to `place` and those after it.
+    /// Returns a key between the rows for `by` up to `sort_key` and those after it.
     #[must_use]
-    pub fn after(by: SortBy, place: &[u8]) -> Vec<u8> {
+    pub fn after(by: SortBy, sort_key: &[u8]) -> Vec<u8> {
         let list = [TAG, by as u8];
-        if place.is_empty() {
+        if sort_key.is_empty() {
             return list.to_vec();
         }
-        [&list, place, &[0], &[0xff; LANGUAGES_BYTES]].concat()
+        [&list, sort_key, &[0], &[0xff; LANGUAGES_BYTES]].concat()
     }
 
-    /// Whether the contact has this place in the language. It has one place in each language.
+    /// Whether the contact has this sort key in the language. It has one sort key in each language.
     #[must_use]
     pub fn is_in(&self, locale: SortLocale) -> bool {
         let bit = locale.language.map_or(0, |language| language + 1);
@@ -236,9 +236,9 @@ pub(super) fn order_rows(id: &str, entity: &Entity) -> Vec<Bytes> {
         for by in SortBy::ALL {
             if texts[by as usize] == *text {
                 rows.extend(keys.iter().map(|(key, languages)| {
-                    let place = place(key, id);
+                    let sort_key = sort_key(key, id);
                     let languages = languages.to_le_bytes();
-                    [&[TAG, by as u8], &place[..], &[0], &languages]
+                    [&[TAG, by as u8], &sort_key[..], &[0], &languages]
                         .concat()
                         .into()
                 }));
@@ -265,7 +265,7 @@ fn keys(text: &str) -> BTreeMap<Vec<u8>, u16> {
     keys
 }
 
-fn place(key: &[u8], id: &str) -> Vec<u8> {
+fn sort_key(key: &[u8], id: &str) -> Vec<u8> {
     [key, &[0], id.as_bytes()].concat()
 }
 
@@ -360,8 +360,8 @@ mod tests {
             .language
             .map(usize::from);
         names.sort_by_cached_key(|name| {
-            let own = language.filter(|place| own_languages(name).contains(place));
-            own.map_or_else(|| key(0, name), |place| own_key(place, name))
+            let own = language.filter(|index| own_languages(name).contains(index));
+            own.map_or_else(|| key(0, name), |index| own_key(index, name))
         });
         names.into_iter().map(str::to_owned).collect()
     }
@@ -389,7 +389,7 @@ mod tests {
     fn every_letter_with_its_own_sort_rule_is_listed() {
         for letter in ('\u{c0}'..='\u{24f}').map(String::from) {
             let (root, own) = (key(0, &letter), own_languages(&letter));
-            for language in (0..CHINESE).filter(|place| !own.contains(place)) {
+            for language in (0..CHINESE).filter(|index| !own.contains(index)) {
                 let name = LANGUAGES[language].codes[0];
                 assert_eq!(key(language + 1, &letter), root, "{letter}, {name}");
             }
@@ -402,7 +402,7 @@ mod tests {
             text in "[A-Za-zÀ-ɏ' -]{0,12}|[a-zA-Z]{2,8}"
         ) {
             let (root, own) = (key(0, &text), own_languages(&text));
-            for language in (0..CHINESE).filter(|place| !own.contains(place)) {
+            for language in (0..CHINESE).filter(|index| !own.contains(index)) {
                 prop_assert_eq!(&key(language + 1, &text), &root, "{}", LANGUAGES[language].codes[0]);
             }
         }

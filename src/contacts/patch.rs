@@ -3,7 +3,7 @@
 use grapevine_crdt::{
     Cell, Dot, Entity, FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict,
 };
-use grapevine_model::{Fate, Later, offline_edit::bring_back, rfc3339};
+use grapevine_model::{EditOutcome, Later, offline_edit::bring_back, rfc3339};
 use serde_json::{Map, Value};
 
 use super::{
@@ -12,8 +12,8 @@ use super::{
     conflicts,
     draft::{check_element_id, check_group, check_scalar, element, read_json},
     element::{Element, ElementDraft, Kind},
-    kept::KEPT_PREFIX,
     name_parts::NameParts,
+    raw_property::RAW_PREFIX,
     rules::{InvalidField, MAX_ELEMENTS, checked},
 };
 use crate::name_parts::NamePartsExt as _;
@@ -22,7 +22,7 @@ use crate::name_parts::NamePartsExt as _;
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Change {
     Set(Vec<u8>),
-    Place(Kind, ElementDraft),
+    SetElement(Kind, ElementDraft),
     Delete,
 }
 
@@ -80,38 +80,38 @@ impl ContactPatch {
     }
 
     /// Applies the patch as the write `dot`, and returns the cells and the result. Phone numbers are read as
-    /// in `region`. New elements get the position `place`.
+    /// in `region`. New elements get the position `position`.
     pub(crate) fn decide(
         &self,
         outside: &OutsideEdit<'_>,
-        place: i64,
+        position: i64,
         (dot, region): (Dot, Option<Region>),
-    ) -> (Vec<FieldCell>, Fate) {
+    ) -> (Vec<FieldCell>, EditOutcome) {
         let entity = outside.entity;
         // A client that had read nothing of the deleted contact must not bring it back.
         let is_known_gone = outside.seen.is_empty() || outside.knew_of_removal();
         if entity.is_empty() || (!entity.is_visible() && is_known_gone) {
-            return (Vec::new(), Fate::Gone);
+            return (Vec::new(), EditOutcome::Gone);
         }
         let (mut cells, mut later, mut any_set) = (Vec::new(), Vec::new(), false);
         for (index, (name, change)) in self.0.iter().enumerate() {
-            let place = place.saturating_add_unsigned(index as u64);
+            let position = position.saturating_add_unsigned(index as u64);
             let value = match change {
                 Change::Set(bytes) => CellValue::Bytes(bytes.clone()),
-                Change::Place(kind, draft) => {
-                    CellValue::Bytes(placed(entity, (*kind, region), draft, place))
+                Change::SetElement(kind, draft) => {
+                    CellValue::Bytes(encode_element(entity, (*kind, region), draft, position))
                 }
                 Change::Delete => CellValue::Tombstone,
             };
             any_set |= value != CellValue::Tombstone;
             match outside.decide(FieldKey::Attribute(name.clone()), value, dot) {
                 Verdict::Written(cell) => cells.push(cell),
-                Verdict::Beaten(cell, shown) => {
+                Verdict::Beaten(cell, winner) => {
                     cells.push(cell);
-                    later.push(later_value(name, shown));
+                    later.push(later_value(name, winner));
                 }
-                Verdict::Held => {}
-                Verdict::Lost(shown) => later.push(later_value(name, shown)),
+                Verdict::Unchanged => {}
+                Verdict::Lost(winner) => later.push(later_value(name, winner)),
             }
         }
         if !cells.is_empty() && !any_set {
@@ -128,19 +128,19 @@ impl ContactPatch {
         if !cells.is_empty() && !entity.is_visible() {
             bring_back(entity, &mut cells, dot);
         }
-        let fate = if !cells.is_empty() {
-            Fate::Applied(later)
+        let outcome = if !cells.is_empty() {
+            EditOutcome::Applied(later)
         } else if entity.is_visible() {
-            Fate::AlreadyThere
+            EditOutcome::AlreadyThere
         } else {
-            Fate::Gone
+            EditOutcome::Gone
         };
-        (cells, fate)
+        (cells, outcome)
     }
 }
 
 /// Describes the value that is shown instead of the one in the edit.
-pub(super) fn later_value(attribute: &str, shown: &Cell) -> Later {
+pub(super) fn later_value(attribute: &str, winner: &Cell) -> Later {
     // The name is as in a patch: `phones.3b1f…`.
     let field = match conflicts::split(attribute) {
         (field, Some(element)) => format!("{field}.{element}"),
@@ -148,24 +148,24 @@ pub(super) fn later_value(attribute: &str, shown: &Cell) -> Later {
     };
     Later {
         field,
-        value: shown_value(attribute, shown.bytes()),
-        at: rfc3339(shown.rank.time()),
-        by: shown.dot.replica.to_string(),
+        value: json_value(attribute, winner.bytes()),
+        at: rfc3339(winner.rank.time()),
+        by: winner.dot.replica.to_string(),
     }
 }
 
 /// Returns the value of an element's attribute. An existing element keeps its position.
-fn placed(
+fn encode_element(
     entity: &Entity,
     (kind, region): (Kind, Option<Region>),
     draft: &ElementDraft,
-    place: i64,
+    position: i64,
 ) -> Vec<u8> {
     let id = draft.id.clone().unwrap_or_default();
-    let held = Element::shown(entity, kind);
-    let order = held.iter().find(|element| element.id == id);
-    let order = order.map_or(place, |element| element.order);
-    Element::drafted((id, order), draft, &held, (kind, region))
+    let stored = Element::read_all(entity, kind);
+    let order = stored.iter().find(|element| element.id == id);
+    let order = order.map_or(position, |element| element.order);
+    Element::drafted((id, order), draft, &stored, (kind, region))
         .encode(kind)
         .1
 }
@@ -189,7 +189,7 @@ fn elements(
                     "has another id inside: remove it, or make both equal",
                 ));
             }
-            Change::Place(
+            Change::SetElement(
                 kind,
                 ElementDraft {
                     id: Some(id.clone()),
@@ -229,14 +229,14 @@ fn bounded<'a>(field: &str, json: &'a Value) -> Result<&'a Map<String, Value>, I
 }
 
 /// Returns the value of an attribute as in a patch.
-fn shown_value(attribute: &str, bytes: Option<&[u8]>) -> Value {
+fn json_value(attribute: &str, bytes: Option<&[u8]>) -> Value {
     let Some(bytes) = bytes else {
         return Value::Null;
     };
     if attribute.starts_with(GROUP_PREFIX) {
         Value::Bool(true)
-    } else if attribute.starts_with(KEPT_PREFIX) {
-        conflicts::shown_value(attribute, bytes)
+    } else if attribute.starts_with(RAW_PREFIX) {
+        conflicts::json_value(attribute, bytes)
     } else {
         conflicts::decoded(attribute, bytes).unwrap_or_default()
     }

@@ -3,7 +3,7 @@
 
 use super::fold::fold;
 
-/// The most positions within a number at which a search can begin, apart from its start and its national
+/// Maximum number of positions within a number at which a search can begin, apart from its start and its national
 /// part.
 const MAX_STARTS: usize = 4;
 /// A search can begin at a group of digits if at least this many digits follow. These are local numbers.
@@ -22,7 +22,7 @@ pub(super) struct PhoneDigits {
 
 impl PhoneDigits {
     /// Reads a number as it was written.
-    pub(super) fn of(number: &str) -> Self {
+    pub(super) fn new(number: &str) -> Self {
         let mut text = fold(number);
         let plus = text.trim_start().starts_with('+');
         if plus {
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     fn readings(number: &str) -> Vec<String> {
-        PhoneDigits::of(number).readings
+        PhoneDigits::new(number).readings
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn equal_numbers_are_recognized_in_different_notations() {
-        let same = |number| PhoneDigits::of(number).same;
+        let same = |number| PhoneDigits::new(number).same;
         assert_eq!(same("+44 20 7946 0000"), same("0044 (20) 7946-0000"));
         assert_eq!(same("+44 20 7946 0000"), same("+44 (0)20 79460000"));
         assert_ne!(same("+44 20 7946 0000"), same("44 20 7946 0000"));

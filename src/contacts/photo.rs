@@ -1,5 +1,5 @@
 //! The photo of a contact. It is stored only as a `PHOTO` among the vCard properties that are kept for export
-//! ([`KeptProperty`]). A photo from a card stays as it was written.
+//! ([`RawProperty`]). A photo from a card stays as it was written.
 //!
 //! A photo that a client sets is kept as a line of vCard 4.0 under one name (`vcard/photo`). The line depends
 //! only on the photo. So if two clients set a photo at the same time, one is shown and the other is a
@@ -13,7 +13,7 @@
 //! or https.
 
 pub(crate) mod image_type;
-pub(crate) mod reading;
+pub(crate) mod parser;
 pub(crate) mod view;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -22,25 +22,25 @@ use grapevine_crdt::{Entity, FieldCell};
 use super::{
     attributes::{self, Attributes},
     edits::{WriteStamp, diff},
-    kept::{KeptProperty, MAX_KEPT_BYTES, MAX_KEPT_PROPERTIES, MAX_KEPT_PROPERTY_BYTES},
     photo::{
         image_type::image_type,
         view::{FIELD, PHOTO, PROPERTY, photos},
     },
+    raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RawProperty},
     rules::InvalidField,
     vcard::version::CardVersion,
 };
 pub use grapevine_api::Photo;
 pub use view::{PhotoContent, content, has_photo};
 
-/// The most bytes of a line apart from the image data.
+/// Maximum number of bytes of a line apart from the image data.
 const MAX_HEAD_BYTES: usize = 256;
-/// The most bytes of a photo that a client sets. As base64, it must fit into a kept property.
-pub const MAX_PHOTO_BYTES: usize = (MAX_KEPT_PROPERTY_BYTES - MAX_HEAD_BYTES) / 4 * 3;
+/// Maximum number of bytes of a photo that a client sets. As base64, it must fit into a raw property.
+pub const MAX_PHOTO_BYTES: usize = (MAX_RAW_PROPERTY_BYTES - MAX_HEAD_BYTES) / 4 * 3;
 
 /// A valid photo that a client wants to set.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewPhoto(KeptProperty);
+pub struct NewPhoto(RawProperty);
 
 /// The reason why a photo is refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,7 +67,7 @@ impl NewPhoto {
             return Err(InvalidPhoto::TooLarge);
         }
         let data = BASE64_STANDARD.encode(bytes);
-        Ok(Self(KeptProperty {
+        Ok(Self(RawProperty {
             // First in the card, because programs that read an export take the first of several photos.
             order: 0,
             property: PROPERTY.to_owned(),
@@ -85,21 +85,21 @@ pub fn set(
     photo: &NewPhoto,
     stamp: WriteStamp<'_>,
 ) -> Result<Vec<FieldCell>, InvalidField> {
-    let mut wanted = without(entity);
-    let others = KeptProperty::shown(entity);
-    let others = others.iter().filter(|(name, _)| wanted.contains_key(name));
-    let (lines, bytes) = others.fold((1, photo.0.line.len()), |(lines, bytes), (_, kept)| {
-        (lines + 1, bytes + kept.line.len())
+    let mut target = without(entity);
+    let others = RawProperty::read_all(entity);
+    let others = others.iter().filter(|(name, _)| target.contains_key(name));
+    let (lines, bytes) = others.fold((1, photo.0.line.len()), |(lines, bytes), (_, raw)| {
+        (lines + 1, bytes + raw.line.len())
     });
-    if lines > MAX_KEPT_PROPERTIES || bytes > MAX_KEPT_BYTES {
+    if lines > MAX_RAW_PROPERTIES || bytes > MAX_RAW_BYTES {
         let detail = format!(
-            "does not fit: with the properties of the imported card, there are more than {MAX_KEPT_PROPERTIES} properties or \
-             {MAX_KEPT_BYTES} bytes"
+            "does not fit: with the properties of the imported card, there are more than {MAX_RAW_PROPERTIES} properties or \
+             {MAX_RAW_BYTES} bytes"
         );
         return Err(InvalidField::new(FIELD, detail));
     }
-    wanted.insert(PHOTO.to_owned(), photo.0.encoded());
-    Ok(diff(entity, wanted, stamp).0)
+    target.insert(PHOTO.to_owned(), photo.0.encoded());
+    Ok(diff(entity, target, stamp).0)
 }
 
 /// Returns the cells of the write `stamp` that deletes all photos of the contact; `None` if it has none.
@@ -110,7 +110,7 @@ pub fn remove(entity: &Entity, stamp: WriteStamp<'_>) -> Option<Vec<FieldCell>> 
 
 /// Returns all shown attributes except photos.
 fn without(entity: &Entity) -> Attributes {
-    let mut all = attributes::shown(entity);
+    let mut all = attributes::visible(entity);
     for name in photos(entity) {
         all.remove(&name);
     }

@@ -9,9 +9,9 @@ use super::{
     index::{ContactTerms, term},
 };
 
-/// The most bytes of a query.
+/// Maximum number of bytes of a query.
 pub const MAX_QUERY_BYTES: usize = 1_024;
-/// The most words of a query.
+/// Maximum number of words of a query.
 pub const MAX_QUERY_WORDS: usize = 16;
 
 /// The reason why a query is refused.

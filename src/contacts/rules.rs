@@ -4,31 +4,31 @@ use time::{Date, macros::format_description};
 
 pub(super) use grapevine_api::InvalidField;
 
-/// The most characters of an id that a client chooses.
+/// Maximum number of characters of an id that a client chooses.
 pub const MAX_CONTACT_ID_CHARS: usize = 128;
-/// The most characters of a name.
+/// Maximum number of characters of a name.
 pub const MAX_NAME_CHARS: usize = 256;
-/// The most characters of an organization or a title.
+/// Maximum number of characters of an organization or a title.
 pub const MAX_LINE_CHARS: usize = 256;
-/// The most characters of an address.
+/// Maximum number of characters of an address.
 pub const MAX_ADDRESS_CHARS: usize = 1_024;
-/// The most characters of one part of a postal address.
+/// Maximum number of characters of one part of a postal address.
 pub const MAX_ADDRESS_PART_CHARS: usize = 512;
-/// The most characters of a note.
+/// Maximum number of characters of a note.
 pub const MAX_NOTE_CHARS: usize = 65_536;
-/// The most phones, e-mail, web and postal addresses and groups of a contact, for each kind.
+/// Maximum number of phones, e-mail, web and postal addresses and groups of a contact, for each kind.
 pub const MAX_ELEMENTS: usize = 100;
-/// The most characters of a phone number.
+/// Maximum number of characters of a phone number.
 pub const MAX_NUMBER_CHARS: usize = 128;
-/// The most characters of an e-mail address.
+/// Maximum number of characters of an e-mail address.
 pub const MAX_EMAIL_CHARS: usize = 320;
-/// The most characters of a web address.
+/// Maximum number of characters of a web address.
 pub const MAX_URL_CHARS: usize = 2_048;
-/// The most characters of a label.
+/// Maximum number of characters of a label.
 pub const MAX_LABEL_CHARS: usize = 64;
-/// The most characters of the name of a group.
+/// Maximum number of characters of the name of a group.
 pub const MAX_GROUP_CHARS: usize = 128;
-/// The most characters of the id of an element, such as a phone.
+/// Maximum number of characters of the id of an element, such as a phone.
 pub const MAX_ELEMENT_ID_CHARS: usize = 64;
 
 /// Paths below `/v1/contacts/` that are not contacts.

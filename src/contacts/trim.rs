@@ -1,7 +1,7 @@
 //! Trims the conflicts of a contact: removes those that are too many or too old.
 //!
-//! Trimming is an ordinary write, but it does not rewrite the shown value. It writes a *marker*: a cell of
-//! rank 0 without a value, whose causal context covers the trimmed cells. So the shown value keeps its writer
+//! Trimming is an ordinary write, but it does not rewrite the winning value. It writes a *marker*: a cell of
+//! rank 0 without a value, whose causal context covers the trimmed cells. So the winning value keeps its writer
 //! and time, a concurrent edit still wins, and a contact that was deleted at the same time stays deleted.
 //! Markers are tombstones, and are garbage-collected like them.
 //!
@@ -49,8 +49,8 @@ fn trimmed(field: &Field, now: Timestamp) -> Option<CausalContext> {
     let is_old = |cell: &Cell| {
         now.unix_ms().saturating_sub(cell.rank.time().unix_ms()) > MAX_CONFLICT_AGE_MS
     };
-    let mut kept = Earliest::default();
-    kept.insert(field.shown().dot);
+    let mut retained = EarliestWrites::default();
+    retained.insert(field.winner().dot);
     let mut excess = Vec::new();
     let mut markers = Vec::new();
     let mut live: usize = 0;
@@ -59,16 +59,16 @@ fn trimmed(field: &Field, now: Timestamp) -> Option<CausalContext> {
             markers.push(cell);
         } else if live < MAX_CONFLICTS_PER_FIELD && !is_old(cell) {
             live += 1;
-            kept.insert(cell.dot);
+            retained.insert(cell.dot);
         } else {
             excess.push(cell);
         }
     }
-    excess.retain(|cell| !kept.is_covered_by(cell.dot));
+    excess.retain(|cell| !retained.is_covered_by(cell.dot));
     if excess.is_empty() {
         return None;
     }
-    markers.retain(|cell| !kept.is_covered_by(cell.dot));
+    markers.retain(|cell| !retained.is_covered_by(cell.dot));
     let mut seen = CausalContext::default();
     for cell in excess.into_iter().chain(markers) {
         seen.merge(&cell.seen);
@@ -79,9 +79,9 @@ fn trimmed(field: &Field, now: Timestamp) -> Option<CausalContext> {
 
 /// The earliest write of each replica that is kept.
 #[derive(Debug, Default)]
-struct Earliest(BTreeMap<ReplicaId, Seq>);
+struct EarliestWrites(BTreeMap<ReplicaId, Seq>);
 
-impl Earliest {
+impl EarliestWrites {
     fn insert(&mut self, dot: Dot) {
         let seq = self.0.entry(dot.replica).or_insert(dot.seq);
         *seq = dot.seq.min(*seq);

@@ -5,7 +5,7 @@
 //! field is kept too, unless the field holds all of its information. So an export loses nothing.
 
 pub(crate) mod convert;
-pub(crate) mod decoded;
+pub(crate) mod decoder;
 pub mod edit;
 pub(crate) mod export;
 #[cfg(test)]
@@ -14,8 +14,8 @@ pub(crate) mod fields;
 pub(crate) mod groups;
 pub(crate) mod lines;
 pub(crate) mod media_types;
+pub(crate) mod parser;
 pub(crate) mod property;
-pub(crate) mod reading;
 mod rejected;
 pub(crate) mod text;
 pub(crate) mod version;
@@ -25,14 +25,14 @@ use std::io::{self, BufRead};
 use super::{
     draft::ContactDraft,
     identity::{CardIdentity, CardText},
-    kept::KeptProperty,
+    raw_property::RawProperty,
     rules::MAX_ELEMENTS,
     vcard::{
         fields::{fallback_name, labels},
         groups::Groups,
         lines::{Line, RawCard, RawCards, UnreadableFile},
+        parser::CardParser,
         property::Property,
-        reading::Reading,
         version::CardVersion,
     },
 };
@@ -61,7 +61,7 @@ pub struct Card {
     /// The fields.
     pub draft: ContactDraft,
     /// The properties that are kept for export.
-    pub kept: Vec<KeptProperty>,
+    pub raw: Vec<RawProperty>,
     /// The names of the properties that became fields, one for each line.
     pub taken_names: Vec<String>,
     /// The properties that are neither a field nor kept.
@@ -138,57 +138,57 @@ impl<'a> CardReader<'a> {
 }
 
 impl Card {
-    fn read(raw: RawCard, groups: &Groups) -> Result<Self, RejectedCard> {
-        if let Some(problem) = raw.problem {
+    fn read(raw_card: RawCard, groups: &Groups) -> Result<Self, RejectedCard> {
+        if let Some(problem) = raw_card.problem {
             return Err(RejectedCard {
                 problem,
                 ..RejectedCard::default()
             });
         }
-        if let Some(group) = groups.report(&raw.lines) {
+        if let Some(group) = groups.report(&raw_card.lines) {
             return Err(group);
         }
-        let version = version(&raw.lines);
-        let properties: Vec<Option<Property>> = raw
+        let version = version(&raw_card.lines);
+        let properties: Vec<Option<Property>> = raw_card
             .lines
             .iter()
             .map(|line| Property::read(&line.text, &version).filter(|_| line.problem.is_none()))
             .collect();
         let labels = labels(&properties);
         let form = CardForm::Card(CardVersion::named(&version));
-        let mut reading = Reading::new(version, labels);
-        for (index, (line, property)) in raw.lines.iter().zip(&properties).enumerate() {
-            reading.take(index, line, property.as_ref());
+        let mut parser = CardParser::new(version, labels);
+        for (index, (line, property)) in raw_card.lines.iter().zip(&properties).enumerate() {
+            parser.take(index, line, property.as_ref());
         }
-        reading.keep_all(&raw.lines);
-        if let Some(uid) = &reading.uid {
-            let room = MAX_ELEMENTS.saturating_sub(reading.draft.groups.len());
-            let groups = groups.of(uid).take(room).cloned();
-            reading.draft.groups.extend(groups);
+        parser.keep_all(&raw_card.lines);
+        if let Some(uid) = &parser.uid {
+            let room = MAX_ELEMENTS.saturating_sub(parser.draft.groups.len());
+            let groups = groups.groups_of(uid).take(room).cloned();
+            parser.draft.groups.extend(groups);
         }
-        if reading.draft.name.is_empty() {
+        if parser.draft.name.is_empty() {
             let Some(name) = fallback_name(&properties) else {
                 return Err(RejectedCard {
                     problem: "the card needs a name: it has no readable FN, N, ORG, NICKNAME, EMAIL or TEL"
                         .to_owned(),
-                    rejected: reading.rejected,
+                    rejected: parser.rejected,
                     ..RejectedCard::default()
                 });
             };
-            reading.draft.name = name;
+            parser.draft.name = name;
         }
         Ok(Self {
-            identity: text(&raw.lines).of_card(
-                reading.own_id,
-                reading.uid.as_deref(),
-                &reading.draft,
+            identity: text(&raw_card.lines).card_identity(
+                parser.own_id,
+                parser.uid.as_deref(),
+                &parser.draft,
             ),
-            uid: reading.uid,
+            uid: parser.uid,
             form,
-            draft: reading.draft,
-            kept: reading.kept,
-            taken_names: reading.taken_names,
-            rejected: reading.rejected,
+            draft: parser.draft,
+            raw: parser.raw,
+            taken_names: parser.taken_names,
+            rejected: parser.rejected,
         })
     }
 }

@@ -24,10 +24,10 @@ use super::{
     counters::counter_id,
     kv::kv_id,
     maps::map_id,
-    openapi::describe::{Fenced, Once, Seen},
+    openapi::describe::{FencingHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         body::{json, with_token},
         conditions, idempotency,
         outcome::Outcome,
@@ -44,7 +44,7 @@ pub const MAX_WRITES_PER_BATCH: usize = 1_000;
 /// stop the others. If the request names a lease, it must hold for all of them.
 #[utoipa::path(
     post, path = "/v1/batch", tag = "many", operation_id = "batch",
-    params(Once, Fenced, Seen),
+    params(IdempotencyKeyHeader, FencingHeaders, SessionTokenHeader),
     request_body(
         content = BatchBody,
         example = json!({
@@ -69,7 +69,7 @@ pub const MAX_WRITES_PER_BATCH: usize = 1_000;
         status = 200, description = "The results, in the order of the writes", body = BatchResults
     ))
 )]
-pub(super) async fn post(mut request: ApiRequest) -> Answer {
+pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?.map(str::to_owned);
     let lease = conditions::lease(request.headers())?;
     let BatchBody { writes } = request.json().await?;
@@ -77,8 +77,8 @@ pub(super) async fn post(mut request: ApiRequest) -> Answer {
         let detail = format!("writes must be a list of 1 to {MAX_WRITES_PER_BATCH} writes");
         return Err(Problem::invalid("writes", detail));
     }
-    let writes = writes.into_iter().enumerate().map(|(place, write)| {
-        let key = key.as_ref().map(|key| format!("{key}#{place}"));
+    let writes = writes.into_iter().enumerate().map(|(index, write)| {
+        let key = key.as_ref().map(|key| format!("{key}#{index}"));
         let mut write = read_write(&request.state, write, key.as_deref())?;
         write.preconditions.lease.clone_from(&lease);
         Ok(write)
@@ -105,7 +105,7 @@ fn read_write(state: &HttpState, write: Value, key: Option<&str>) -> Result<Writ
     );
     let (id, command) = match (&*collection, &*op) {
         ("contacts", "create") => {
-            let contact = wanted("contact", body.contact.take())?;
+            let contact = required("contact", body.contact.take())?;
             let request = key.map(|_| blake3::hash(contact.to_string().as_bytes()).into());
             let draft = Box::new(ContactDraft::new(None, read(contact)?)?);
             let id = key.map_or_else(Uuid::now_v7, |key| {
@@ -115,20 +115,20 @@ fn read_write(state: &HttpState, write: Value, key: Option<&str>) -> Result<Writ
             (entity_id(id.hyphenated().to_string())?, command.into())
         }
         ("contacts", "put" | "patch" | "delete") => {
-            let id = contact_id(&wanted("key", body.key.take())?)?;
+            let id = contact_id(&required("key", body.key.take())?)?;
             let command = match &*op {
                 "put" => {
-                    let contact = wanted("contact", body.contact.take())?;
+                    let contact = required("contact", body.contact.take())?;
                     let draft = ContactDraft::new(Some(id.key()), read(contact)?)?;
                     ContactCommand::Put(Box::new(draft))
                 }
-                "patch" => ContactCommand::Patch(wanted("patch", body.patch.take())?),
+                "patch" => ContactCommand::Patch(required("patch", body.patch.take())?),
                 _ => ContactCommand::Delete,
             };
             (id, command.into())
         }
         ("counters", "increment" | "decrement" | "reset" | "delete") => {
-            let id = counter_id(wanted("key", body.key.take())?)?;
+            let id = counter_id(required("key", body.key.take())?)?;
             let mut count = |direction| CounterCommand::Count {
                 direction,
                 by: body.by.take().map_or(1, std::num::NonZero::get),
@@ -145,8 +145,8 @@ fn read_write(state: &HttpState, write: Value, key: Option<&str>) -> Result<Writ
         ("kv", _) => key_value(state, &op, &mut body)?,
         ("maps", _) => map(state, &op, &mut body)?,
         ("sets", "add" | "remove") => {
-            let key = SetKey::new(wanted("key", body.key.take())?)?;
-            let members = read_members(wanted("members", body.members.take())?)?;
+            let key = SetKey::new(required("key", body.key.take())?)?;
+            let members = read_members(required("members", body.members.take())?)?;
             let id = key.id();
             let command = match &*op {
                 "add" => SetCommand::Add(key, members),
@@ -155,8 +155,8 @@ fn read_write(state: &HttpState, write: Value, key: Option<&str>) -> Result<Writ
             (id, command.into())
         }
         ("topics", "post") => {
-            let topic = Topic::new(wanted("key", body.key.take())?)?;
-            let message = wanted("message", body.message.take())?;
+            let topic = Topic::new(required("key", body.key.take())?)?;
+            let message = required("message", body.message.take())?;
             let request = key.map(|key| idempotency::message_request(topic.name(), key));
             let post = state.post_message(&topic, message, request)?;
             (post.id, post.command)
@@ -206,7 +206,7 @@ fn key_value(
         "delete" => KvCommand::Delete,
         _ => return Err(unknown("kv", op)),
     };
-    Ok((kv_id(wanted("key", body.key.take())?)?, command.into()))
+    Ok((kv_id(required("key", body.key.take())?)?, command.into()))
 }
 
 fn map(
@@ -216,21 +216,21 @@ fn map(
 ) -> Result<(EntityId, Command), ServiceError> {
     let command = match op {
         "put" => MapCommand::Put {
-            fields: read(wanted("fields", body.fields.take())?)?,
+            fields: read(required("fields", body.fields.take())?)?,
             expires_ms: state.expires_ms(body.ttl.take())?,
         },
         "patch" => MapCommand::Patch {
-            patch: read(wanted("patch", body.patch.take())?)?,
+            patch: read(required("patch", body.patch.take())?)?,
             expires_ms: state.expires_ms(body.ttl.take())?,
         },
         "increment" | "decrement" => {
-            let field = wanted("field", body.field.take())?;
+            let field = required("field", body.field.take())?;
             MapCommand::Add(field, added(op, body)?)
         }
         "delete" => MapCommand::Delete,
         _ => return Err(unknown("maps", op)),
     };
-    Ok((map_id(wanted("key", body.key.take())?)?, command.into()))
+    Ok((map_id(required("key", body.key.take())?)?, command.into()))
 }
 
 /// Returns what an operation adds to a number.
@@ -264,7 +264,7 @@ fn check_all_used(rest: &WriteBody) -> Result<(), ServiceError> {
     }
 }
 
-fn wanted<T>(name: &str, value: Option<T>) -> Result<T, ServiceError> {
+fn required<T>(name: &str, value: Option<T>) -> Result<T, ServiceError> {
     value.ok_or_else(|| ServiceError::invalid(name, format!("{name} is missing")))
 }
 
@@ -277,7 +277,7 @@ fn result(reply: Result<Reply, ServiceError>) -> Result<WriteResult, ServiceErro
     let reply = match reply {
         Ok(reply) => reply,
         Err(error) => {
-            let (status, problem) = Problem::from(error).told();
+            let (status, problem) = Problem::from(error).into_parts();
             return Ok(WriteResult {
                 status: status.as_u16(),
                 etag: None,
@@ -286,7 +286,7 @@ fn result(reply: Result<Reply, ServiceError>) -> Result<WriteResult, ServiceErro
             });
         }
     };
-    let outcome = Outcome::of(&reply)?;
+    let outcome = Outcome::from_reply(&reply)?;
     let value = match &reply {
         Reply::Counter(counter) => Ok(Some(counter.to_json())),
         _ => outcome.value.map(serde_json::to_value).transpose(),

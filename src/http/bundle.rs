@@ -18,7 +18,7 @@ use utoipa::IntoParams;
 use super::{
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         body::json,
         streamed::streamed,
     },
@@ -48,9 +48,9 @@ pub(super) struct BundleQuery {
         (status = 410, description = "")
     )
 )]
-pub(super) async fn get(request: ApiRequest<BundleQuery>) -> Answer {
+pub(super) async fn get(request: ApiRequest<BundleQuery>) -> ApiResult {
     let query = &request.query;
-    answer(
+    respond(
         request
             .state
             .export_bundle(&request.caller, query.since.as_deref())?,
@@ -67,9 +67,9 @@ pub(super) async fn get(request: ApiRequest<BundleQuery>) -> Answer {
         (status = 410, description = "")
     )
 )]
-pub(super) async fn post_export(mut request: ApiRequest) -> Answer {
+pub(super) async fn post_export(mut request: ApiRequest) -> ApiResult {
     let ExportBody { since } = request.json_or_default().await?;
-    answer(
+    respond(
         request
             .state
             .export_bundle(&request.caller, since.as_deref())?,
@@ -84,7 +84,7 @@ pub(super) async fn post_export(mut request: ApiRequest) -> Answer {
     get, path = "/v1/bundle/token", tag = "bundles", operation_id = "getBundleToken",
     responses((status = 200, description = "The bundle token", body = BundleToken))
 )]
-pub(super) async fn token(request: ApiRequest) -> Answer {
+pub(super) async fn token(request: ApiRequest) -> ApiResult {
     json(
         StatusCode::OK,
         &request.state.bundle_token(&request.caller)?,
@@ -114,7 +114,7 @@ pub(super) async fn token(request: ApiRequest) -> Answer {
         )
     )
 )]
-pub(super) async fn post(mut request: ApiRequest) -> Answer {
+pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     let body = request.take_body();
     let import = request.state.begin_bundle_import(&request.caller)?;
     let file = spool(&request.state.spool, body, "bundle", MAX_BUNDLE_BYTES).await?;
@@ -132,11 +132,11 @@ pub(super) async fn post(mut request: ApiRequest) -> Answer {
         content(("application/vnd.grapevine.bundle"))
     ))
 )]
-pub(super) async fn backup(request: ApiRequest) -> Answer {
-    answer(request.state.backup(&request.caller)?).await
+pub(super) async fn backup(request: ApiRequest) -> ApiResult {
+    respond(request.state.backup(&request.caller)?).await
 }
 
-async fn answer(
+async fn respond(
     pieces: impl Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 ) -> Result<Response, Problem> {
     let mut response = Response::new(streamed(pieces).await?);

@@ -9,12 +9,14 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::{
-    openapi::describe::{Conditional, CounterPath, Once, Seen},
+    openapi::describe::{
+        ConditionalHeaders, CounterPath, IdempotencyKeyHeader, SessionTokenHeader,
+    },
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{page, to_json},
-        conditions::answer_read,
+        conditions::read_response,
         cursor::ListKind,
         idempotency,
         query::{PrefixQuery, Wait},
@@ -27,17 +29,17 @@ pub(super) const MAX_COUNTER_WAIT: Duration = Duration::from_secs(60);
 /// List the counters
 #[utoipa::path(
     get, path = "/v1/counters", tag = "counters", operation_id = "listCounters",
-    params(PrefixQuery, Seen),
+    params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the names", body = Page<Counter>,
         example = json!({"items": [{"name": "visits", "value": 42}], "next": null})
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Counters);
-    let asked = request.query.page(kind)?;
+    let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    let counters = reader.counters(asked, to_json).await?;
+    let counters = reader.counters(page_request, to_json).await?;
     page(kind, counters)
 }
 
@@ -60,7 +62,7 @@ pub(super) struct CounterQuery {
 /// A counter that was never changed stands at 0.
 #[utoipa::path(
     get, path = "/v1/counters/{name}", tag = "counters", operation_id = "getCounter",
-    params(CounterPath, CounterQuery, Conditional, Seen),
+    params(CounterPath, CounterQuery, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The counter", body = Counter,
@@ -73,7 +75,10 @@ pub(super) struct CounterQuery {
         )
     )
 )]
-pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest<CounterQuery>) -> Answer {
+pub(super) async fn get(
+    PathOf(name): PathOf<String>,
+    request: ApiRequest<CounterQuery>,
+) -> ApiResult {
     let id = counter_id(name)?;
     let query = &request.query;
     let least = query.at_least.as_deref().map(str::parse).transpose();
@@ -96,7 +101,7 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest<Counte
             waiting.await?
         }
     };
-    answer_read(&preconditions, &counter)
+    read_response(&preconditions, &counter)
 }
 
 /// Increment a counter
@@ -105,7 +110,7 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest<Counte
 #[utoipa::path(
     post, path = "/v1/counters/{name}/increment", tag = "counters",
     operation_id = "incrementCounter",
-    params(CounterPath, Once, Seen),
+    params(CounterPath, IdempotencyKeyHeader, SessionTokenHeader),
     request_body(content = Option<CountBody>, example = json!({"by": 3})),
     responses(
         (
@@ -119,7 +124,7 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest<Counte
         )
     )
 )]
-pub(super) async fn increment(name: PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn increment(name: PathOf<String>, request: ApiRequest) -> ApiResult {
     count(name, request, Direction::Increment).await
 }
 
@@ -129,7 +134,7 @@ pub(super) async fn increment(name: PathOf<String>, request: ApiRequest) -> Answ
 #[utoipa::path(
     post, path = "/v1/counters/{name}/decrement", tag = "counters",
     operation_id = "decrementCounter",
-    params(CounterPath, Once, Seen),
+    params(CounterPath, IdempotencyKeyHeader, SessionTokenHeader),
     request_body(content = Option<CountBody>, example = json!({"by": 3})),
     responses(
         (
@@ -143,7 +148,7 @@ pub(super) async fn increment(name: PathOf<String>, request: ApiRequest) -> Answ
         )
     )
 )]
-pub(super) async fn decrement(name: PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn decrement(name: PathOf<String>, request: ApiRequest) -> ApiResult {
     count(name, request, Direction::Decrement).await
 }
 
@@ -151,7 +156,7 @@ async fn count(
     PathOf(name): PathOf<String>,
     mut request: ApiRequest,
     direction: Direction,
-) -> Answer {
+) -> ApiResult {
     let id = counter_id(name)?;
     let key = request.idempotency_key()?.map(idempotency::count_key);
     let CountBody { by } = request.json_or_default().await?;
@@ -168,11 +173,11 @@ async fn count(
 /// Counts that this node has not received yet are kept.
 #[utoipa::path(
     post, path = "/v1/counters/{name}/reset", tag = "counters", operation_id = "resetCounter",
-    params(CounterPath, Conditional, Seen),
+    params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses((status = 200, description = "The counter after the reset", body = Counter))
 )]
-pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     idempotency::refuse(
         request.headers(),
@@ -190,13 +195,13 @@ pub(super) async fn reset(PathOf(name): PathOf<String>, mut request: ApiRequest)
 /// Resets the counter, and hides it until it is changed again.
 #[utoipa::path(
     delete, path = "/v1/counters/{name}", tag = "counters", operation_id = "deleteCounter",
-    params(CounterPath, Conditional, Seen),
+    params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 204, description = "The counter is removed"),
         (status = 404, description = "")
     )
 )]
-pub(super) async fn delete(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn delete(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
     request

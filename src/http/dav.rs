@@ -15,7 +15,7 @@ use axum::{
 use super::{
     HttpState,
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         body::{empty, located},
         streamed::streamed,
     },
@@ -43,31 +43,32 @@ pub(super) fn routes() -> Router<Arc<HttpState>> {
 }
 
 /// Tells a program where the address book is (RFC 6764, section 5).
-async fn find() -> Answer {
+async fn find() -> ApiResult {
     located(empty(StatusCode::MOVED_PERMANENTLY), carddav::ROOT)
 }
 
-async fn serve(mut request: ApiRequest) -> Answer {
+async fn serve(mut request: ApiRequest) -> ApiResult {
     let body = request.bytes(request.state.limits.max_body_bytes).await?;
     let parts = request.parts();
-    let asked = Request {
+    let dav_request = Request {
         method: parts.method.as_str(),
         path: parts.uri.path(),
         headers: &parts.headers,
         preconditions: request.preconditions()?,
         body: &body,
     };
-    let answer = carddav::answer(&request.state.service, &request.caller, asked).await?;
-    let (media_type, body) = match answer.content {
+    let dav_response =
+        carddav::handle(&request.state.service, &request.caller, dav_request).await?;
+    let (media_type, body) = match dav_response.content {
         Content::Empty => (None, Body::empty()),
         Content::Card(text) => (Some(VCARD), text.into()),
         Content::Xml(text) => (Some(XML), text.into()),
         Content::Pieces(cards) => (Some(XML), streamed(*cards).await?),
     };
     let mut response = Response::new(body);
-    *response.status_mut() = answer.status;
+    *response.status_mut() = dav_response.status;
     let headers = response.headers_mut();
-    headers.extend(answer.headers);
+    headers.extend(dav_response.headers);
     headers.extend(media_type.map(|media_type| (header::CONTENT_TYPE, media_type)));
     Ok(response)
 }

@@ -18,12 +18,14 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::{
-    openapi::describe::{Conditional, Fenced, KeyPath, NumberPath, Seen},
+    openapi::describe::{
+        ConditionalHeaders, FencingHeaders, KeyPath, NumberPath, SessionTokenHeader,
+    },
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{page, to_json},
-        conditions::answer_tagged,
+        conditions::tagged_response,
         cursor::ListKind,
         idempotency,
         outcome::set_expiry,
@@ -36,16 +38,16 @@ use super::{
 /// The list has the sizes and types of the values, but not their bytes.
 #[utoipa::path(
     get, path = "/v1/kv", tag = "key-values", operation_id = "listKeyValues",
-    params(PrefixQuery, Seen),
+    params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the keys", body = Page<KeyEntry>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Kv);
-    let asked = request.query.page(kind)?;
+    let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    let values = reader.values(asked, |key, value| {
+    let values = reader.values(page_request, |key, value| {
         let expires = value.expires_ms.map(Timestamp::from_unix_ms);
         to_json(&KeyEntry {
             key: key.to_owned(),
@@ -61,7 +63,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
 /// Get the value of a key
 #[utoipa::path(
     get, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "getKeyValue",
-    params(KeyPath, Conditional, Seen),
+    params(KeyPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The value, with its content type",
@@ -74,13 +76,13 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     reader.value(&id, |value| {
         let value = value.ok_or_else(|| Problem::not_found("there is no value for this key"))?;
-        answer_tagged(&preconditions, &value_tag(&value), || {
+        tagged_response(&preconditions, &value_tag(&value), || {
             let mut response = Response::new(Body::from(value.bytes.to_vec()));
             let content_type = HeaderValue::try_from(value.content_type)
                 .unwrap_or(HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
@@ -112,7 +114,7 @@ impl TtlQuery {
 /// The content type is stored with the value. A value has at most 8 MiB.
 #[utoipa::path(
     put, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "putKeyValue",
-    params(KeyPath, TtlQuery, Conditional, Fenced, Seen),
+    params(KeyPath, TtlQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(
         content(("application/octet-stream"), (String = "text/plain", example = json!("hello")))
     ),
@@ -127,7 +129,10 @@ impl TtlQuery {
         (status = 422, description = "`ttl` or `Content-Type` is not valid")
     )
 )]
-pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<TtlQuery>) -> Answer {
+pub(super) async fn put(
+    PathOf(key): PathOf<String>,
+    mut request: ApiRequest<TtlQuery>,
+) -> ApiResult {
     let id = kv_id(key)?;
     let ttl_s = request.query.seconds()?;
     let preconditions = request.preconditions()?;
@@ -144,10 +149,10 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<Ttl
 /// The answer is 204 even if the key did not exist.
 #[utoipa::path(
     delete, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "deleteKeyValue",
-    params(KeyPath, Conditional, Fenced, Seen),
+    params(KeyPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The key does not exist any more"))
 )]
-pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     request.write(id, KvCommand::Delete, preconditions).await
@@ -159,7 +164,7 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 /// time, the result is that number with everything that was added to it.
 #[utoipa::path(
     post, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "addToKeyValue",
-    params(NumberPath, Conditional, Fenced, Seen),
+    params(NumberPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
     responses(
         (
@@ -173,7 +178,7 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;

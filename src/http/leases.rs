@@ -10,10 +10,10 @@ use uuid::Uuid;
 
 use super::{
     live::events::{self, Next, Step},
-    openapi::describe::Once,
+    openapi::describe::IdempotencyKeyHeader,
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{empty, json, page, to_json},
         cursor::ListKind,
         idempotency,
@@ -30,10 +30,10 @@ use super::{
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Leases;
-    let asked = request.query.page(kind)?;
-    let leases = request.state.leases(&request.caller, asked, to_json);
+    let page_request = request.query.page(kind)?;
+    let leases = request.state.leases(&request.caller, page_request, to_json);
     page(kind, leases.await?)
 }
 
@@ -50,7 +50,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
     let lease = request.state.find_lease(&request.caller, name).await?;
     let lease = lease.ok_or_else(|| Problem::not_found("nobody holds this lease"))?;
     json(StatusCode::OK, &lease)
@@ -62,7 +62,7 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> An
 /// lease before its time is over, and stop working if you cannot.
 #[utoipa::path(
     post, path = "/v1/leases/{lease}/acquire", tag = "leases", operation_id = "acquireLease",
-    params(LeasePath, Once),
+    params(LeasePath, IdempotencyKeyHeader),
     request_body(
         content = AcquireBody,
         example = json!({"holder": "worker-1", "ttl": 15, "wait": 5})
@@ -76,14 +76,12 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> An
         (status = 409, description = "`lease` says who holds it. Or nobody has named voters yet")
     )
 )]
-pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
     let id = key.map(|key| idempotency::lease_request(&name, key));
     let id = id.unwrap_or_else(|| Uuid::now_v7().as_u128());
-    let asked: AcquireBody = request.json().await?;
-    let acquired = request
-        .state
-        .acquire_lease(&request.caller, name, asked, id);
+    let body: AcquireBody = request.json().await?;
+    let acquired = request.state.acquire_lease(&request.caller, name, body, id);
     json(StatusCode::OK, &acquired.await?)
 }
 
@@ -102,7 +100,7 @@ pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiReques
         )
     )
 )]
-pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let TokenBody { token } = request.json().await?;
     let renewed = request
         .state
@@ -122,7 +120,7 @@ pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest)
         (status = 409, description = "Nobody has named voters yet")
     )
 )]
-pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let TokenBody { token } = request.json().await?;
     let released = request
         .state
@@ -143,7 +141,7 @@ pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiReques
         body = String, content_type = "text/event-stream"
     ))
 )]
-pub(super) async fn stream(PathOf(name): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn stream(PathOf(name): PathOf<String>, request: ApiRequest) -> ApiResult {
     let service = request.state.service.clone();
     let listener = service.watch_lease(request.caller, name)?;
     Ok(events::stream(next(listener)))
@@ -174,7 +172,7 @@ fn encode(state: &LeaseState) -> String {
         status = 200, description = "The voters. Empty until somebody names them", body = Voters
     ))
 )]
-pub(super) async fn voters(request: ApiRequest) -> Answer {
+pub(super) async fn voters(request: ApiRequest) -> ApiResult {
     json(
         StatusCode::OK,
         &request.state.voters(&request.caller).await?,
@@ -193,9 +191,9 @@ pub(super) async fn voters(request: ApiRequest) -> Answer {
         (status = 409, description = "`detail` says what is missing")
     )
 )]
-pub(super) async fn set_voters(mut request: ApiRequest) -> Answer {
-    let asked: VotersBody = request.json().await?;
-    let voters = request.state.set_voters(&request.caller, &asked).await?;
+pub(super) async fn set_voters(mut request: ApiRequest) -> ApiResult {
+    let body: VotersBody = request.json().await?;
+    let voters = request.state.set_voters(&request.caller, &body).await?;
     json(StatusCode::OK, &voters)
 }
 

@@ -8,12 +8,14 @@ use serde_json::{Map, Value};
 
 use super::{
     kv::TtlQuery,
-    openapi::describe::{Conditional, Fenced, FieldPath, MapPath, NumberFieldPath, Seen},
+    openapi::describe::{
+        ConditionalHeaders, FencingHeaders, FieldPath, MapPath, NumberFieldPath, SessionTokenHeader,
+    },
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{json, page, to_json},
-        conditions::answer_read,
+        conditions::read_response,
         cursor::ListKind,
         idempotency,
         outcome::set_expiry,
@@ -24,22 +26,22 @@ use super::{
 /// List the maps
 #[utoipa::path(
     get, path = "/v1/maps", tag = "maps", operation_id = "listMaps",
-    params(PrefixQuery, Seen),
+    params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the keys", body = Page<MapEntry>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Maps);
-    let asked = request.query.page(kind)?;
+    let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    page(kind, reader.maps(asked, to_json).await?)
+    page(kind, reader.maps(page_request, to_json).await?)
 }
 
 /// Get a map
 #[utoipa::path(
     get, path = "/v1/maps/{map}", tag = "maps", operation_id = "getMap",
-    params(MapPath, Conditional, Seen),
+    params(MapPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The fields", body = Object,
@@ -51,12 +53,12 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let (fields, expires_ms) = reader.map(&id, |map| Ok((map.to_json(), map.expires_ms)))?;
-    let mut response = answer_read(&preconditions, &fields)?;
+    let mut response = read_response(&preconditions, &fields)?;
     set_expiry(response.headers_mut(), expires_ms);
     Ok(response)
 }
@@ -66,7 +68,7 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Ans
 /// Replaces all fields. If other clients change other fields at the same time, those changes stay.
 #[utoipa::path(
     put, path = "/v1/maps/{map}", tag = "maps", operation_id = "putMap",
-    params(MapPath, TtlQuery, Conditional, Fenced, Seen),
+    params(MapPath, TtlQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Object, example = json!({"theme": "dark", "visits": 7})),
     responses(
         (
@@ -79,7 +81,10 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Ans
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<TtlQuery>) -> Answer {
+pub(super) async fn put(
+    PathOf(key): PathOf<String>,
+    mut request: ApiRequest<TtlQuery>,
+) -> ApiResult {
     let id = map_id(key)?;
     let ttl_s = request.query.seconds()?;
     let expires_ms = request.state.expires_ms(ttl_s)?;
@@ -94,7 +99,7 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<Ttl
 /// The body is a merge patch (RFC 7396). If two nodes change different fields, both changes stay.
 #[utoipa::path(
     patch, path = "/v1/maps/{map}", tag = "maps", operation_id = "patchMap",
-    params(MapPath, TtlQuery, Conditional, Fenced, Seen),
+    params(MapPath, TtlQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Object, example = json!({"theme": "light", "draft": null})),
     responses(
         (
@@ -110,7 +115,7 @@ pub(super) async fn put(PathOf(key): PathOf<String>, mut request: ApiRequest<Ttl
 pub(super) async fn patch(
     PathOf(key): PathOf<String>,
     mut request: ApiRequest<TtlQuery>,
-) -> Answer {
+) -> ApiResult {
     let id = map_id(key)?;
     let ttl_s = request.query.seconds()?;
     let expires_ms = request.state.expires_ms(ttl_s)?;
@@ -124,10 +129,10 @@ pub(super) async fn patch(
 /// Remove a map
 #[utoipa::path(
     delete, path = "/v1/maps/{map}", tag = "maps", operation_id = "deleteMap",
-    params(MapPath, Conditional, Fenced, Seen),
+    params(MapPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The map is removed"), (status = 404, description = ""))
 )]
-pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     request.write(id, MapCommand::Delete, preconditions).await
@@ -139,13 +144,13 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 /// field again.
 #[utoipa::path(
     get, path = "/v1/maps/{map}/conflicts", tag = "maps", operation_id = "listMapConflicts",
-    params(MapPath, Seen),
+    params(MapPath, SessionTokenHeader),
     responses(
         (status = 200, description = "All conflicts, in one page", body = Page<LostField>),
         (status = 404, description = "")
     )
 )]
-pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let reader = request.read().await?;
     let items = reader.lost_fields(&id)?;
@@ -155,7 +160,7 @@ pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) 
 /// Get a field of a map
 #[utoipa::path(
     get, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "getField",
-    params(FieldPath, Conditional, Seen),
+    params(FieldPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 200, description = "The value", body = Value),
         (status = 404, description = "")
@@ -164,18 +169,18 @@ pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) 
 pub(super) async fn get_field(
     PathOf((key, field)): PathOf<(String, String)>,
     request: ApiRequest,
-) -> Answer {
+) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let value = reader.map(&id, |map| map.get(&field).ok_or_else(no_field))?;
-    answer_read(&preconditions, &value.to_json())
+    read_response(&preconditions, &value.to_json())
 }
 
 /// Set a field of a map
 #[utoipa::path(
     put, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "putField",
-    params(FieldPath, Conditional, Fenced, Seen),
+    params(FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Value, example = json!("dark")),
     responses(
         (status = 200, description = "The value", body = Value),
@@ -185,7 +190,7 @@ pub(super) async fn get_field(
 pub(super) async fn put_field(
     PathOf((key, field)): PathOf<(String, String)>,
     mut request: ApiRequest,
-) -> Answer {
+) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let value = request.any_json().await?;
@@ -197,7 +202,7 @@ pub(super) async fn put_field(
 /// Remove a field of a map
 #[utoipa::path(
     delete, path = "/v1/maps/{map}/fields/{field}", tag = "maps", operation_id = "deleteField",
-    params(FieldPath, Conditional, Fenced, Seen),
+    params(FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses(
         (status = 204, description = "The field is removed"),
         (status = 404, description = "")
@@ -206,7 +211,7 @@ pub(super) async fn put_field(
 pub(super) async fn delete_field(
     PathOf((key, field)): PathOf<(String, String)>,
     request: ApiRequest,
-) -> Answer {
+) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     request
@@ -220,7 +225,7 @@ pub(super) async fn delete_field(
 #[utoipa::path(
     post, path = "/v1/maps/{map}/fields/{field}/increment", tag = "maps",
     operation_id = "addToField",
-    params(NumberFieldPath, Conditional, Fenced, Seen),
+    params(NumberFieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
     responses(
         (status = 200, description = "The number after the change", body = FieldNumber),
@@ -230,7 +235,7 @@ pub(super) async fn delete_field(
 pub(super) async fn add(
     PathOf((key, field)): PathOf<(String, String)>,
     mut request: ApiRequest,
-) -> Answer {
+) -> ApiResult {
     let id = map_id(key)?;
     idempotency::refuse(request.headers(), idempotency::NO_KEYS_OF_NUMBERS)?;
     let preconditions = request.preconditions()?;

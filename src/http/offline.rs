@@ -5,10 +5,10 @@ use grapevine_api::{MergeBody, MergeResults};
 use grapevine_model::read_instant;
 
 use super::{
-    openapi::describe::Seen,
+    openapi::describe::SessionTokenHeader,
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         body::{json, with_token},
     },
 };
@@ -22,7 +22,7 @@ pub const MAX_EDITS_PER_MERGE: usize = 1_000;
 /// request is safe, through any node.
 #[utoipa::path(
     post, path = "/v1/merge", tag = "offline", operation_id = "merge",
-    params(Seen),
+    params(SessionTokenHeader),
     request_body(
         content = MergeBody,
         example = json!({
@@ -45,7 +45,7 @@ pub const MAX_EDITS_PER_MERGE: usize = 1_000;
         body = MergeResults
     ))
 )]
-pub(super) async fn post(mut request: ApiRequest) -> Answer {
+pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     let MergeBody { now, edits } = request.json().await?;
     let now = read_instant(&now).ok_or_else(|| {
         let detail =

@@ -70,7 +70,7 @@ const PROBLEM: &str = "#/components/schemas/Problem";
 pub(super) struct Description;
 
 /// The response, made once because it is built from all routes.
-static ANSWER: LazyLock<Bytes> = LazyLock::new(|| Bytes::from(description().to_string()));
+static BODY: LazyLock<Bytes> = LazyLock::new(|| Bytes::from(description().to_string()));
 
 /// Get this API description
 ///
@@ -81,7 +81,7 @@ static ANSWER: LazyLock<Bytes> = LazyLock::new(|| Bytes::from(description().to_s
 )]
 #[allow(clippy::unused_async, reason = "handlers are async")]
 pub(super) async fn get() -> Response {
-    let mut response = Response::new(Body::from(ANSWER.clone()));
+    let mut response = Response::new(Body::from(BODY.clone()));
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
     response
 }
@@ -203,8 +203,9 @@ fn complete(path: &str, method: &str, operation: &mut Value) {
         let parameters = operation["parameters"].as_array();
         parameters.is_some_and(|all| all.iter().any(|parameter| parameter["name"] == name))
     };
-    let asks = READS_BY_POST.contains(&operation["operationId"].as_str().unwrap_or_default());
-    let reads = method == "get" || asks;
+    let is_read_by_post =
+        READS_BY_POST.contains(&operation["operationId"].as_str().unwrap_or_default());
+    let reads = method == "get" || is_read_by_post;
     let conditional = takes("If-None-Match");
     let in_session = takes("Grapevine-Token");
     let fenced = takes("Grapevine-Lease");

@@ -27,7 +27,7 @@ use super::{
     HttpState,
     openapi::docs,
     problem::Problem,
-    request::{api_request::Answer, conditions},
+    request::{api_request::ApiResult, conditions},
 };
 
 const PAGE: &str = "page/index.html";
@@ -71,7 +71,7 @@ struct ClientFiles;
 /// The routes of the page. They are not part of the API, so its description does not have them.
 pub(super) fn routes() -> Router<Arc<HttpState>> {
     let file = |name: &'static str| {
-        get(move |headers: HeaderMap| async move { answer(name, &headers, None) })
+        get(move |headers: HeaderMap| async move { respond(name, &headers, None) })
     };
     Router::new()
         .route("/", file(PAGE))
@@ -84,8 +84,8 @@ pub(super) fn routes() -> Router<Arc<HttpState>> {
         .route(
             "/web/{version}/{*name}",
             get(
-                |Path((wanted, name)): Path<(String, String)>, headers: HeaderMap| async move {
-                    answer(&name, &headers, Some(&wanted))
+                |Path((requested, name)): Path<(String, String)>, headers: HeaderMap| async move {
+                    respond(&name, &headers, Some(&requested))
                 },
             ),
         )
@@ -98,8 +98,8 @@ pub(super) fn has(path: &str) -> bool {
         || path.starts_with(docs::FOLDER)
 }
 
-/// Answers with a file, of the version `wanted` if there is one.
-fn answer(name: &str, headers: &HeaderMap, wanted: Option<&str>) -> Answer {
+/// Answers with a file, of the version `requested` if there is one.
+fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResult {
     let file = match name.split_once('/') {
         Some(("page", name)) => PageFiles::get(name),
         Some(("client", name)) => ClientFiles::get(name),
@@ -126,7 +126,8 @@ fn answer(name: &str, headers: &HeaderMap, wanted: Option<&str>) -> Answer {
     let body = if gzip { compressed(&plain) } else { plain };
     let preconditions = conditions::read(headers)?;
     let full = || Response::new(Body::from(body.clone()));
-    let mut response = conditions::answer_tagged(&preconditions, &Tag::of_bytes(&body), full)?;
+    let mut response =
+        conditions::tagged_response(&preconditions, &Tag::from_content(&body), full)?;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, media_type(name));
     headers.insert(header::CONTENT_SECURITY_POLICY, POLICY);
@@ -134,7 +135,7 @@ fn answer(name: &str, headers: &HeaderMap, wanted: Option<&str>) -> Answer {
     if gzip {
         headers.insert(header::CONTENT_ENCODING, GZIP);
     }
-    if wanted.is_some_and(|wanted| wanted != version) {
+    if requested.is_some_and(|requested| requested != version) {
         // The page came from a node with another version. Its service worker must not keep a mixture.
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }

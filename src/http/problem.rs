@@ -103,7 +103,7 @@ impl Problem {
 
     /// Sets a header of the response.
     pub(super) fn saying(mut self, name: HeaderName, value: HeaderValue) -> Self {
-        self.headers.retain(|(held, _)| *held != name);
+        self.headers.retain(|(existing, _)| *existing != name);
         self.headers.push((name, value));
         self
     }
@@ -111,7 +111,7 @@ impl Problem {
 
 impl Problem {
     /// Returns the status and the JSON.
-    pub(super) fn told(self) -> (StatusCode, Value) {
+    pub(super) fn into_parts(self) -> (StatusCode, Value) {
         let (status, title) = (self.kind.status(), self.kind.title());
         let request_id = RequestId::current_text();
         tracing::debug!(request_id, %status, detail = self.detail, field = self.field, "a problem is answered");
@@ -134,7 +134,7 @@ impl Problem {
 impl IntoResponse for Problem {
     fn into_response(mut self) -> Response {
         let own_headers = std::mem::take(&mut self.headers);
-        let (status, mut body) = self.told();
+        let (status, mut body) = self.into_parts();
         let id = RequestId::current();
         if let Some(id) = &id {
             body["request_id"] = id.to_string().into();

@@ -9,10 +9,10 @@ pub(super) mod body_file;
 pub(super) mod client_address;
 pub(super) mod cors;
 pub(super) mod headers;
-pub(super) mod held_response;
 pub(super) mod http2;
 pub(super) mod meter;
 pub(super) mod metered_body;
+pub(super) mod metered_response;
 mod progress;
 pub(super) mod request_id;
 
@@ -27,7 +27,9 @@ use axum::{
     http::{HeaderValue, Method, Request, Response, StatusCode, Version, header},
     response::IntoResponse,
 };
-use grapevine_server::{Accepted, Answers, Opened, Place, RequestMemory, Server};
+use grapevine_server::{
+    ConnectionPermit, IncomingConnection, NegotiatedStream, RequestMemory, ResponseMemory, Server,
+};
 use grapevine_service::{Caller, MAX_LEASE_WAIT};
 use grapevine_telemetry::traces::RequestSpan;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
@@ -53,8 +55,8 @@ use super::{
         authorization::Authorization,
         authorized_body::AuthorizedBody,
         headers::dress,
-        held_response::{hold, is_small},
         metered_body::meter,
+        metered_response::{is_small, reserve_memory},
         request_id::CURRENT,
     },
 };
@@ -88,50 +90,57 @@ pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Futur
     let authorization = Arc::new(Authorization::new(state.clone()));
     let router = router(state);
     let request_memory = RequestMemory::default();
-    let (answers, answers_to_strangers) = (Answers::default(), Answers::for_strangers());
+    let (response_memory, anonymous_response_memory) =
+        (ResponseMemory::default(), ResponseMemory::for_anonymous());
     let close = || service.close();
-    let serve = |accepted: Accepted| {
-        let answering = Answering {
+    let serve = |accepted: IncomingConnection| {
+        let context = ConnectionContext {
             router: router.clone(),
             request_memory: request_memory.clone(),
             authorization: authorization.clone(),
             client: accepted.client,
-            answers: answers.clone(),
-            answers_to_strangers: answers_to_strangers.clone(),
-            place: accepted.place.clone(),
+            response_memory: response_memory.clone(),
+            anonymous_response_memory: anonymous_response_memory.clone(),
+            permit: accepted.permit.clone(),
         };
         let connected = meter.connected();
         async move {
             let _connected = connected;
-            connection(accepted, answering, headers_within).await;
+            connection(accepted, context, headers_within).await;
         }
     };
     server.run(shutdown, close, serve).await;
 }
 
 /// What a connection needs to answer requests.
-struct Answering {
+struct ConnectionContext {
     router: Router,
     request_memory: RequestMemory,
     authorization: Arc<Authorization>,
     /// The address of the client.
     client: SocketAddr,
-    answers: Answers,
-    answers_to_strangers: Answers,
-    /// This connection's place among the open connections.
-    place: Arc<Place>,
+    response_memory: ResponseMemory,
+    anonymous_response_memory: ResponseMemory,
+    /// This connection's permit among the open connections.
+    permit: Arc<ConnectionPermit>,
 }
 
-async fn connection(accepted: Accepted, answering: Answering, headers_within: Duration) {
+async fn connection(
+    accepted: IncomingConnection,
+    context: ConnectionContext,
+    headers_within: Duration,
+) {
     let closing = accepted.closing.clone();
-    let answering = Arc::new(answering);
-    let answer = move |request| answer(Arc::clone(&answering), request);
+    let context = Arc::new(context);
+    let handler = move |request| handle_request(Arc::clone(&context), request);
     match accepted.open().await {
-        Some(Opened::Http2(stream)) => http2::serve(stream, answer, closing, headers_within).await,
-        Some(Opened::AsExpected(stream)) => {
-            serve_connection(stream, answer, closing, headers_within).await;
+        Some(NegotiatedStream::Http2(stream)) => {
+            http2::serve(stream, handler, closing, headers_within).await
         }
-        Some(Opened::WithoutTls(stream)) => {
+        Some(NegotiatedStream::AsExpected(stream)) => {
+            serve_connection(stream, handler, closing, headers_within).await;
+        }
+        Some(NegotiatedStream::WithoutTls(stream)) => {
             serve_connection(stream, use_https, closing, headers_within).await;
         }
         None => {}
@@ -149,7 +158,7 @@ async fn use_https(_request: Request<Incoming>) -> Result<Response<Body>, Infall
 
 async fn serve_connection<S, A, F>(
     stream: S,
-    answer: A,
+    handler: A,
     closing: CancellationToken,
     headers_within: Duration,
 ) where
@@ -159,12 +168,12 @@ async fn serve_connection<S, A, F>(
 {
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        // A client that closes its sending side after a request still waits for the answer.
+        // A client that closes its sending side after a request still waits for the response.
         .half_close(true)
         .header_read_timeout(headers_within)
         .max_header_size(MAX_HEADER_BYTES)
         .max_buf_size(MAX_BUFFER_BYTES)
-        .serve_connection(TokioIo::new(stream), service_fn(answer))
+        .serve_connection(TokioIo::new(stream), service_fn(handler))
         .with_upgrades();
     tokio::pin!(connection);
     let ended = tokio::select! {
@@ -181,27 +190,27 @@ async fn serve_connection<S, A, F>(
 
 /// Answers one request if its token allows it, and measures it. While this node shuts down, the response closes the
 /// connection, so the client's next request goes to another node.
-async fn answer(
-    answering: Arc<Answering>,
+async fn handle_request(
+    context: Arc<ConnectionContext>,
     mut request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
-    let Answering {
+    let ConnectionContext {
         authorization,
-        place,
+        permit,
         ..
-    } = &*answering;
+    } = &*context;
     let state = &authorization.state;
     let takes_events_alone = events::takes_nothing_else(request.headers());
     let is_safe = request.method().is_safe();
     let shares_connection = request.version() == Version::HTTP_2;
     if request.body().is_end_stream() {
-        place.asked();
+        permit.mark_busy();
     } else {
         // The rest of the body may take any time to arrive.
-        place.waits();
+        permit.mark_idle();
     }
     if request.headers().contains_key(header::UPGRADE) {
-        request.extensions_mut().insert(Arc::clone(place));
+        request.extensions_mut().insert(Arc::clone(permit));
     }
     let timing = state.meter.begin(request.method(), request.uri().path());
     let span = RequestSpan::begin(timing.method(), timing.route(), request.headers());
@@ -211,18 +220,18 @@ async fn answer(
     } else {
         let allowed = state.cors.allowed(request.headers());
         let id = authorization.id(&request);
-        let passed = authorization.pass(&mut request, &id, answering.client);
-        let answered = pin!(async {
+        let passed = authorization.pass(&mut request, &id, context.client);
+        let response_future = pin!(async {
             let (response, caller) = match passed {
-                Ok(caller) => (answering.route(request, caller.as_ref()).await, caller),
+                Ok(caller) => (context.route(request, caller.as_ref()).await, caller),
                 Err(problem) => (problem.into_response(), None),
             };
             if is_live(&response) || (is_small(&response) && !shares_connection) {
                 return response;
             }
-            Box::pin(answering.hold(response, caller, is_safe)).await
+            Box::pin(context.reserve_memory(response, caller, is_safe)).await
         });
-        response = span.scope(CURRENT.scope(id.clone(), answered)).await;
+        response = span.scope(CURRENT.scope(id.clone(), response_future)).await;
         let headers = response.headers_mut();
         if id.is_given() {
             id.put(headers);
@@ -240,14 +249,14 @@ async fn answer(
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        place.asked();
+        permit.mark_busy();
     } else if is_small(&response) {
-        place.waits();
+        permit.mark_idle();
     }
     Ok(response)
 }
 
-impl Answering {
+impl ConnectionContext {
     /// Lets the handler of the path answer a request within its time limit. A write that times out may still happen.
     async fn route(&self, request: Request<Incoming>, caller: Option<&Caller>) -> Response<Body> {
         let (method, path) = (request.method(), request.uri().path());
@@ -287,21 +296,21 @@ impl Answering {
     }
 
     /// Reserves memory for a response while its client reads it.
-    async fn hold(
+    async fn reserve_memory(
         &self,
         response: Response<Body>,
         caller: Option<Caller>,
         is_safe: bool,
     ) -> Response<Body> {
-        let answers = if caller.is_some() {
-            &self.answers
+        let response_memory = if caller.is_some() {
+            &self.response_memory
         } else {
-            // A stranger cannot keep its place by reading slowly.
-            self.place.waits();
-            &self.answers_to_strangers
+            // A stranger cannot keep its permit by reading slowly.
+            self.permit.mark_idle();
+            &self.anonymous_response_memory
         };
-        let held = hold(answers, response, caller, &self.place).await;
-        held.unwrap_or_else(|error| {
+        let metered = reserve_memory(response_memory, response, caller, &self.permit).await;
+        metered.unwrap_or_else(|error| {
             let kind = if is_safe {
                 ProblemKind::Overloaded
             } else {
@@ -334,7 +343,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_client_that_does_not_read_its_answer_is_disconnected() {
+    async fn a_client_that_does_not_read_its_response_is_disconnected() {
         let (near, mut far) = tokio::io::duplex(1_024);
         let large = |_| async { Ok(Response::new(Body::from(vec![1; 1 << 20]))) };
         let near = ReadDeadline::new(near, Duration::from_millis(100));

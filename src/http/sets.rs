@@ -10,12 +10,12 @@ use grapevine_service::{Preconditions, ServiceError, SetCommand};
 use serde_json::Value;
 
 use super::{
-    openapi::describe::{Conditional, MemberPath, Seen, SetPath},
+    openapi::describe::{ConditionalHeaders, MemberPath, SessionTokenHeader, SetPath},
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{empty, page, to_json, with_token},
-        conditions::answer_read,
+        conditions::read_response,
         cursor::ListKind,
         query::{PageQuery, PrefixQuery},
     },
@@ -24,16 +24,16 @@ use super::{
 /// List the sets
 #[utoipa::path(
     get, path = "/v1/sets", tag = "sets", operation_id = "listSets",
-    params(PrefixQuery, Seen),
+    params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the keys", body = Page<SetEntry>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
+pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Sets;
-    let asked = request.query.page(kind)?;
+    let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    page(kind, reader.sets(asked, to_json).await?)
+    page(kind, reader.sets(page_request, to_json).await?)
 }
 
 /// Get the size of a set
@@ -41,14 +41,14 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> Answer {
 /// A set that was never changed has no members.
 #[utoipa::path(
     get, path = "/v1/sets/{set}", tag = "sets", operation_id = "getSet",
-    params(SetPath, Conditional, Seen),
+    params(SetPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 200, description = "The set, without its members", body = SetEntry))
 )]
-pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
-    answer_read(&preconditions, &reader.set(&key)?)
+    read_response(&preconditions, &reader.set(&key)?)
 }
 
 /// Remove a set
@@ -56,10 +56,10 @@ pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> Ans
 /// Removes all members that this node has. An addition at the same time stays.
 #[utoipa::path(
     delete, path = "/v1/sets/{set}", tag = "sets", operation_id = "deleteSet",
-    params(SetPath, Seen),
+    params(SetPath, SessionTokenHeader),
     responses((status = 204, description = "The members are removed"))
 )]
-pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let deleted = request
         .state
@@ -70,7 +70,7 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 /// List the members of a set
 #[utoipa::path(
     get, path = "/v1/sets/{set}/members", tag = "sets", operation_id = "listMembers",
-    params(SetPath, PageQuery, Seen),
+    params(SetPath, PageQuery, SessionTokenHeader),
     responses((
         status = 200,
         description = "A page. A member that is not text is an object such as `{\"$base64\": \
@@ -78,19 +78,22 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
         body = Page<Value>
     ))
 )]
-pub(super) async fn members(PathOf(key): PathOf<String>, request: ApiRequest<PageQuery>) -> Answer {
+pub(super) async fn members(
+    PathOf(key): PathOf<String>,
+    request: ApiRequest<PageQuery>,
+) -> ApiResult {
     let kind = ListKind::Entities(Collection::Sets);
     let key = SetKey::new(key).map_err(ServiceError::from)?;
-    let asked = request.query.page(kind)?;
+    let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    let members = reader.members(key, asked, |member| to_json(&member.to_json()));
+    let members = reader.members(key, page_request, |member| to_json(&member.to_json()));
     page(kind, members.await?)
 }
 
 /// Check whether a text is in a set
 #[utoipa::path(
     get, path = "/v1/sets/{set}/members/{member}", tag = "sets", operation_id = "getMember",
-    params(MemberPath, Conditional, Seen),
+    params(MemberPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The member", body = String,
@@ -102,27 +105,27 @@ pub(super) async fn members(PathOf(key): PathOf<String>, request: ApiRequest<Pag
 pub(super) async fn member(
     PathOf((key, member)): PathOf<(String, String)>,
     request: ApiRequest,
-) -> Answer {
+) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     if !reader.has_member(&key, member.as_bytes())? {
         return Err(Problem::not_found("this is not a member of the set"));
     }
-    answer_read(&preconditions, &member_json(member.as_bytes()))
+    read_response(&preconditions, &member_json(member.as_bytes()))
 }
 
 /// Add members to a set
 #[utoipa::path(
     post, path = "/v1/sets/{set}/add", tag = "sets", operation_id = "addMembers",
-    params(SetPath, Seen),
+    params(SetPath, SessionTokenHeader),
     request_body(content = MembersBody, example = json!({"members": ["ada", "grace"]})),
     responses((
         status = 200, description = "The number of new members", body = SetChange,
         example = json!({"key": "online", "changed": 1})
     ))
 )]
-pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;
     let add = SetCommand::Add(key.clone(), read_members(members)?);
@@ -134,14 +137,14 @@ pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) ->
 /// An addition that this node has not received yet stays.
 #[utoipa::path(
     post, path = "/v1/sets/{set}/remove", tag = "sets", operation_id = "removeMembers",
-    params(SetPath, Seen),
+    params(SetPath, SessionTokenHeader),
     request_body(content = MembersBody, example = json!({"members": ["ada"]})),
     responses((
         status = 200, description = "The number of removed members", body = SetChange,
         example = json!({"key": "online", "changed": 1})
     ))
 )]
-pub(super) async fn remove(PathOf(key): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn remove(PathOf(key): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;
     let remove = SetCommand::Remove(key.clone(), read_members(members)?);

@@ -10,12 +10,12 @@ use grapevine_service::CounterCommand;
 
 use super::{
     counters::counter_id,
-    openapi::describe::{Conditional, CounterPath, Seen, WriterPath},
+    openapi::describe::{ConditionalHeaders, CounterPath, SessionTokenHeader, WriterPath},
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::json,
-        conditions::answer_read,
+        conditions::read_response,
         cursor::{self, ListKind},
         query::PageQuery,
     },
@@ -24,22 +24,25 @@ use super::{
 /// List the external counts of a counter
 #[utoipa::path(
     get, path = "/v1/counters/{name}/tallies", tag = "counters", operation_id = "listTallies",
-    params(CounterPath, PageQuery, Seen),
+    params(CounterPath, PageQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of external counts, sorted by writer",
         body = Page<Tally>
     ))
 )]
-pub(super) async fn list(PathOf(name): PathOf<String>, request: ApiRequest<PageQuery>) -> Answer {
+pub(super) async fn list(
+    PathOf(name): PathOf<String>,
+    request: ApiRequest<PageQuery>,
+) -> ApiResult {
     let id = counter_id(name)?;
-    let asked = request.query.page(ListKind::Tallies)?;
+    let page_request = request.query.page(ListKind::Tallies)?;
     let reader = request.read().await?;
     let mut items = reader.tallies(&id)?;
-    if let Some(after) = asked.after {
+    if let Some(after) = page_request.after {
         items.retain(|tally| tally.writer > after);
     }
-    let has_more = items.len() > asked.limit;
-    items.truncate(asked.limit);
+    let has_more = items.len() > page_request.limit;
+    items.truncate(page_request.limit);
     let last = items.last().filter(|_| has_more);
     let next = last.map(|tally| cursor::write(ListKind::Tallies, tally.writer.as_bytes()));
     json(StatusCode::OK, &Page { items, next })
@@ -48,7 +51,7 @@ pub(super) async fn list(PathOf(name): PathOf<String>, request: ApiRequest<PageQ
 /// Get the external count of a writer
 #[utoipa::path(
     get, path = "/v1/counters/{name}/tallies/{writer}", tag = "counters", operation_id = "getTally",
-    params(CounterPath, WriterPath, Conditional, Seen),
+    params(CounterPath, WriterPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The external count", body = Tally,
@@ -57,13 +60,13 @@ pub(super) async fn list(PathOf(name): PathOf<String>, request: ApiRequest<PageQ
         (status = 404, description = "The writer has sent no count")
     )
 )]
-pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
+pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let tally = reader.tally(&id, &writer)?;
     let absent = || Problem::not_found("this writer has sent no count for this counter");
-    answer_read(&preconditions, &tally.ok_or_else(absent)?)
+    read_response(&preconditions, &tally.ok_or_else(absent)?)
 }
 
 /// Set the external count of a writer
@@ -71,7 +74,7 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
 /// Send the writer's own absolute count. It only rises, so repeating a request changes nothing.
 #[utoipa::path(
     put, path = "/v1/counters/{name}/tallies/{writer}", tag = "counters", operation_id = "putTally",
-    params(CounterPath, WriterPath, Conditional, Seen),
+    params(CounterPath, WriterPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = TallyBody, example = json!({"value": 12})),
     responses(
         (
@@ -83,7 +86,10 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
         (status = 409, description = "The counter has too many external counts, or would overflow")
     )
 )]
-pub(super) async fn put(PathOf(path): PathOf<(String, String)>, mut request: ApiRequest) -> Answer {
+pub(super) async fn put(
+    PathOf(path): PathOf<(String, String)>,
+    mut request: ApiRequest,
+) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let TallyBody { value } = request.json().await?;

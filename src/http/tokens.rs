@@ -8,7 +8,7 @@ use utoipa::IntoParams;
 use super::{
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{empty, json, located, page, to_json},
         cursor::ListKind,
         idempotency,
@@ -35,7 +35,7 @@ use super::{
         (status = 409, description = "There are too many tokens")
     )
 )]
-pub(super) async fn create(mut request: ApiRequest) -> Answer {
+pub(super) async fn create(mut request: ApiRequest) -> ApiResult {
     check(&request)?;
     let draft: TokenDraft = request.json().await?;
     created(&request.state.create_token(&request.caller, draft).await?)
@@ -61,7 +61,7 @@ pub(super) async fn create(mut request: ApiRequest) -> Answer {
         )
     )
 )]
-pub(super) async fn create_first(mut request: ApiRequest) -> Answer {
+pub(super) async fn create_first(mut request: ApiRequest) -> ApiResult {
     check(&request)?;
     let Nothing {} = request.json_or_default().await?;
     created(&request.state.create_first_token(&request.caller).await?)
@@ -76,10 +76,10 @@ pub(super) async fn create_first(mut request: ApiRequest) -> Answer {
         body = Page<TokenInfo>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PageQuery>) -> Answer {
+pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Tokens);
-    let asked = request.query.page(kind)?;
-    let tokens = request.state.tokens(&request.caller, asked, to_json);
+    let page_request = request.query.page(kind)?;
+    let tokens = request.state.tokens(&request.caller, page_request, to_json);
     page(kind, tokens.await?)
 }
 
@@ -99,7 +99,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> Answer {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let token = request.state.token(&request.caller, token_id(&id)?)?;
     json(StatusCode::OK, &token)
 }
@@ -121,7 +121,7 @@ pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answ
         (status = 404, description = "The request has no token, and needs none")
     )
 )]
-pub(super) async fn get_own(request: ApiRequest) -> Answer {
+pub(super) async fn get_own(request: ApiRequest) -> ApiResult {
     json(StatusCode::OK, &request.caller.token()?)
 }
 
@@ -133,7 +133,7 @@ pub(super) async fn get_own(request: ApiRequest) -> Answer {
     post, path = "/v1/tickets", tag = "access", operation_id = "createTicket",
     responses((status = 200, description = "The ticket: use it within a minute", body = Ticket))
 )]
-pub(super) async fn create_ticket(request: ApiRequest) -> Answer {
+pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
     let ticket = request.state.create_ticket(&request.caller)?;
     json(StatusCode::OK, &ticket)
 }
@@ -147,7 +147,7 @@ pub(super) async fn create_ticket(request: ApiRequest) -> Answer {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn revoke(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(super) async fn revoke(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = token_id(&id)?;
     request.state.revoke_token(&request.caller, id).await?;
     Ok(empty(StatusCode::NO_CONTENT))
@@ -169,7 +169,7 @@ fn check(request: &ApiRequest) -> Result<(), Problem> {
 }
 
 /// The only response that shows the secret of a token.
-fn created(token: &NewToken) -> Answer {
+fn created(token: &NewToken) -> ApiResult {
     let location = format!("/v1/tokens/{}", token.info.id);
     located(json(StatusCode::CREATED, token)?, &location)
 }

@@ -11,15 +11,15 @@ use serde_json::Value;
 use utoipa::IntoParams;
 
 use super::{
-    openapi::describe::{Conditional, Once, Seen, TopicPath},
+    openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader, TopicPath},
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{json_bytes, located, page, to_json},
-        conditions::answer_tagged,
+        conditions::tagged_response,
         cursor::ListKind,
         idempotency,
-        outcome::answer,
+        outcome::respond,
         query::{Cursor, Limit},
     },
 };
@@ -36,7 +36,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 /// All nodes list messages in the same order, and stream them live.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/messages", tag = "topics", operation_id = "postMessage",
-    params(TopicPath, Once, Seen),
+    params(TopicPath, IdempotencyKeyHeader, SessionTokenHeader),
     request_body(content = MessageBody, example = json!({"author": "ada", "body": "hello"})),
     responses(
         (
@@ -57,7 +57,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
         )
     )
 )]
-pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let key = request.idempotency_key()?;
     let key = key.map(|key| idempotency::message_request(topic.name(), key));
@@ -70,7 +70,7 @@ pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest)
     };
     let topic = utf8_percent_encode(topic.name(), ESCAPED);
     let location = format!("/v1/topics/{topic}/messages/{}", message.id);
-    located(answer(&reply, &token)?, &location)
+    located(respond(&reply, &token)?, &location)
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -102,7 +102,7 @@ pub(super) struct MessagesQuery {
 /// The order is the same on every node.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/messages", tag = "topics", operation_id = "listMessages",
-    params(TopicPath, MessagesQuery, Seen),
+    params(TopicPath, MessagesQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of messages, in the given order", body = Page<Message>
     ))
@@ -110,7 +110,7 @@ pub(super) struct MessagesQuery {
 pub(super) async fn list(
     PathOf(topic): PathOf<String>,
     request: ApiRequest<MessagesQuery>,
-) -> Answer {
+) -> ApiResult {
     let topic = Topic::new(topic)?;
     let query = &request.query;
     let since = query.since.as_deref().map(read_time).transpose()?;
@@ -123,9 +123,9 @@ pub(super) async fn list(
             return Err(Problem::malformed("order", detail));
         }
     };
-    let asked = query.cursor.page(kind, query.limit.0)?;
+    let page_request = query.cursor.page(kind, query.limit.0)?;
     let reader = request.read().await?;
-    let messages = reader.messages(topic, since, order, asked, to_json);
+    let messages = reader.messages(topic, since, order, page_request, to_json);
     page(kind, messages.await?)
 }
 
@@ -143,7 +143,7 @@ pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
 /// Get a message
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/messages/{id}", tag = "topics", operation_id = "getMessage",
-    params(TopicPath, MessagePath, Conditional, Seen),
+    params(TopicPath, MessagePath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The message", body = Message,
@@ -155,13 +155,13 @@ pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
+pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let message = reader.message(&topic, id)?;
     let bytes = to_json(&message)?;
-    answer_tagged(&preconditions, &message_tag(&message), || {
+    tagged_response(&preconditions, &message_tag(&message), || {
         json_bytes(StatusCode::OK, bytes)
     })
 }
@@ -170,13 +170,16 @@ pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequ
 #[utoipa::path(
     delete, path = "/v1/topics/{topic}/messages/{id}", tag = "topics",
     operation_id = "deleteMessage",
-    params(TopicPath, MessagePath, Conditional, Seen),
+    params(TopicPath, MessagePath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 204, description = "The message is deleted"),
         (status = 404, description = "")
     )
 )]
-pub(super) async fn delete(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> Answer {
+pub(super) async fn delete(
+    PathOf(path): PathOf<(String, String)>,
+    request: ApiRequest,
+) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let command = Command::Topic(TopicCommand::Delete);

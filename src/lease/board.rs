@@ -13,7 +13,7 @@ use super::{
     leases::{Change, Lease, Leases, Outcome, Token},
 };
 
-/// A lease, as the leader tells it.
+/// A lease, as the leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldLease {
     /// The name.
@@ -59,8 +59,8 @@ impl Board {
         let mut entries = self.entries();
         let outcome = entries.leases.apply(change);
         match (change, &outcome) {
-            (Change::Acquire { wanted, .. }, Outcome::Granted(lease)) => {
-                entries.deadlines.begin(&wanted.name, lease, now_ms);
+            (Change::Acquire { acquisition, .. }, Outcome::Granted(lease)) => {
+                entries.deadlines.begin(&acquisition.name, lease, now_ms);
             }
             (Change::End(ended), _) => {
                 for (name, _) in ended {
@@ -110,7 +110,7 @@ impl Board {
         let now_ms = self.now_ms();
         let entries = self.entries();
         let lease = entries.leases.get(name)?;
-        Some(held(&entries, name, lease, now_ms))
+        Some(held_lease(&entries, name, lease, now_ms))
     }
 
     /// Returns at most `limit` leases after `after` whose names begin with `prefix`.
@@ -121,13 +121,13 @@ impl Board {
         let leases = leases.filter(|(name, _)| name.starts_with(prefix));
         leases
             .take(limit)
-            .map(|(name, lease)| held(&entries, name, lease, now_ms))
+            .map(|(name, lease)| held_lease(&entries, name, lease, now_ms))
             .collect()
     }
 
-    /// Gives a lease its full time from `asked_ms` on. Returns false if it is lost.
-    pub(super) fn renew(&self, name: &str, token: Token, asked_ms: u64) -> bool {
-        self.entries().deadlines.renew(name, token, asked_ms)
+    /// Gives a lease its full time from `requested_ms` on. Returns false if it is lost.
+    pub(super) fn renew(&self, name: &str, token: Token, requested_ms: u64) -> bool {
+        self.entries().deadlines.renew(name, token, requested_ms)
     }
 
     /// Gives every lease its full time again.
@@ -136,10 +136,10 @@ impl Board {
         self.entries().deadlines.restart(now_ms);
     }
 
-    /// Returns at most `most` leases whose time is over. From now on they cannot be renewed.
-    pub(super) fn expired(&self, most: usize) -> Vec<(String, Token)> {
+    /// Returns at most `limit` leases whose time is over. From now on they cannot be renewed.
+    pub(super) fn expired(&self, limit: usize) -> Vec<(String, Token)> {
         let now_ms = self.now_ms();
-        self.entries().deadlines.expired(now_ms, most)
+        self.entries().deadlines.expired(now_ms, limit)
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
@@ -147,7 +147,7 @@ impl Board {
     }
 }
 
-fn held(entries: &Entries, name: &str, lease: &Lease, now_ms: u64) -> HeldLease {
+fn held_lease(entries: &Entries, name: &str, lease: &Lease, now_ms: u64) -> HeldLease {
     HeldLease {
         name: name.to_owned(),
         lease: lease.clone(),

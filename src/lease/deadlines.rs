@@ -52,25 +52,25 @@ impl Deadlines {
         }
     }
 
-    /// Gives a lease its full time from `asked_ms` on, the time at which the renewal arrived. Returns false if the
+    /// Gives a lease its full time from `requested_ms` on, the time at which the renewal arrived. Returns false if the
     /// lease has ended or is ending.
-    pub(super) fn renew(&mut self, name: &str, token: Token, asked_ms: u64) -> bool {
+    pub(super) fn renew(&mut self, name: &str, token: Token, requested_ms: u64) -> bool {
         let Some(deadline) = self.0.get_mut(name) else {
             return false;
         };
         if deadline.token != token || deadline.is_ending {
             return false;
         }
-        let ends_at_ms = asked_ms.saturating_add(deadline.ttl_ms);
+        let ends_at_ms = requested_ms.saturating_add(deadline.ttl_ms);
         deadline.ends_at_ms = deadline.ends_at_ms.max(ends_at_ms);
         true
     }
 
-    /// Returns at most `most` leases whose time is over. From now on they cannot be renewed.
-    pub(super) fn expired(&mut self, now_ms: u64, most: usize) -> Vec<(String, Token)> {
+    /// Returns at most `limit` leases whose time is over. From now on they cannot be renewed.
+    pub(super) fn expired(&mut self, now_ms: u64, limit: usize) -> Vec<(String, Token)> {
         let over = self.0.iter_mut();
         let over = over.filter(|(_, deadline)| deadline.ends_at_ms <= now_ms);
-        over.take(most)
+        over.take(limit)
             .map(|(name, deadline)| {
                 deadline.is_ending = true;
                 (name.clone(), deadline.token)

@@ -19,7 +19,7 @@ pub enum LeaseError {
         missing: Vec<String>,
     },
     /// The holder does not have the lease.
-    #[error("{}", match .0 { Some(held) => format!("{:?} holds this lease", held.lease.holder), None => "this lease has ended; acquire it again".to_owned() })]
+    #[error("{}", match .0 { Some(current) => format!("{:?} holds this lease", current.lease.holder), None => "this lease has ended; acquire it again".to_owned() })]
     NotHeld(Option<Box<HeldLease>>),
     /// Too many leases are held.
     #[error(

@@ -8,7 +8,7 @@ use uuid::Uuid;
 /// The allowed numbers of voters. A group works while more than half of them are connected.
 pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
 
-/// The most groups that a node can have missed. So one wrong message cannot use up the epochs.
+/// Maximum number of groups that a node can have missed. So one wrong message cannot use up the epochs.
 const MAX_EPOCH_STEP: u16 = 256;
 
 /// The id of a voter. A node chooses it when it first becomes one, and keeps it in its lease file.
@@ -27,7 +27,7 @@ pub struct Voter {
 
 /// A group of voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Group {
+pub struct VoterGroup {
     /// How many groups this cluster had before. Each was lost for good.
     pub epoch: u16,
     /// Rises with each change of the voters. It is 0 until the group has begun to work.
@@ -36,7 +36,7 @@ pub struct Group {
     pub voters: BTreeMap<VoterId, Voter>,
 }
 
-impl Group {
+impl VoterGroup {
     /// Returns true if a node that knows `self` replaces it by `other`, as the voters themselves tell it.
     pub(super) const fn is_older_than(&self, other: &Self) -> bool {
         self.epoch < other.epoch || (self.epoch == other.epoch && self.revision < other.revision)
@@ -50,24 +50,24 @@ impl Group {
     }
 }
 
-/// Decides whether a node agrees to the group `asked`, if it knows `known`.
+/// Decides whether a node agrees to the group `proposed`, if it knows `known`.
 ///
 /// A node agrees to one group of an epoch and never to another one. A new group needs the agreement of all its voters
-/// and of more than half of the members. So of two groups that are founded at once, at most one can begin.
-pub(super) fn agrees(known: Option<&Group>, asked: &Group, anew: bool) -> bool {
-    let step = asked
+/// and of more than half of the members. So of two groups that are bootstrapped at once, at most one can begin.
+pub(super) fn agrees(known: Option<&VoterGroup>, proposed: &VoterGroup, anew: bool) -> bool {
+    let step = proposed
         .epoch
         .saturating_sub(known.map_or(0, |known| known.epoch));
-    if asked.voters.is_empty() || step > MAX_EPOCH_STEP {
+    if proposed.voters.is_empty() || step > MAX_EPOCH_STEP {
         return false;
     }
     match known {
         None => true,
-        Some(known) if known.epoch == asked.epoch => {
-            known.is_older_than(asked)
-                || (known.revision == asked.revision && known.voters == asked.voters)
+        Some(known) if known.epoch == proposed.epoch => {
+            known.is_older_than(proposed)
+                || (known.revision == proposed.revision && known.voters == proposed.voters)
         }
-        Some(known) => anew && known.epoch < asked.epoch,
+        Some(known) => anew && known.epoch < proposed.epoch,
     }
 }
 
@@ -75,7 +75,7 @@ pub(super) fn agrees(known: Option<&Group>, asked: &Group, anew: bool) -> bool {
 mod tests {
     use super::*;
 
-    fn group(epoch: u16, revision: u64, names: &[&str]) -> Group {
+    fn group(epoch: u16, revision: u64, names: &[&str]) -> VoterGroup {
         let voters = names.iter().map(|name| {
             let id = Uuid::new_v8(
                 format!("{name:>16}")
@@ -89,7 +89,7 @@ mod tests {
             };
             (id, voter)
         });
-        Group {
+        VoterGroup {
             epoch,
             revision,
             voters: voters.collect(),

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, fmt, ops::Bound};
 
 use serde::{Deserialize, Serialize};
 
-/// The most leases that are held at once.
+/// Maximum number of leases that are held at once.
 pub const MAX_LEASES: usize = 10_000;
 
 /// A fencing token: a number that is greater for every new holder of a lease. It fits into a JSON number exactly.
@@ -63,7 +63,7 @@ pub struct Lease {
 
 /// What a holder asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wanted {
+pub struct AcquireRequest {
     /// The name of the lease.
     pub name: String,
     /// The name of the new holder.
@@ -80,7 +80,7 @@ pub(super) enum Change {
     /// Gives a lease to a holder, if nobody has it.
     Acquire {
         /// What the holder asked for.
-        wanted: Wanted,
+        acquisition: AcquireRequest,
         /// The time, for [`Lease::since_ms`].
         now_ms: u64,
         /// The new token is greater than this one.
@@ -110,13 +110,13 @@ pub(super) enum Outcome {
 pub(super) struct Leases {
     /// The greatest token so far. It is never forgotten, so no token comes twice.
     last: Token,
-    held: BTreeMap<String, Lease>,
+    by_name: BTreeMap<String, Lease>,
 }
 
 impl Leases {
     /// Returns the lease with this name, if somebody holds it.
     pub(super) fn get(&self, name: &str) -> Option<&Lease> {
-        self.held.get(name)
+        self.by_name.get(name)
     }
 
     /// Returns the leases in the order of their names, from the first one after `after`.
@@ -125,55 +125,59 @@ impl Leases {
         after: &'a str,
     ) -> impl Iterator<Item = (&'a str, &'a Lease)> {
         let range = (Bound::Excluded(after), Bound::Unbounded);
-        let held = self.held.range::<str, _>(range);
-        held.map(|(name, lease)| (name.as_str(), lease))
+        let entries = self.by_name.range::<str, _>(range);
+        entries.map(|(name, lease)| (name.as_str(), lease))
     }
 
     /// Returns the number of leases that are held.
     pub(super) fn len(&self) -> usize {
-        self.held.len()
+        self.by_name.len()
     }
 
     /// Applies a change.
     pub(super) fn apply(&mut self, change: &Change) -> Outcome {
         match change {
             Change::Acquire {
-                wanted,
+                acquisition,
                 now_ms,
                 above,
-            } => self.acquire(wanted, *now_ms, *above),
+            } => self.acquire(acquisition, *now_ms, *above),
             Change::End(ended) => {
-                let before = self.held.len();
+                let before = self.by_name.len();
                 for (name, token) in ended {
-                    if self.held.get(name).is_some_and(|held| held.token == *token) {
-                        self.held.remove(name);
+                    if self
+                        .by_name
+                        .get(name)
+                        .is_some_and(|current| current.token == *token)
+                    {
+                        self.by_name.remove(name);
                     }
                 }
-                Outcome::Ended(before - self.held.len())
+                Outcome::Ended(before - self.by_name.len())
             }
         }
     }
 
-    fn acquire(&mut self, wanted: &Wanted, now_ms: u64, above: Token) -> Outcome {
-        if let Some(held) = self.held.get(&wanted.name) {
-            return if held.request == wanted.request {
-                Outcome::Granted(held.clone())
+    fn acquire(&mut self, acquisition: &AcquireRequest, now_ms: u64, above: Token) -> Outcome {
+        if let Some(current) = self.by_name.get(&acquisition.name) {
+            return if current.request == acquisition.request {
+                Outcome::Granted(current.clone())
             } else {
-                Outcome::Held(held.clone())
+                Outcome::Held(current.clone())
             };
         }
-        if self.held.len() >= MAX_LEASES {
+        if self.by_name.len() >= MAX_LEASES {
             return Outcome::Full;
         }
         self.last = Token(self.last.max(above).0 + 1);
         let lease = Lease {
-            holder: wanted.holder.clone(),
+            holder: acquisition.holder.clone(),
             token: self.last,
-            ttl_ms: wanted.ttl_ms,
+            ttl_ms: acquisition.ttl_ms,
             since_ms: now_ms,
-            request: wanted.request,
+            request: acquisition.request,
         };
-        self.held.insert(wanted.name.clone(), lease.clone());
+        self.by_name.insert(acquisition.name.clone(), lease.clone());
         Outcome::Granted(lease)
     }
 }
@@ -185,14 +189,14 @@ mod tests {
     use super::*;
 
     fn acquire(name: &str, request: u128) -> Change {
-        let wanted = Wanted {
+        let acquisition = AcquireRequest {
             name: name.to_owned(),
             holder: format!("worker {request}"),
             ttl_ms: 10_000,
             request,
         };
         Change::Acquire {
-            wanted,
+            acquisition,
             now_ms: 0,
             above: Token::default(),
         }
@@ -222,12 +226,17 @@ mod tests {
     #[test]
     fn a_group_that_is_founded_anew_begins_above_all_tokens_before() {
         let mut leases = Leases::default();
-        let Change::Acquire { wanted, now_ms, .. } = acquire("report", 1) else {
+        let Change::Acquire {
+            acquisition,
+            now_ms,
+            ..
+        } = acquire("report", 1)
+        else {
             unreachable!("it acquires");
         };
         let above = Token::before(1);
         let change = Change::Acquire {
-            wanted,
+            acquisition,
             now_ms,
             above,
         };
@@ -245,23 +254,23 @@ mod tests {
             let mut greatest = Token::default();
             for (name, request, ends) in steps {
                 let name = format!("lease {name}");
-                let held = leases.get(&name).cloned();
+                let current = leases.get(&name).cloned();
                 if ends {
-                    let token = held.as_ref().map_or(greatest, |held| held.token);
+                    let token = current.as_ref().map_or(greatest, |current| current.token);
                     leases.apply(&Change::End(vec![(name.clone(), token)]));
                     prop_assert!(leases.get(&name).is_none());
                     continue;
                 }
                 match leases.apply(&acquire(&name, request)) {
-                    Outcome::Granted(lease) if held.as_ref() == Some(&lease) => {
+                    Outcome::Granted(lease) if current.as_ref() == Some(&lease) => {
                         prop_assert_eq!(lease.request, request);
                     }
                     Outcome::Granted(lease) => {
-                        prop_assert!(held.is_none());
+                        prop_assert!(current.is_none());
                         prop_assert!(lease.token > greatest);
                         greatest = lease.token;
                     }
-                    Outcome::Held(lease) => prop_assert_eq!(Some(lease), held),
+                    Outcome::Held(lease) => prop_assert_eq!(Some(lease), current),
                     other => prop_assert!(false, "{:?}", other),
                 }
             }

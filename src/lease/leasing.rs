@@ -23,21 +23,21 @@ use uuid::Uuid;
 use super::{
     LeaseError, LeaseFileError,
     board::HeldLease,
-    group::{Group, Voter, VoterId, agrees},
-    leases::{Token, Wanted},
-    messages::{Answer, Call, NotDone, Order, Reply},
-    peers::{Dialer, Peers, Unreached},
+    group::{Voter, VoterGroup, VoterId, agrees},
+    leases::{AcquireRequest, Token},
+    messages::{Call, Command, NotDone, Reply, Response},
+    peers::{CallError, Dialer, Peers},
     raft::{KnownGroup, LeaseFile},
-    running_voter::{RunningVoter, Surroundings, Totals},
-    serving,
+    running_voter::{RunningVoter, Totals, VoterContext},
+    server,
 };
 
 /// How long a request waits for a leader. The voters need about 1.5 s to elect a new one.
 const LED_WITHIN: Duration = Duration::from_secs(4);
 /// How long a voter may take for a request, besides the time that the request itself wants to wait.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node may take to say what it knows.
-pub(super) const KNOWN_WITHIN: Duration = Duration::from_millis(700);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
 /// The pause after all voters were asked without success.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
@@ -73,12 +73,12 @@ pub(super) struct Inner {
     clock: Arc<dyn WallClock>,
     totals: Arc<Totals>,
     /// The open lease file, with the id under which this node votes.
-    file: OnceLock<(Surroundings, VoterId)>,
+    file: OnceLock<(VoterContext, VoterId)>,
     /// Held while the file is opened and while this node agrees to a group.
     agreeing: tokio::sync::Mutex<()>,
     pub(super) voter: ArcSwapOption<RunningVoter>,
-    /// The newest group that another node has told.
-    told: Mutex<Option<Group>>,
+    /// The newest group that another node has reported.
+    reported: Mutex<Option<VoterGroup>>,
     /// The voter that led when it was last asked.
     leader: Mutex<Option<VoterId>>,
     pub(super) stopping: CancellationToken,
@@ -113,7 +113,7 @@ impl Leasing {
             file: OnceLock::new(),
             agreeing: tokio::sync::Mutex::default(),
             voter: ArcSwapOption::empty(),
-            told: Mutex::default(),
+            reported: Mutex::default(),
             leader: Mutex::default(),
             stopping: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -123,11 +123,11 @@ impl Leasing {
             leasing.open().await?;
             leasing.vote().await?;
         }
-        let serving = serving::run(leasing.clone(), options.incoming);
-        leasing.0.tasks.spawn(serving);
+        let server = server::run(leasing.clone(), options.incoming);
+        leasing.0.tasks.spawn(server);
         let stopping = leasing.0.stopping.clone();
-        let telling = stopping.run_until_cancelled_owned(leasing.clone().keep_telling());
-        leasing.0.tasks.spawn(telling);
+        let announcer = stopping.run_until_cancelled_owned(leasing.clone().announce_periodically());
+        leasing.0.tasks.spawn(announcer);
         Ok(leasing)
     }
 
@@ -141,29 +141,39 @@ impl Leasing {
         self.0.tasks.wait().await;
     }
 
-    /// Gives the lease `wanted.name` to a holder. Waits for its turn, at most for `wait`.
-    pub async fn acquire(&self, wanted: Wanted, wait: Duration) -> Result<HeldLease, LeaseError> {
+    /// Gives the lease `acquisition.name` to a holder. Waits in the queue, at most for `wait`.
+    pub async fn acquire(
+        &self,
+        acquisition: AcquireRequest,
+        wait: Duration,
+    ) -> Result<HeldLease, LeaseError> {
         let wait_ms = milliseconds(wait);
-        match self.order(Order::Acquire { wanted, wait_ms }).await? {
-            Reply::Granted(held) => Ok(held),
+        match self
+            .command(Command::Acquire {
+                acquisition,
+                wait_ms,
+            })
+            .await?
+        {
+            Reply::Granted(current) => Ok(current),
             Reply::Full => Err(LeaseError::Full),
-            Reply::Refused(held) => Err(LeaseError::NotHeld(held.map(Box::new))),
+            Reply::Refused(current) => Err(LeaseError::NotHeld(current.map(Box::new))),
             _ => Err(self.no_leader()),
         }
     }
 
     /// Gives a lease its full time again.
     pub async fn renew(&self, name: String, token: Token) -> Result<HeldLease, LeaseError> {
-        match self.order(Order::Renew { name, token }).await? {
-            Reply::Granted(held) => Ok(held),
-            Reply::Refused(held) => Err(LeaseError::NotHeld(held.map(Box::new))),
+        match self.command(Command::Renew { name, token }).await? {
+            Reply::Granted(current) => Ok(current),
+            Reply::Refused(current) => Err(LeaseError::NotHeld(current.map(Box::new))),
             _ => Err(self.no_leader()),
         }
     }
 
     /// Ends a lease, if it still has this token.
     pub async fn release(&self, name: String, token: Token) -> Result<(), LeaseError> {
-        let released = self.order(Order::Release { name, token }).await;
+        let released = self.command(Command::Release { name, token }).await;
         released.map(drop)
     }
 
@@ -179,13 +189,13 @@ impl Leasing {
         seen: Option<Token>,
         wait: Duration,
     ) -> Result<Option<HeldLease>, LeaseError> {
-        let order = Order::Observe {
+        let command = Command::Observe {
             name,
             seen,
             wait_ms: milliseconds(wait),
         };
-        match self.order(order).await? {
-            Reply::State(held) => Ok(held),
+        match self.command(command).await? {
+            Reply::State(current) => Ok(current),
             _ => Err(self.no_leader()),
         }
     }
@@ -197,12 +207,12 @@ impl Leasing {
         after: String,
         limit: u32,
     ) -> Result<Vec<HeldLease>, LeaseError> {
-        let order = Order::List {
+        let command = Command::List {
             prefix,
             after,
             limit,
         };
-        match self.order(order).await? {
+        match self.command(command).await? {
             Reply::Page(page) => Ok(page),
             _ => Err(self.no_leader()),
         }
@@ -213,17 +223,17 @@ impl Leasing {
         let Some(group) = self.group().await else {
             return Vec::new();
         };
-        let answers = self.ask_all(group.voters.values(), || Call::Know).await;
+        let responses = self.call_all(group.voters.values(), || Call::Know).await;
         let leader = group.voters.iter().find_map(|(id, voter)| {
             let says_so = |leader: &Option<VoterId>| *leader == Some(*id);
-            match answers.get(&voter.store) {
-                Some(Ok(Answer::Known { leader, .. })) if says_so(leader) => Some(*id),
+            match responses.get(&voter.store) {
+                Some(Ok(Response::Known { leader, .. })) if says_so(leader) => Some(*id),
                 _ => None,
             }
         });
         let voters = group.voters.iter().map(|(id, voter)| VoterStatus {
             name: voter.name.clone(),
-            is_reachable: matches!(answers.get(&voter.store), Some(Ok(_))),
+            is_reachable: matches!(responses.get(&voter.store), Some(Ok(_))),
             is_leading: leader == Some(*id),
         });
         let mut voters: Vec<VoterStatus> = voters.collect();
@@ -247,7 +257,7 @@ impl Leasing {
         let has_leader = voter.as_ref().is_some_and(|voter| voter.leader().is_some());
         out.flag("grapevine_lease_has_leader", help, has_leader);
         let help = "Leases that are held, as far as this voter knows";
-        let number = voter.map_or(0, |voter| voter.held());
+        let number = voter.map_or(0, |voter| voter.lease_count());
         out.gauge("grapevine_leases_held", help, real(number));
         let totals = &self.0.totals;
         let operations = [
@@ -266,45 +276,45 @@ impl Leasing {
 }
 
 impl Leasing {
-    /// Passes `order` to the leader. Tries again while the voters elect one.
-    pub(super) async fn order(&self, order: Order) -> Result<Reply, LeaseError> {
+    /// Passes `command` to the leader. Tries again while the voters elect one.
+    pub(super) async fn command(&self, command: Command) -> Result<Reply, LeaseError> {
         let mut group = self.group().await.ok_or(LeaseError::NoVoters)?;
-        let ends = Instant::now() + order.wait();
+        let ends = Instant::now() + command.wait();
         let mut without_leader = Duration::ZERO;
         let mut hint = *lock(&self.0.leader);
-        let mut asked = 0;
+        let mut attempts = 0;
         loop {
-            let rotating = group.voters.keys().cycle().nth(asked).copied();
+            let rotating = group.voters.keys().cycle().nth(attempts).copied();
             let id = hint.take().filter(|id| group.voters.contains_key(id));
             let Some(id) = id.or(rotating) else {
                 return Err(LeaseError::NoVoters);
             };
             let voter = &group.voters[&id];
             let wait = ends.saturating_duration_since(Instant::now());
-            let call = Call::Order {
+            let call = Call::Command {
                 epoch: group.epoch,
-                order: order.clone().waiting(wait),
+                command: command.clone().waiting(wait),
             };
             let began = Instant::now();
-            match self.ask(voter, call, ANSWERED_WITHIN + wait).await {
-                Ok(Answer::Done(reply)) => {
+            match self.call_node(voter, call, RESPONSE_TIMEOUT + wait).await {
+                Ok(Response::Done(reply)) => {
                     *lock(&self.0.leader) = Some(id);
                     return Ok(reply);
                 }
-                Ok(Answer::NotDone(NotDone::NotLeading(other))) => {
+                Ok(Response::NotDone(NotDone::NotLeading(other))) => {
                     hint = other.filter(|other| *other != id);
                 }
                 Ok(_) | Err(_) => {}
             }
-            asked += 1;
-            if asked % group.voters.len() == 0 {
+            attempts += 1;
+            if attempts % group.voters.len() == 0 {
                 sleep(ROUND_PAUSE).await;
                 if let Some(newer) = self.learn().await {
                     group = newer;
                 }
             }
             // Most of a longer time was spent waiting at a leader, which then failed.
-            without_leader += began.elapsed().min(ANSWERED_WITHIN);
+            without_leader += began.elapsed().min(RESPONSE_TIMEOUT);
             if without_leader > LED_WITHIN {
                 return Err(self.no_majority(&group).await);
             }
@@ -312,10 +322,10 @@ impl Leasing {
     }
 
     /// Names the voters that do not answer.
-    async fn no_majority(&self, group: &Group) -> LeaseError {
-        let answers = self.ask_all(group.voters.values(), || Call::Know).await;
+    async fn no_majority(&self, group: &VoterGroup) -> LeaseError {
+        let responses = self.call_all(group.voters.values(), || Call::Know).await;
         let missing = group.voters.values();
-        let missing = missing.filter(|voter| !matches!(answers.get(&voter.store), Some(Ok(_))));
+        let missing = missing.filter(|voter| !matches!(responses.get(&voter.store), Some(Ok(_))));
         let mut missing: Vec<String> = missing.map(|voter| voter.name.clone()).collect();
         missing.sort_unstable();
         LeaseError::NoMajority {
@@ -333,7 +343,7 @@ impl Leasing {
     }
 
     /// Returns the newest group that this node knows. Asks the other members if it knows none.
-    async fn group(&self) -> Option<Group> {
+    async fn group(&self) -> Option<VoterGroup> {
         match self.known() {
             Some(known) => Some(known),
             None => self.learn().await,
@@ -341,30 +351,30 @@ impl Leasing {
     }
 
     /// Returns the group to which this node has agreed.
-    pub(super) fn agreed(&self) -> Option<Group> {
-        let (around, _) = self.0.file.get()?;
-        around.known.get()
+    pub(super) fn agreed(&self) -> Option<VoterGroup> {
+        let (context, _) = self.0.file.get()?;
+        context.known.get()
     }
 
-    pub(super) fn known(&self) -> Option<Group> {
-        let told = lock(&self.0.told).clone();
-        match (self.agreed(), told) {
-            (Some(own), Some(told)) if own.is_older_than(&told) => Some(told),
-            (own, told) => own.or(told),
+    pub(super) fn known(&self) -> Option<VoterGroup> {
+        let reported = lock(&self.0.reported).clone();
+        match (self.agreed(), reported) {
+            (Some(own), Some(reported)) if own.is_older_than(&reported) => Some(reported),
+            (own, reported) => own.or(reported),
         }
     }
 
     /// Asks all members for the newest group.
-    pub(super) async fn learn(&self) -> Option<Group> {
+    pub(super) async fn learn(&self) -> Option<VoterGroup> {
         let members = self.members().await;
-        let answers = self.ask_all(members.iter(), || Call::Know).await;
-        for answer in answers.into_values() {
-            if let Ok(Answer::Known {
+        let responses = self.call_all(members.iter(), || Call::Know).await;
+        for response in responses.into_values() {
+            if let Ok(Response::Known {
                 group: Some(group), ..
-            }) = answer
+            }) = response
                 && self.known().is_none_or(|known| known.is_older_than(&group))
             {
-                *lock(&self.0.told) = Some(group);
+                *lock(&self.0.reported) = Some(group);
             }
         }
         self.known()
@@ -389,43 +399,43 @@ impl Leasing {
         members.into_values().collect()
     }
 
-    /// Asks several nodes at once. Returns the answers by the ids of their stores.
-    pub(super) async fn ask_all<'a>(
+    /// Asks several nodes at once. Returns the responses by the ids of their stores.
+    pub(super) async fn call_all<'a>(
         &self,
         nodes: impl Iterator<Item = &'a Voter>,
         call: impl Fn() -> Call,
-    ) -> BTreeMap<Uuid, Result<Answer, Unreached>> {
+    ) -> BTreeMap<Uuid, Result<Response, CallError>> {
         let mut asking = JoinSet::new();
         for node in nodes {
             let (leasing, node, call) = (self.clone(), node.clone(), call());
             asking.spawn(async move {
-                let answer = leasing.ask(&node, call, KNOWN_WITHIN).await;
-                (node.store, answer)
+                let response = leasing.call_node(&node, call, STATUS_TIMEOUT).await;
+                (node.store, response)
             });
         }
         asking.join_all().await.into_iter().collect()
     }
 
     /// Asks a node, which may be this one.
-    pub(super) async fn ask(
+    pub(super) async fn call_node(
         &self,
         node: &Voter,
         call: Call,
         within: Duration,
-    ) -> Result<Answer, Unreached> {
+    ) -> Result<Response, CallError> {
         if node.store == self.0.ours.store {
-            return Ok(Box::pin(self.answer(call)).await);
+            return Ok(Box::pin(self.handle_call(call)).await);
         }
         self.0.peers.call(node, call, within).await
     }
 
     /// Answers a call of another node, or of this one.
-    pub(super) async fn answer(&self, call: Call) -> Answer {
+    pub(super) async fn handle_call(&self, call: Call) -> Response {
         let voter = self.0.voter.load_full();
         let of = |epoch| voter.clone().filter(|voter| voter.epoch() == epoch);
-        let not_voting = || Answer::Failed("this node does not vote in this group".to_owned());
+        let not_voting = || Response::Failed("this node does not vote in this group".to_owned());
         match call {
-            Call::Know => Answer::Known {
+            Call::Know => Response::Known {
                 group: self.known(),
                 leader: voter.as_ref().and_then(|voter| voter.leader()),
             },
@@ -433,26 +443,26 @@ impl Leasing {
                 let _one = self.0.agreeing.lock().await;
                 let opened = self.open().await;
                 opened.map_or_else(
-                    |error| Answer::Failed(error.to_string()),
-                    |(_, id)| Answer::Voter(*id),
+                    |error| Response::Failed(error.to_string()),
+                    |(_, id)| Response::Voter(*id),
                 )
             }
             Call::Agree { group, anew } => {
                 let agreed = self.agree(&group, anew).await;
-                agreed.unwrap_or_else(|error| Answer::Failed(error.to_string()))
+                agreed.unwrap_or_else(|error| Response::Failed(error.to_string()))
             }
             Call::Begin { epoch } => match (of(epoch), self.known()) {
                 (Some(voter), Some(group)) => voter.begin(&group).await,
                 _ => not_voting(),
             },
             Call::Raft { epoch, to, call } => match of(epoch).filter(|voter| voter.id() == to) {
-                Some(voter) => voter.hear(*call).await,
+                Some(voter) => voter.handle_raft(*call).await,
                 None => not_voting(),
             },
-            Call::Order { epoch, order } => match of(epoch) {
-                Some(voter) => match voter.order(order).await {
-                    Ok(reply) => Answer::Done(reply),
-                    Err(not_done) => Answer::NotDone(not_done),
+            Call::Command { epoch, command } => match of(epoch) {
+                Some(voter) => match voter.command(command).await {
+                    Ok(reply) => Response::Done(reply),
+                    Err(not_done) => Response::NotDone(not_done),
                 },
                 None => not_voting(),
             },
@@ -460,12 +470,12 @@ impl Leasing {
     }
 
     /// Agrees to `group`, unless this node has agreed to another one.
-    async fn agree(&self, group: &Group, anew: bool) -> Result<Answer, LeaseFileError> {
+    async fn agree(&self, group: &VoterGroup, anew: bool) -> Result<Response, LeaseFileError> {
         let _one = self.0.agreeing.lock().await;
-        let (around, _) = self.open().await?;
-        let known = around.known.get();
+        let (context, _) = self.open().await?;
+        let known = context.known.get();
         if !agrees(known.as_ref(), group, anew) {
-            return Ok(Answer::Disagreed(known));
+            return Ok(Response::Disagreed(known));
         }
         if known.as_ref() != Some(group) {
             let is_of_epoch = |voter: &Arc<RunningVoter>| voter.epoch() == group.epoch;
@@ -474,16 +484,16 @@ impl Leasing {
             {
                 voter.stop().await;
             }
-            let (known, group) = (around.known.clone(), group.clone());
+            let (known, group) = (context.known.clone(), group.clone());
             let written = spawn_blocking(move || known.set(&group)).await;
             written.unwrap_or(Err(LeaseFileError::Closed))?;
         }
         self.vote().await?;
-        Ok(Answer::Agreed)
+        Ok(Response::Agreed)
     }
 
     /// Opens the lease file. The caller holds `agreeing`.
-    async fn open(&self) -> Result<&(Surroundings, VoterId), LeaseFileError> {
+    async fn open(&self) -> Result<&(VoterContext, VoterId), LeaseFileError> {
         if let Some(open) = self.0.file.get() {
             return Ok(open);
         }
@@ -494,22 +504,22 @@ impl Leasing {
             Ok((file, known, id))
         });
         let (file, known, id) = opened.await.unwrap_or(Err(LeaseFileError::Closed))?;
-        let around = Surroundings {
+        let context = VoterContext {
             file,
             known,
             peers: self.0.peers.clone(),
             clock: self.0.clock.clone(),
             totals: self.0.totals.clone(),
         };
-        Ok(self.0.file.get_or_init(|| (around, id)))
+        Ok(self.0.file.get_or_init(|| (context, id)))
     }
 
     /// Votes, or stops to vote, as the group says. The caller holds `agreeing` and has opened the file.
     async fn vote(&self) -> Result<(), LeaseFileError> {
-        let Some((around, id)) = self.0.file.get() else {
+        let Some((context, id)) = self.0.file.get() else {
             return Ok(());
         };
-        let group = around.known.get();
+        let group = context.known.get();
         let group = group.filter(|group| group.voters.contains_key(id));
         let running = self.0.voter.load_full();
         let epoch = running.as_ref().map(|voter| voter.epoch());
@@ -522,15 +532,15 @@ impl Leasing {
         if let Some(group) = group
             && !self.0.stopping.is_cancelled()
         {
-            let voter = RunningVoter::start(*id, group.epoch, around.clone()).await?;
+            let voter = RunningVoter::start(*id, group.epoch, context.clone()).await?;
             self.0.voter.store(Some(voter));
         }
         Ok(())
     }
 }
 
-impl Order {
-    /// Returns how long the order wants to wait.
+impl Command {
+    /// Returns how long the command may wait.
     fn wait(&self) -> Duration {
         match self {
             Self::Acquire { wait_ms, .. } | Self::Observe { wait_ms, .. } => {
@@ -541,7 +551,7 @@ impl Order {
         }
     }
 
-    /// Returns the order with the rest of its wait.
+    /// Returns the command with the rest of its wait.
     fn waiting(mut self, rest: Duration) -> Self {
         match &mut self {
             Self::Acquire { wait_ms, .. } | Self::Observe { wait_ms, .. } => {

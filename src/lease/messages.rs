@@ -1,4 +1,4 @@
-//! What nodes send each other about leases: calls, and one answer to each.
+//! What nodes send each other about leases: calls, and one response to each.
 //!
 //! They travel over connections of their own, so a large exchange of data cannot delay them.
 
@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     board::HeldLease,
-    group::{Group, Voter, VoterId},
-    leases::{Token, Wanted},
+    group::{Voter, VoterGroup, VoterId},
+    leases::{AcquireRequest, Token},
     raft::Types,
 };
 
@@ -23,8 +23,8 @@ pub(super) enum Envelope {
     /// Asks for something, under a number that the caller chooses.
     Call(u64, Call),
     /// Answers the call with this number.
-    Answer(u64, Answer),
-    /// Nobody waits for the answer to this call any more.
+    Response(u64, Response),
+    /// Nobody waits for the response to this call any more.
     Cancel(u64),
 }
 
@@ -37,7 +37,7 @@ pub(super) enum Call {
     Introduce,
     /// Agree to this group, and vote in it if you belong to it.
     Agree {
-        group: Group,
+        group: VoterGroup,
         /// The groups before it are lost for good, or it works already.
         anew: bool,
     },
@@ -50,7 +50,7 @@ pub(super) enum Call {
         call: Box<RaftCall>,
     },
     /// Something that only the leader can do.
-    Order { epoch: u16, order: Order },
+    Command { epoch: u16, command: Command },
 }
 
 /// The messages of `openraft`.
@@ -65,28 +65,28 @@ pub(super) enum RaftCall {
     },
 }
 
-/// The answers to them.
+/// The responses to them.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum RaftAnswer {
+pub(super) enum RaftResponse {
     Append(AppendEntriesResponse<VoterId>),
     Vote(VoteResponse<VoterId>),
     Snapshot(Vote<VoterId>),
 }
 
-/// The answer to a call.
+/// The response to a call.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Known {
-        group: Option<Group>,
+        group: Option<VoterGroup>,
         /// The voter that leads, if the node is a voter and knows it.
         leader: Option<VoterId>,
     },
     Voter(VoterId),
     Agreed,
     /// The node has agreed to this other group.
-    Disagreed(Option<Group>),
+    Disagreed(Option<VoterGroup>),
     Begun,
-    Raft(RaftAnswer),
+    Raft(RaftResponse),
     Done(Reply),
     NotDone(NotDone),
     /// The node failed.
@@ -95,9 +95,12 @@ pub(super) enum Answer {
 
 /// Something that only the leader can do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Order {
-    /// Gives a lease to a holder. Waits for its turn, at most for `wait_ms`.
-    Acquire { wanted: Wanted, wait_ms: u64 },
+pub(super) enum Command {
+    /// Gives a lease to a holder. Waits in the queue, at most for `wait_ms`.
+    Acquire {
+        acquisition: AcquireRequest,
+        wait_ms: u64,
+    },
     /// Gives a lease its full time again.
     Renew { name: String, token: Token },
     /// Ends a lease.
@@ -134,12 +137,12 @@ pub(super) enum Reply {
     /// A page of leases.
     Page(Vec<HeldLease>),
     /// The new voters.
-    Voters(Group),
+    Voters(VoterGroup),
     /// The voters cannot be changed like this.
     VotersRefused(String),
 }
 
-/// Why a voter has not done an order.
+/// Why a voter has not run a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum NotDone {
     /// It does not lead. This voter may.

@@ -1,7 +1,7 @@
 //! Calls other nodes, over connections that are opened when they are needed.
 //!
-//! Invariants: there is at most one connection to each node, a call without an answer ends after its time, and the node
-//! that is called learns when nobody waits for its answer any more.
+//! Invariants: there is at most one connection to each node, a call without a response ends after its time, and the node
+//! that is called learns when nobody waits for its response any more.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,7 @@ use uuid::Uuid;
 
 use super::{
     group::Voter,
-    messages::{Answer, Call, Envelope},
+    messages::{Call, Envelope, Response},
 };
 
 /// Opens connections for leases.
@@ -40,9 +40,9 @@ pub trait Dialer: Send + Sync + 'static {
 /// The other node did not answer.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Unreached(String);
+pub(super) struct CallError(String);
 
-impl Unreached {
+impl CallError {
     pub(super) fn unexpected() -> Self {
         Self("the node gave an answer that does not fit the question".to_owned())
     }
@@ -56,17 +56,17 @@ struct Inner {
     dialer: Arc<dyn Dialer>,
     members: MemberList,
     /// The connections, by the id of the store of the other node.
-    lines: Mutex<BTreeMap<Uuid, Dialed>>,
+    connections: Mutex<BTreeMap<Uuid, DialState>>,
 }
 
 /// The result of an attempt to connect; `None` until it ends.
-type Dialed = watch::Receiver<Option<Result<Arc<Line>, Unreached>>>;
+type DialState = watch::Receiver<Option<Result<Arc<PeerConnection>, CallError>>>;
 
 /// An open connection.
-struct Line {
+struct PeerConnection {
     sender: LinkSender,
-    /// The calls that wait for an answer; `None` once the connection has ended.
-    waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Answer>>>>,
+    /// The calls that wait for a response; `None` once the connection has ended.
+    waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Response>>>>,
     next: AtomicU64,
 }
 
@@ -75,70 +75,72 @@ impl Peers {
         Self(Arc::new(Inner {
             dialer,
             members,
-            lines: Mutex::default(),
+            connections: Mutex::default(),
         }))
     }
 
-    /// Asks `node`, and waits for the answer at most for `within`.
+    /// Asks `node`, and waits for the response at most for `within`.
     pub(super) async fn call(
         &self,
         node: &Voter,
         call: Call,
         within: Duration,
-    ) -> Result<Answer, Unreached> {
+    ) -> Result<Response, CallError> {
         let called = timeout(within, async {
-            let line = self.line(node).await?;
-            let answer = line.call(call).await?;
-            match answer {
-                Answer::Failed(why) => Err(Unreached(why)),
-                answer => Ok(answer),
+            let connection = self.connection(node).await?;
+            let response = connection.call(call).await?;
+            match response {
+                Response::Failed(why) => Err(CallError(why)),
+                response => Ok(response),
             }
         });
         let called = called.await;
-        called.unwrap_or_else(|_late| Err(Unreached(format!("no answer within {within:?}"))))
+        called.unwrap_or_else(|_late| Err(CallError(format!("no answer within {within:?}"))))
     }
 
     /// Returns the connection to `node`. Opens one if there is none.
-    async fn line(&self, node: &Voter) -> Result<Arc<Line>, Unreached> {
+    async fn connection(&self, node: &Voter) -> Result<Arc<PeerConnection>, CallError> {
         let mut dialed = {
-            let mut lines = lock(&self.0.lines);
-            let open = lines.get(&node.store).filter(|dialed| !has_ended(dialed));
+            let mut connections = lock(&self.0.connections);
+            let open = connections
+                .get(&node.store)
+                .filter(|dialed| !has_ended(dialed));
             if let Some(dialed) = open {
                 dialed.clone()
             } else {
                 let (sender, dialed) = watch::channel(None);
-                lines.insert(node.store, dialed.clone());
+                connections.insert(node.store, dialed.clone());
                 // A caller that gives up does not end the attempt.
                 let (peers, node) = (self.clone(), node.clone());
                 tokio::spawn(async move {
-                    let line = peers.dial(&node).await;
-                    sender.send_replace(Some(line));
+                    let connection = peers.dial(&node).await;
+                    sender.send_replace(Some(connection));
                 });
                 dialed
             }
         };
         let dialed = dialed.wait_for(Option::is_some).await;
-        let dialed = dialed.map_err(|_| Unreached("the node is stopping".to_owned()))?;
+        let dialed = dialed.map_err(|_| CallError("the node is stopping".to_owned()))?;
         dialed.clone().expect("it was waited for")
     }
 
-    async fn dial(&self, node: &Voter) -> Result<Arc<Line>, Unreached> {
+    async fn dial(&self, node: &Voter) -> Result<Arc<PeerConnection>, CallError> {
         let address = self.address(node);
-        let (info, opened) = self.0.dialer.dial(&address).await.map_err(Unreached)?;
+        let (info, opened) = self.0.dialer.dial(&address).await.map_err(CallError)?;
         if info.store != node.store {
             opened.sender.break_off();
             let (name, other) = (&node.name, &info.name);
-            return Err(Unreached(format!(
+            return Err(CallError(format!(
                 "{other} listens at {address}, not {name}"
             )));
         }
-        let line = Arc::new(Line {
+        let connection = Arc::new(PeerConnection {
             sender: opened.sender,
             waiting: Mutex::new(Some(BTreeMap::new())),
             next: AtomicU64::new(0),
         });
-        tokio::spawn(hear(line.clone(), opened.receiver));
-        Ok(line)
+        tokio::spawn(read_responses(connection.clone(), opened.receiver));
+        Ok(connection)
     }
 
     /// Returns the address at which a node listens now. It may have moved since it became a voter.
@@ -151,79 +153,82 @@ impl Peers {
 }
 
 /// Returns true if the connection has ended or could not be opened, so that a new one is needed.
-fn has_ended(dialed: &Dialed) -> bool {
+fn has_ended(dialed: &DialState) -> bool {
     match &*dialed.borrow() {
         None => dialed.has_changed().is_err(),
-        Some(Ok(line)) => lock(&line.waiting).is_none(),
+        Some(Ok(connection)) => lock(&connection.waiting).is_none(),
         Some(Err(_)) => true,
     }
 }
 
-impl Line {
-    async fn call(&self, call: Call) -> Result<Answer, Unreached> {
-        let ended = || Unreached("the connection has ended".to_owned());
+impl PeerConnection {
+    async fn call(&self, call: Call) -> Result<Response, CallError> {
+        let ended = || CallError("the connection has ended".to_owned());
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         {
             let mut waiting = lock(&self.waiting);
             waiting.as_mut().ok_or_else(ended)?.insert(number, sender);
         }
-        let _cancelled = Waiting { line: self, number };
+        let _cancelled = PendingCall {
+            connection: self,
+            number,
+        };
         send(&self.sender, &Envelope::Call(number, call))?;
-        answer.await.map_err(|_| ended())
+        response.await.map_err(|_| ended())
     }
 }
 
-/// Somebody who waits for an answer. Dropping it tells the other node if the answer has not come.
-struct Waiting<'a> {
-    line: &'a Line,
+/// A call that waits for a response. Dropping it tells the other node if the response has not come.
+struct PendingCall<'a> {
+    connection: &'a PeerConnection,
     number: u64,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
-        let mut waiting = lock(&self.line.waiting);
-        let unanswered = waiting
+        let mut waiting = lock(&self.connection.waiting);
+        let pending = waiting
             .as_mut()
             .and_then(|waiting| waiting.remove(&self.number));
         drop(waiting);
-        if unanswered.is_some() {
-            let _ended = send(&self.line.sender, &Envelope::Cancel(self.number));
+        if pending.is_some() {
+            let _ended = send(&self.connection.sender, &Envelope::Cancel(self.number));
         }
     }
 }
 
-/// Passes the answers on until the connection ends.
-async fn hear(line: Arc<Line>, mut receiver: LinkReceiver) {
+/// Passes the responses on until the connection ends.
+async fn read_responses(connection: Arc<PeerConnection>, mut receiver: LinkReceiver) {
     while let Ok(Some(received)) = receiver.receive().await {
         let Message::Lease { message } = received.message else {
             break;
         };
-        let Ok(Envelope::Answer(number, answer)) = codec::decode(&message) else {
+        let Ok(Envelope::Response(number, response)) = codec::decode(&message) else {
             break;
         };
-        let waiting = lock(&line.waiting)
+        let waiting = lock(&connection.waiting)
             .as_mut()
             .and_then(|waiting| waiting.remove(&number));
         if let Some(waiting) = waiting {
-            let _gave_up = waiting.send(answer);
+            let _gave_up = waiting.send(response);
         }
     }
-    lock(&line.waiting).take();
-    line.sender.break_off();
+    lock(&connection.waiting).take();
+    connection.sender.break_off();
 }
 
 /// Queues a message on a connection.
-pub(super) fn send(link: &LinkSender, envelope: &Envelope) -> Result<(), Unreached> {
+pub(super) fn send(link: &LinkSender, envelope: &Envelope) -> Result<(), CallError> {
     let encoded = codec::encode(envelope);
-    let encoded = encoded.map_err(|error: CodecError| Unreached(error.to_string()))?;
+    let encoded = encoded.map_err(|error: CodecError| CallError(error.to_string()))?;
     let message = encoded.into();
     let frame = Frame::encode(&Message::Lease { message });
-    let frame = frame.map_err(|error: FrameError| Unreached(error.to_string()))?;
+    let frame = frame.map_err(|error: FrameError| CallError(error.to_string()))?;
     if link.reply(frame) {
         Ok(())
     } else {
-        Err(Unreached(
+        Err(CallError(
             "too many messages wait for the node, or the connection has ended".to_owned(),
         ))
     }

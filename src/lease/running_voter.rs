@@ -1,7 +1,7 @@
 //! A voter while it runs. If it leads the group, it gives out the leases, renews them and ends them.
 //!
 //! Invariants: before the leader answers, more than half of the voters have confirmed that it still leads, after the
-//! question arrived. So a leader that was replaced without knowing it gives no answer. A renewal needs no write to a
+//! question arrived. So a leader that was replaced without knowing it gives no response. A renewal needs no write to a
 //! disk: a later leader gives every lease its full time again. Many renewals share one confirmation.
 
 use std::{
@@ -26,12 +26,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     board::Board,
-    group::{Group, Voter, VoterId},
-    leases::{Change, Leases, Outcome, Token, Wanted},
-    messages::{Answer, Call, NotDone, Order, RaftAnswer, RaftCall, Reply},
+    group::{Voter, VoterGroup, VoterId},
+    leases::{AcquireRequest, Change, Leases, Outcome, Token},
+    messages::{Call, Command, NotDone, RaftCall, RaftResponse, Reply, Response},
     peers::Peers,
     raft::{KnownGroup, LeaseFile, LeaseFileError, Log, Machine, Network, Raft},
-    turns::Turns,
+    wait_queue::WaitQueues,
 };
 
 /// How often the leader tells the other voters that it is there.
@@ -43,17 +43,17 @@ const MIN_ELECTION_TIMEOUT_MS: u64 = 300;
 /// After this many changes, the log begins anew with a snapshot of the leases.
 const CHANGES_PER_SNAPSHOT: u64 = 5_000;
 /// How many changes before the snapshot stay in the log, for voters that lack only these.
-const CHANGES_KEPT: u64 = 1_000;
+const CHANGES_RETAINED: u64 = 1_000;
 
 /// How long the leader tries to get the agreement of the other voters.
-const AGREED_WITHIN: Duration = Duration::from_secs(1);
+const AGREE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a new voter may take to get the log.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(20);
 /// How often the leader looks for leases whose time is over.
 const EXPIRY_PERIOD: Duration = Duration::from_millis(50);
-/// The most leases that end in one change.
+/// Maximum number of leases that end in one change.
 const MAX_ENDED_AT_ONCE: usize = 500;
-/// The most questions that wait for a confirmation.
+/// Maximum number of requests that wait for a confirmation.
 const MAX_UNCONFIRMED: usize = 16_384;
 /// The shortest time between two questions to the other voters whether this one still leads.
 const CONFIRM_PERIOD: Duration = Duration::from_millis(5);
@@ -75,7 +75,7 @@ fn count(total: &AtomicU64, number: usize) {
 
 /// What a voter needs of its node.
 #[derive(Clone)]
-pub(super) struct Surroundings {
+pub(super) struct VoterContext {
     pub(super) file: LeaseFile,
     pub(super) known: KnownGroup,
     pub(super) peers: Peers,
@@ -89,9 +89,9 @@ pub(super) struct RunningVoter {
     epoch: u16,
     raft: Raft,
     board: Arc<Board>,
-    turns: Turns,
+    wait_queues: WaitQueues,
     unconfirmed: mpsc::Sender<oneshot::Sender<Result<(), NotDone>>>,
-    around: Surroundings,
+    context: VoterContext,
     _stops: DropGuard,
 }
 
@@ -100,32 +100,32 @@ impl RunningVoter {
     pub(super) async fn start(
         id: VoterId,
         epoch: u16,
-        around: Surroundings,
+        context: VoterContext,
     ) -> Result<Arc<Self>, LeaseFileError> {
         let board = Arc::new(Board::new());
-        let (file, known) = (around.file.clone(), around.known.clone());
+        let (file, known) = (context.file.clone(), context.known.clone());
         let machine = Machine::open(file, known, epoch, board.clone())?;
         let network = Network {
-            peers: around.peers.clone(),
+            peers: context.peers.clone(),
             epoch,
         };
-        let log = Log(around.file.clone());
+        let log = Log(context.file.clone());
         let raft = Raft::new(id, Arc::new(config()), network, log, machine);
         let raft = raft.await.map_err(|error| {
             tracing::error!(%error, "cannot vote on leases");
             LeaseFileError::Closed
         })?;
         let stopping = CancellationToken::new();
-        let (unconfirmed, asked) = mpsc::channel(MAX_UNCONFIRMED);
-        tokio::spawn(confirm(raft.clone(), asked));
+        let (unconfirmed, requests) = mpsc::channel(MAX_UNCONFIRMED);
+        tokio::spawn(confirm(raft.clone(), requests));
         let voter = Arc::new(Self {
             id,
             epoch,
             raft,
             board,
-            turns: Turns::default(),
+            wait_queues: WaitQueues::default(),
             unconfirmed,
-            around,
+            context,
             _stops: stopping.clone().drop_guard(),
         });
         let weak = Arc::downgrade(&voter);
@@ -161,7 +161,7 @@ impl RunningVoter {
     }
 
     /// Returns the number of leases that are held, as far as this voter knows.
-    pub(super) fn held(&self) -> usize {
+    pub(super) fn lease_count(&self) -> usize {
         self.board.count()
     }
 
@@ -171,69 +171,72 @@ impl RunningVoter {
     }
 
     /// Begins to work with `group`, to which all its voters have agreed. Does nothing if the group works already.
-    pub(super) async fn begin(&self, group: &Group) -> Answer {
+    pub(super) async fn begin(&self, group: &VoterGroup) -> Response {
         match self.raft.initialize(group.voters.clone()).await {
-            Ok(()) | Err(RaftError::APIError(_)) => Answer::Begun,
-            Err(error) => Answer::Failed(error.to_string()),
+            Ok(()) | Err(RaftError::APIError(_)) => Response::Begun,
+            Err(error) => Response::Failed(error.to_string()),
         }
     }
 
     /// Passes a message of another voter to `openraft`.
-    pub(super) async fn hear(&self, call: RaftCall) -> Answer {
-        let answer = match call {
+    pub(super) async fn handle_raft(&self, call: RaftCall) -> Response {
+        let response = match call {
             RaftCall::Append(call) => {
-                let answer = self.raft.append_entries(call).await;
-                answer
-                    .map(RaftAnswer::Append)
+                let response = self.raft.append_entries(call).await;
+                response
+                    .map(RaftResponse::Append)
                     .map_err(|error| error.to_string())
             }
             RaftCall::Vote(call) => {
-                let answer = self.raft.vote(call).await;
-                answer
-                    .map(RaftAnswer::Vote)
+                let response = self.raft.vote(call).await;
+                response
+                    .map(RaftResponse::Vote)
                     .map_err(|error| error.to_string())
             }
             RaftCall::Snapshot { vote, meta, leases } => {
                 // `openraft` stops for good if it cannot install a snapshot.
                 if let Err(error) = codec::decode::<Leases>(&leases) {
-                    return Answer::Failed(error.to_string());
+                    return Response::Failed(error.to_string());
                 }
                 let snapshot = Box::new(leases);
                 let snapshot = Snapshot { meta, snapshot };
-                let answer = self.raft.install_full_snapshot(vote, snapshot).await;
-                answer
-                    .map(|answer| RaftAnswer::Snapshot(answer.vote))
+                let response = self.raft.install_full_snapshot(vote, snapshot).await;
+                response
+                    .map(|response| RaftResponse::Snapshot(response.vote))
                     .map_err(|error| error.to_string())
             }
         };
-        answer.map_or_else(Answer::Failed, Answer::Raft)
+        response.map_or_else(Response::Failed, Response::Raft)
     }
 
     /// Does something that only the leader can do.
-    pub(super) async fn order(&self, order: Order) -> Result<Reply, NotDone> {
-        match order {
-            Order::Acquire { wanted, wait_ms } => self.acquire(wanted, wait_ms).await,
-            Order::Renew { name, token } => {
-                let asked_ms = self.board.now_ms();
+    pub(super) async fn command(&self, command: Command) -> Result<Reply, NotDone> {
+        match command {
+            Command::Acquire {
+                acquisition,
+                wait_ms,
+            } => self.acquire(acquisition, wait_ms).await,
+            Command::Renew { name, token } => {
+                let requested_ms = self.board.now_ms();
                 self.confirm().await?;
-                let reply = self.renew(&name, token, asked_ms);
+                let reply = self.renew(&name, token, requested_ms);
                 let renewed = matches!(reply, Reply::Granted(_));
-                count(&self.around.totals.renewed, usize::from(renewed));
+                count(&self.context.totals.renewed, usize::from(renewed));
                 Ok(reply)
             }
-            Order::Release { name, token } => {
+            Command::Release { name, token } => {
                 let ended = self.write(Change::End(vec![(name, token)])).await?;
                 if let Outcome::Ended(number) = ended {
-                    count(&self.around.totals.released, number);
+                    count(&self.context.totals.released, number);
                 }
                 Ok(Reply::Released)
             }
-            Order::Observe {
+            Command::Observe {
                 name,
                 seen,
                 wait_ms,
             } => self.observe(&name, seen, wait_ms).await,
-            Order::List {
+            Command::List {
                 prefix,
                 after,
                 limit,
@@ -242,31 +245,31 @@ impl RunningVoter {
                 let limit = usize::try_from(limit).unwrap_or(usize::MAX);
                 Ok(Reply::Page(self.board.list(&prefix, &after, limit)))
             }
-            Order::SetVoters(voters) => self.set_voters(voters).await,
+            Command::SetVoters(voters) => self.set_voters(voters).await,
         }
     }
 
-    async fn acquire(&self, wanted: Wanted, wait_ms: u64) -> Result<Reply, NotDone> {
+    async fn acquire(&self, acquisition: AcquireRequest, wait_ms: u64) -> Result<Reply, NotDone> {
         let deadline = Instant::now() + Duration::from_millis(wait_ms);
-        let _turn = if wait_ms > 0 {
-            let turn = timeout_at(deadline, self.turns.take(&wanted.name)).await;
-            turn.ok()
+        let _permit = if wait_ms > 0 {
+            let permit = timeout_at(deadline, self.wait_queues.acquire(&acquisition.name)).await;
+            permit.ok()
         } else {
             None
         };
         loop {
-            let asked_ms = self.board.now_ms();
+            let requested_ms = self.board.now_ms();
             self.confirm().await?;
-            let token = match self.board.get(&wanted.name) {
+            let token = match self.board.get(&acquisition.name) {
                 None => {
                     let change = Change::Acquire {
-                        wanted: wanted.clone(),
-                        now_ms: self.around.clock.unix_ms(),
+                        acquisition: acquisition.clone(),
+                        now_ms: self.context.clock.unix_ms(),
                         above: Token::before(self.epoch),
                     };
                     match self.write(change).await? {
                         Outcome::Granted(lease) => {
-                            count(&self.around.totals.acquired, 1);
+                            count(&self.context.totals.acquired, 1);
                             lease.token
                         }
                         Outcome::Full => return Ok(Reply::Full),
@@ -274,25 +277,30 @@ impl RunningVoter {
                         Outcome::Held(_) | Outcome::Ended(_) | Outcome::Nothing => continue,
                     }
                 }
-                // The holder sends its request again, because it got no answer.
-                Some(held) if held.lease.request == wanted.request => held.lease.token,
-                Some(held) if Instant::now() >= deadline => return Ok(Reply::Refused(Some(held))),
-                Some(held) => {
-                    let token = Some(held.lease.token);
-                    self.wait_for_another(&wanted.name, token, deadline).await;
+                // The holder sends its request again, because it got no response.
+                Some(current) if current.lease.request == acquisition.request => {
+                    current.lease.token
+                }
+                Some(current) if Instant::now() >= deadline => {
+                    return Ok(Reply::Refused(Some(current)));
+                }
+                Some(current) => {
+                    let token = Some(current.lease.token);
+                    self.wait_for_another(&acquisition.name, token, deadline)
+                        .await;
                     continue;
                 }
             };
-            return Ok(self.renew(&wanted.name, token, asked_ms));
+            return Ok(self.renew(&acquisition.name, token, requested_ms));
         }
     }
 
-    /// Gives a lease its full time from `asked_ms` on, unless it has ended or is ending.
-    fn renew(&self, name: &str, token: Token, asked_ms: u64) -> Reply {
-        let renewed = self.board.renew(name, token, asked_ms);
+    /// Gives a lease its full time from `requested_ms` on, unless it has ended or is ending.
+    fn renew(&self, name: &str, token: Token, requested_ms: u64) -> Reply {
+        let renewed = self.board.renew(name, token, requested_ms);
         match self.board.get(name) {
-            Some(held) if held.lease.token != token => Reply::Refused(Some(held)),
-            Some(held) if renewed => Reply::Granted(held),
+            Some(current) if current.lease.token != token => Reply::Refused(Some(current)),
+            Some(current) if renewed => Reply::Granted(current),
             Some(_) | None => Reply::Refused(None),
         }
     }
@@ -306,10 +314,10 @@ impl RunningVoter {
         let deadline = Instant::now() + Duration::from_millis(wait_ms);
         loop {
             self.confirm().await?;
-            let held = self.board.get(name);
-            let is_other = held.as_ref().map(|held| held.lease.token) != seen;
+            let current = self.board.get(name);
+            let is_other = current.as_ref().map(|current| current.lease.token) != seen;
             if is_other || Instant::now() >= deadline {
-                return Ok(Reply::State(held));
+                return Ok(Reply::State(current));
             }
             self.wait_for_another(name, seen, deadline).await;
         }
@@ -319,8 +327,8 @@ impl RunningVoter {
     async fn wait_for_another(&self, name: &str, seen: Option<Token>, deadline: Instant) {
         let mut changes = self.board.changes();
         let another = changes.wait_for(|_| {
-            let held = self.board.get(name);
-            held.map(|held| held.lease.token) != seen
+            let current = self.board.get(name);
+            current.map(|current| current.lease.token) != seen
         });
         let until = deadline.min(Instant::now() + CONFIRMED_EVERY);
         let _later = timeout_at(until, another).await;
@@ -329,14 +337,14 @@ impl RunningVoter {
     /// Makes sure that this voter leads, and knows everything that the voters have agreed on.
     async fn confirm(&self) -> Result<(), NotDone> {
         let (sender, confirmed) = oneshot::channel();
-        let asked = self.unconfirmed.send(sender).await;
-        asked.map_err(|_stopped| NotDone::NotLeading(None))?;
+        let sent = self.unconfirmed.send(sender).await;
+        sent.map_err(|_stopped| NotDone::NotLeading(None))?;
         confirmed.await.unwrap_or(Err(NotDone::NotLeading(None)))
     }
 
     /// Makes the voters agree on `change`.
     async fn write(&self, change: Change) -> Result<Outcome, NotDone> {
-        match timeout(AGREED_WITHIN, self.raft.client_write(change)).await {
+        match timeout(AGREE_TIMEOUT, self.raft.client_write(change)).await {
             Ok(Ok(written)) => Ok(written.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(leader)))) => {
                 Err(NotDone::NotLeading(leader.leader_id))
@@ -372,7 +380,7 @@ impl RunningVoter {
         let names: Vec<&str> = expired.iter().map(|(name, _)| name.as_str()).collect();
         tracing::info!(leases = names.join(","), "leases were not renewed in time");
         if let Ok(Outcome::Ended(number)) = self.write(Change::End(expired)).await {
-            count(&self.around.totals.expired, number);
+            count(&self.context.totals.expired, number);
         }
     }
 
@@ -391,7 +399,7 @@ impl RunningVoter {
             let why = "replace one voter at a time, so that the others keep a majority";
             return Ok(Reply::VotersRefused(why.to_owned()));
         }
-        let group = Group {
+        let group = VoterGroup {
             epoch: self.epoch,
             // The change comes after all entries of the log, so the group is newer than all that a node can know.
             revision: index + 2,
@@ -403,10 +411,10 @@ impl RunningVoter {
                 group: group.clone(),
                 anew: true,
             };
-            let agreed = self.around.peers.call(voter, call, AGREED_WITHIN).await;
+            let agreed = self.context.peers.call(voter, call, AGREE_TIMEOUT).await;
             let added = async {
                 match agreed.map_err(|error| error.to_string())? {
-                    Answer::Agreed => {}
+                    Response::Agreed => {}
                     // Without its votes, the group could lose its majority for good.
                     _ => return Err("it has agreed to other voters".to_owned()),
                 }
@@ -422,7 +430,7 @@ impl RunningVoter {
         }
         let changing = self.raft.change_membership(next, false);
         match timeout(CAUGHT_UP_WITHIN, changing).await {
-            Ok(Ok(changed)) => Ok(Reply::Voters(Group {
+            Ok(Ok(changed)) => Ok(Reply::Voters(VoterGroup {
                 revision: changed.log_id.index + 1,
                 ..group
             })),
@@ -434,13 +442,13 @@ impl RunningVoter {
 
 /// Confirms that `raft` leads, once for all who asked until then. While many ask, it waits a little between two times, so
 /// that the other voters get fewer messages.
-async fn confirm(raft: Raft, mut asked: mpsc::Receiver<oneshot::Sender<Result<(), NotDone>>>) {
+async fn confirm(raft: Raft, mut requests: mpsc::Receiver<oneshot::Sender<Result<(), NotDone>>>) {
     let mut next = interval(CONFIRM_PERIOD);
     next.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while let Some(first) = asked.recv().await {
+    while let Some(first) = requests.recv().await {
         next.tick().await;
         let mut waiting = vec![first];
-        while let Ok(another) = asked.try_recv() {
+        while let Ok(another) = requests.try_recv() {
             waiting.push(another);
         }
         let confirmed = confirmed(&raft).await;
@@ -466,7 +474,7 @@ async fn confirmed(raft: &Raft) -> Result<(), NotDone> {
             }
         }
     };
-    let confirmed = timeout(AGREED_WITHIN, confirming).await;
+    let confirmed = timeout(AGREE_TIMEOUT, confirming).await;
     confirmed.unwrap_or(Err(NotDone::NoMajority))
 }
 
@@ -477,8 +485,8 @@ fn config() -> Config {
         election_timeout_min: MIN_ELECTION_TIMEOUT_MS,
         election_timeout_max: MAX_ELECTION_TIMEOUT_MS,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(CHANGES_PER_SNAPSHOT),
-        max_in_snapshot_log_to_keep: CHANGES_KEPT,
-        replication_lag_threshold: CHANGES_PER_SNAPSHOT + CHANGES_KEPT,
+        max_in_snapshot_log_to_keep: CHANGES_RETAINED,
+        replication_lag_threshold: CHANGES_PER_SNAPSHOT + CHANGES_RETAINED,
         ..Config::default()
     }
 }

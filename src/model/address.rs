@@ -4,7 +4,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Collection, PartitionId, Spread};
+use super::{Collection, PartitionId, Partitioning};
 
 /// The greatest length of a key, in bytes.
 pub const MAX_KEY_BYTES: usize = 1_024;
@@ -16,13 +16,15 @@ pub const MAX_KEY_BYTES: usize = 1_024;
 fn partition_of(collection: Collection, key: &str) -> PartitionId {
     let rules = collection.rules();
     let key = match rules.spread {
-        Spread::OnePartition(partition) => return partition,
-        Spread::Groups { .. } | Spread::Keys => rules.spread.group_of(key).unwrap_or(key),
+        Partitioning::OnePartition(partition) => return partition,
+        Partitioning::Groups { .. } | Partitioning::Keys => {
+            rules.spread.group_of(key).unwrap_or(key)
+        }
     };
     let hash = blake3::hash(key.as_bytes());
     let number = u16::from_be_bytes([hash.as_bytes()[0], hash.as_bytes()[1]]);
     PartitionId::new(
-        u8::try_from(usize::from(number) % PartitionId::of_users().len())
+        u8::try_from(usize::from(number) % PartitionId::user_partitions().len())
             .expect("a remainder of 253 fits a byte"),
     )
 }
@@ -112,7 +114,7 @@ impl EntityId {
 
     /// Returns the key as users know it. The members of a set have the key of the set.
     #[must_use]
-    pub fn shown_key(&self) -> &str {
+    pub fn display_key(&self) -> &str {
         let group = (self.collection == Collection::Sets).then(|| self.key.split_once('\0'));
         group.flatten().map_or(&self.key, |(set, _)| set)
     }

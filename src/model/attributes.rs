@@ -25,9 +25,9 @@ pub struct Difference {
 
 /// Returns the attributes that `entity` shows.
 #[must_use]
-pub fn shown_attributes(entity: &Entity) -> Attributes {
-    let shown = LwwMap::new(entity).iter();
-    shown
+pub fn visible_attributes(entity: &Entity) -> Attributes {
+    let visible = LwwMap::new(entity).iter();
+    visible
         .map(|(name, bytes)| (name.to_owned(), bytes.to_vec()))
         .collect()
 }
@@ -42,29 +42,29 @@ pub fn merged(entity: &Entity, cells: &[FieldCell]) -> Entity {
     entity
 }
 
-/// Returns the cells of the write `dot` at `time` after which `entity` shows only `wanted`.
+/// Returns the cells of the write `dot` at `time` after which `entity` shows only `target`.
 #[must_use]
-pub fn difference(entity: &Entity, wanted: &Attributes, dot: Dot, time: Timestamp) -> Difference {
+pub fn difference(entity: &Entity, target: &Attributes, dot: Dot, time: Timestamp) -> Difference {
     let map = LwwMap::new(entity);
     let is_visible = entity.is_visible();
     let removed = entity.removed();
     let mut set = Vec::new();
-    for (name, value) in wanted {
+    for (name, value) in target {
         let field = entity.field(&FieldKey::Attribute(name.clone()));
         let same = field
-            .map(Field::shown)
-            .filter(|shown| shown.bytes() == Some(value));
+            .map(Field::winner)
+            .filter(|winner| winner.bytes() == Some(value));
         let time = match same {
-            Some(shown) if !removed.covers(shown.dot) => continue,
+            Some(winner) if !removed.covers(winner.dot) => continue,
             // The value is written again only because a deletion covers it. This is no edit of the value, so a
             // concurrent edit must still win over it.
-            Some(shown) if is_visible => shown.rank.time(),
+            Some(winner) if is_visible => winner.rank.time(),
             Some(_) | None => time,
         };
         set.extend(map.set(name, value, dot, time));
     }
-    let unwanted = unwanted(entity, wanted, is_visible);
-    let deleted = unwanted.flat_map(|name| map.unset(name, dot, time));
+    let obsolete = obsolete(entity, target, is_visible);
+    let deleted = obsolete.flat_map(|name| map.unset(name, dot, time));
     Difference {
         deleted: deleted.collect(),
         set,
@@ -73,15 +73,15 @@ pub fn difference(entity: &Entity, wanted: &Attributes, dot: Dot, time: Timestam
 
 /// Returns the attributes to delete: those that are shown and not wanted, and, in a hidden entity, every
 /// attribute with a value.
-fn unwanted<'a>(
+fn obsolete<'a>(
     entity: &'a Entity,
-    wanted: &'a Attributes,
+    target: &'a Attributes,
     is_visible: bool,
 ) -> impl Iterator<Item = &'a str> {
     entity.fields().filter_map(move |(key, field)| {
-        let name = key.attribute().filter(|name| !wanted.contains_key(*name))?;
-        let is_shown = field.shown().value != Value::Tombstone;
+        let name = key.attribute().filter(|name| !target.contains_key(*name))?;
+        let is_set = field.winner().value != Value::Tombstone;
         let is_hidden = !is_visible && field.cells().any(|cell| cell.value != Value::Tombstone);
-        (is_shown || is_hidden).then_some(name)
+        (is_set || is_hidden).then_some(name)
     })
 }

@@ -116,8 +116,8 @@ mod tests {
     #[test]
     fn the_debug_form_of_a_token_hides_the_secret() {
         let bearer = Bearer::new(GrantId::from_u64(1), [7; 32]);
-        let shown = format!("{bearer:?}");
-        assert!(shown.contains("0000000000000001"), "{shown}");
-        assert!(!shown.contains("Bwc") && !shown.contains('7'), "{shown}");
+        let output = format!("{bearer:?}");
+        assert!(output.contains("0000000000000001"), "{output}");
+        assert!(!output.contains("Bwc") && !output.contains('7'), "{output}");
     }
 }

@@ -89,7 +89,7 @@ impl Collection {
 
     /// Returns the user collection with this name.
     #[must_use]
-    pub fn of_users(name: &str) -> Option<Self> {
+    pub fn from_user_name(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
             .find(|collection| collection.is_of_users() && collection.name() == name)
@@ -134,7 +134,7 @@ pub struct CollectionRules {
     /// Whether users write to the collection. The system writes to the others.
     pub is_of_users: bool,
     /// Which entities share a partition.
-    pub spread: Spread,
+    pub spread: Partitioning,
     /// Whether several writes together determine what an entity shows.
     pub has_fields: bool,
     /// Whether an edit replaces only what its writer had seen. A peer then needs those writes before the edit.
@@ -146,11 +146,11 @@ pub struct CollectionRules {
 impl CollectionRules {
     /// Returns the rules of a plain collection of users: each entity has one value, and deletions are remembered.
     #[must_use]
-    pub const fn of_users(name: &'static str) -> Self {
+    pub const fn user(name: &'static str) -> Self {
         Self {
             name,
             is_of_users: true,
-            spread: Spread::Keys,
+            spread: Partitioning::Keys,
             has_fields: false,
             keeps_conflicts: false,
             deletions: Deletions::Remembered,
@@ -163,19 +163,19 @@ impl CollectionRules {
     /// incarnation on the member list before it sees the removal of the old one. One check of the partition of
     /// tokens also shows whether any token has changed.
     #[must_use]
-    pub const fn of_system(name: &'static str, partition: PartitionId) -> Self {
+    pub const fn system(name: &'static str, partition: PartitionId) -> Self {
         Self {
             is_of_users: false,
-            spread: Spread::OnePartition(partition),
+            spread: Partitioning::OnePartition(partition),
             deletions: Deletions::Passing,
-            ..Self::of_users(name)
+            ..Self::user(name)
         }
     }
 }
 
 /// Which entities of a collection share a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Spread {
+pub enum Partitioning {
     /// The partition follows from the whole key.
     Keys,
     /// All entities of a group share a partition, so one scan reads the group.
@@ -193,14 +193,14 @@ pub enum Spread {
 #[derive(Clone, Copy, Debug)]
 pub enum Deletions {
     /// They are never garbage-collected.
-    KeptForEver,
+    RetainedForever,
     /// They are garbage-collected as soon as every node knows of them.
     Passing,
     /// They are remembered for as long as positions are valid, so that clients that were offline still receive them.
     Remembered,
 }
 
-impl Spread {
+impl Partitioning {
     /// Returns the name of the group that a key belongs to, if it belongs to one.
     #[must_use]
     pub fn group_of(self, key: &str) -> Option<&str> {
@@ -214,27 +214,27 @@ impl Spread {
 impl Deletions {
     /// Returns true if deletions are never garbage-collected.
     #[must_use]
-    pub const fn are_kept_for_ever(self) -> bool {
-        matches!(self, Self::KeptForEver)
+    pub const fn are_retained_forever(self) -> bool {
+        matches!(self, Self::RetainedForever)
     }
 }
 
 /// The entity of a lease has the [`Fence`](grapevine_crdt::Fence) of its last known holder, and no other content.
 const FENCES: CollectionRules = CollectionRules {
     is_of_users: false,
-    deletions: Deletions::KeptForEver,
-    ..CollectionRules::of_users("fences")
+    deletions: Deletions::RetainedForever,
+    ..CollectionRules::user("fences")
 };
 
 /// The address book is in a higher layer, so its rules are here. It adds its [`Hooks`](super::Hooks).
 const CONTACTS: CollectionRules = CollectionRules {
     has_fields: true,
     keeps_conflicts: true,
-    ..CollectionRules::of_users("contacts")
+    ..CollectionRules::user("contacts")
 };
 
 /// The member list is in a higher layer (`cluster::member_list`), so its rules are here.
 const MEMBERS: CollectionRules = CollectionRules {
     has_fields: true,
-    ..CollectionRules::of_system("members", PartitionId::of_member_list())
+    ..CollectionRules::system("members", PartitionId::member_list())
 };

@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::{
-    CollectionRules, Deletions, Fate, Hooks, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
-    offline_edit::text,
+    CollectionRules, Deletions, EditOutcome, Hooks, MergeContext, OfflineEdit, OfflineOperation,
+    ReadOperation, offline_edit::text,
 };
 
 pub use grapevine_api::{Counter, Tally};
@@ -17,8 +17,8 @@ pub use grapevine_crdt::Direction;
 
 /// The rules of the collection.
 pub(super) const RULES: CollectionRules = CollectionRules {
-    deletions: Deletions::KeptForEver,
-    ..CollectionRules::of_users("counters")
+    deletions: Deletions::RetainedForever,
+    ..CollectionRules::user("counters")
 };
 
 pub(super) const HOOKS: Hooks = Hooks {
@@ -110,14 +110,14 @@ pub fn raise_tally(
 ) -> Result<(Vec<FieldCell>, Tally), CounterError> {
     let counter = PnCounter::new(entity);
     let cell = counter.raise_tally(writer, value, dot)?;
-    let held = counter.tally(writer).unwrap_or(TallyCount {
+    let stored = counter.tally(writer).unwrap_or(TallyCount {
         writer,
         count: 0,
         baseline: 0,
     });
     let after = TallyCount {
-        count: held.count.max(value),
-        ..held
+        count: stored.count.max(value),
+        ..stored
     };
     Ok((cell.into_iter().collect(), to_tally(after)))
 }
@@ -159,23 +159,23 @@ impl OfflineOperation for OfflineCount {
         &self,
         edit: &OfflineEdit,
         outside: &OutsideEdit<'_>,
-        meeting: Meeting<'_>,
-    ) -> (Vec<FieldCell>, Fate) {
+        context: MergeContext<'_>,
+    ) -> (Vec<FieldCell>, EditOutcome) {
         let hash = blake3::derive_key("grapevine 2025 offline count", edit.id.as_bytes());
         let (name, _) = hash.split_first_chunk().expect("a key has 32 bytes");
         // These keys stay for days, so they do not use the share that the writer has for its other requests.
-        let request = RequestKey::new(*name, meeting.writer.map(|byte| !byte));
+        let request = RequestKey::new(*name, context.writer.map(|byte| !byte));
         let count = KeyedCount {
             direction: self.direction,
             by: self.by,
-            until: meeting.until,
+            until: context.until,
         };
         let counter = PnCounter::new(outside.entity);
-        match counter.count_once(request, count, meeting.dot, meeting.time) {
-            Ok(cells) if cells.is_empty() => (cells, Fate::AlreadyThere),
-            Ok(cells) => (cells, Fate::Applied(Vec::new())),
-            Err(CounterError::ForgottenRequest) => (Vec::new(), Fate::TooOld),
-            Err(error) => (Vec::new(), Fate::Rejected(error.to_string())),
+        match counter.count_once(request, count, context.dot, context.time) {
+            Ok(cells) if cells.is_empty() => (cells, EditOutcome::AlreadyThere),
+            Ok(cells) => (cells, EditOutcome::Applied(Vec::new())),
+            Err(CounterError::ForgottenRequest) => (Vec::new(), EditOutcome::TooOld),
+            Err(error) => (Vec::new(), EditOutcome::Rejected(error.to_string())),
         }
     }
 }

@@ -12,7 +12,7 @@ use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Bearer, Collection, CollectionRules, EntityId, GrantId, MAX_KEY_BYTES, Spread,
+    Bearer, Collection, CollectionRules, EntityId, GrantId, MAX_KEY_BYTES, Partitioning,
     register::Register,
 };
 use crate::PartitionId;
@@ -21,8 +21,7 @@ use crate::PartitionId;
 pub const MAX_GRANT_NAME_CHARS: usize = 128;
 
 /// The rules of the collection of access tokens.
-pub(super) const RULES: CollectionRules =
-    CollectionRules::of_system("tokens", PartitionId::of_tokens());
+pub(super) const RULES: CollectionRules = CollectionRules::system("tokens", PartitionId::tokens());
 
 const GRANT: Register = Register {
     name: "grant",
@@ -131,10 +130,10 @@ impl Limit {
     #[must_use]
     pub fn key(collection: Collection, key: &str) -> Self {
         match collection.rules().spread {
-            Spread::Groups { separator, .. } => {
+            Partitioning::Groups { separator, .. } => {
                 Self::prefix(collection, format!("{key}{separator}"))
             }
-            Spread::Keys | Spread::OnePartition(_) => Self {
+            Partitioning::Keys | Partitioning::OnePartition(_) => Self {
                 is_exact: true,
                 ..Self::prefix(collection, key.to_owned())
             },
@@ -371,42 +370,42 @@ mod tests {
     #[test]
     fn a_grant_is_read_back_until_it_is_revoked() {
         let limit = Limit::prefix(Collection::Kv, "a/".to_owned());
-        let made = grant(Role::Write, Some(limit)).expect("the draft is valid");
+        let created = grant(Role::Write, Some(limit)).expect("the draft is valid");
         let mut entity = Entity::default();
-        entity.merge_cell(made.put(dot(1), Timestamp::from_u64(1)));
-        let read = Grant::read(made.id(), &entity).expect("the grant was just written");
-        assert_eq!(read, made);
+        entity.merge_cell(created.put(dot(1), Timestamp::from_u64(1)));
+        let read = Grant::read(created.id(), &entity).expect("the grant was just written");
+        assert_eq!(read, created);
         assert!(!read.has_expired(8) && read.has_expired(9));
         for cell in Grant::revoke(&entity, dot(2), Timestamp::from_u64(2)) {
             entity.merge_cell(cell);
         }
-        assert_eq!(Grant::read(made.id(), &entity), None);
+        assert_eq!(Grant::read(created.id(), &entity), None);
         assert_eq!(Grant::revoke(&entity, dot(3), Timestamp::from_u64(3)), []);
     }
 
     #[test]
     fn the_secret_is_neither_stored_nor_shown() {
-        let made = grant(Role::Read, None).expect("the draft is valid");
-        let cell = made.put(dot(1), Timestamp::from_u64(1));
+        let created = grant(Role::Read, None).expect("the draft is valid");
+        let cell = created.put(dot(1), Timestamp::from_u64(1));
         let bytes = cell.cell.bytes().expect("a grant is stored as bytes");
         assert!(!bytes.windows(8).any(|window| window == [7; 8]));
-        let hash = format!("{:?}", made.hash);
-        assert!(!format!("{made:?}").contains(&hash[1..9]));
+        let hash = format!("{:?}", created.hash);
+        assert!(!format!("{created:?}").contains(&hash[1..9]));
     }
 
     #[test]
     fn a_token_with_another_secret_or_id_does_not_match() {
-        let made = grant(Role::Read, None).expect("the draft is valid");
-        assert!(made.is_of(&bearer(1, 7)));
-        assert!(!made.is_of(&bearer(1, 8)));
-        assert!(!made.is_of(&bearer(2, 7)));
+        let created = grant(Role::Read, None).expect("the draft is valid");
+        assert!(created.is_of(&bearer(1, 7)));
+        assert!(!created.is_of(&bearer(1, 8)));
+        assert!(!created.is_of(&bearer(2, 7)));
     }
 
     #[test]
     fn the_encoding_of_a_grant_does_not_change() {
         let limit = Limit::prefix(Collection::Kv, "a/".to_owned());
-        let made = grant(Role::Write, Some(limit)).expect("the draft is valid");
-        let cell = made.put(dot(1), Timestamp::from_u64(1));
+        let created = grant(Role::Write, Some(limit)).expect("the draft is valid");
+        let cell = created.put(dot(1), Timestamp::from_u64(1));
         let mut expected = b"\x01\x04till\x01\x01\x03\x02a/\x00\x05\x01\x09".to_vec();
         expected.extend(bearer(1, 7).hash());
         assert_eq!(cell.cell.bytes(), Some(&expected[..]));

@@ -18,7 +18,7 @@ pub use super::number::AddError;
 pub use offline::kv_json;
 
 /// The rules of the collection. The index has the values that expire.
-pub(super) const RULES: CollectionRules = CollectionRules::of_users("kv");
+pub(super) const RULES: CollectionRules = CollectionRules::user("kv");
 
 pub(super) const HOOKS: Hooks = Hooks {
     index: Some(expiry_index::rules::<{ super::Collection::Kv as u8 }>()),

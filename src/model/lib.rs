@@ -9,6 +9,7 @@ mod bearer;
 mod collection;
 pub mod counter;
 mod expiry_index;
+mod garbage_kind;
 mod grant;
 mod grant_id;
 mod instant;
@@ -22,18 +23,18 @@ mod partition;
 mod positions;
 mod region;
 mod register;
-mod remembered;
 mod replication;
 mod schema;
 pub mod set;
 mod topic;
 
 pub use address::{EntityId, InvalidKey, MAX_KEY_BYTES};
-pub use attributes::{Attributes, Difference, difference, merged, shown_attributes};
+pub use attributes::{Attributes, Difference, difference, merged, visible_attributes};
 pub use bearer::{Bearer, SECRET_BYTES};
-pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Spread};
+pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Partitioning};
 pub use counter::{CountKey, Counter, Direction, Tally};
 pub use expiry_index::ExpiryRow;
+pub use garbage_kind::GarbageKind;
 pub use grant::{
     Grant, GrantDraft, InvalidGrant, Limit, MAX_GRANT_NAME_CHARS, Role, closed_id, closing,
     is_closed,
@@ -47,21 +48,23 @@ pub use grapevine_crdt::Origin;
 pub use instant::{read_instant, rfc3339};
 pub use kv::kv_json;
 pub use message::{
-    InvalidMessage, MAX_AUTHOR_BYTES, MAX_MESSAGE_BYTES, Message, MessageDraft, PostedUnder,
+    InvalidMessage, MAX_AUTHOR_BYTES, MAX_MESSAGE_BYTES, Message, MessageDraft, PostRecord,
 };
 pub use message_id::MessageId;
-pub use offline_edit::{Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation};
+pub use offline_edit::{
+    EditOutcome, Later, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
+};
 pub use partition::short_hash;
 pub use partition::{PartitionState, root_term, vector_term};
 pub use positions::checkpoint::{
-    Checkpoint, HeldWrites, Horizon, Keeping, Kept, REPEAT_DIVISOR, remove_checkpoint,
+    Checkpoint, CheckpointKey, CheckpointRetention, Horizon, REPEAT_DIVISOR, StoredWrites,
+    remove_checkpoint,
 };
 pub use positions::cut::{Cut, MAX_CUT_BYTES};
 pub use positions::entity_version::EntityVersion;
-pub use positions::position::{LogPlace, Position, Reading, Since};
+pub use positions::position::{LogCursor, PageCursor, Position, Since};
 pub use region::Region;
 pub use register::register_cell;
-pub use remembered::Deleted;
 pub use replication::compact_vector::{
     CompactVector, HashedVector, InvalidCompactVector, MAX_LIKELY, MAX_RANGES, Table,
 };

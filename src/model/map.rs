@@ -22,7 +22,7 @@ use super::{
 pub(super) const RULES: CollectionRules = CollectionRules {
     has_fields: true,
     keeps_conflicts: true,
-    ..CollectionRules::of_users("maps")
+    ..CollectionRules::user("maps")
 };
 
 pub(super) const HOOKS: Hooks = Hooks {
@@ -80,7 +80,7 @@ pub enum FieldValue {
 
 impl FieldValue {
     /// Reads a value from JSON.
-    pub fn of_json(json: Value) -> Result<Self, InvalidMap> {
+    pub fn from_json(json: Value) -> Result<Self, InvalidMap> {
         match json {
             Value::Null => Err(InvalidMap::Null),
             Value::String(text) => Ok(Self::Bytes(text.into_bytes())),
@@ -115,7 +115,7 @@ impl FieldValue {
         }
     }
 
-    fn of_number(number: i128) -> Self {
+    fn from_number(number: i128) -> Self {
         match i64::try_from(number) {
             Ok(number) => Self::Json(number.into()),
             Err(_) => Self::Bytes(number.to_string().into_bytes()),
@@ -153,7 +153,7 @@ pub struct Map<'a> {
     pub expires_ms: Option<u64>,
 }
 
-/// A value of a field that lost a merge, and that the writer of the shown value had not seen.
+/// A value of a field that lost a merge, and that the writer of the winning value had not seen.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LostValue<'a> {
     /// The name of the field.
@@ -241,12 +241,12 @@ fn field_value(map: &OrMap<'_>, name: &str, now_ms: u64) -> Option<FieldValue> {
     let field = map.get(name, now_ms)?;
     let value = field
         .bytes
-        .map_or(Some(FieldValue::of_number(0)), FieldValue::decode)?;
+        .map_or(Some(FieldValue::from_number(0)), FieldValue::decode)?;
     let number = (field.sum != 0)
         .then(|| read_number(&value.clone().into_bytes()))
         .flatten();
     Some(number.map_or(value, |number| {
-        FieldValue::of_number(number.saturating_add(field.sum))
+        FieldValue::from_number(number.saturating_add(field.sum))
     }))
 }
 
@@ -302,7 +302,7 @@ impl<'a> MapEdit<'a> {
         let changes = patch.into_iter().map(|(name, change)| {
             check_field(&name)?;
             let value = patched(self.get(&name).map(|value| value.to_json()), change);
-            let value = (!value.is_null()).then(|| FieldValue::of_json(value));
+            let value = (!value.is_null()).then(|| FieldValue::from_json(value));
             Ok((name, value.transpose()?))
         });
         changes.collect()
@@ -366,11 +366,11 @@ impl<'a> MapEdit<'a> {
 }
 
 /// Returns the value of a field after a JSON merge patch (RFC 7396).
-fn patched(held: Option<Value>, patch: Value) -> Value {
+fn patched(stored: Option<Value>, patch: Value) -> Value {
     let Value::Object(patch) = patch else {
         return patch;
     };
-    let mut object = match held {
+    let mut object = match stored {
         Some(Value::Object(object)) => object,
         _ => Object::new(),
     };

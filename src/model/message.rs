@@ -85,7 +85,7 @@ impl MessageDraft {
 
     /// Returns the content as the message `id` of `topic`.
     #[must_use]
-    pub fn shown(self, topic: &Topic, id: MessageId) -> Message {
+    pub fn to_api(self, topic: &Topic, id: MessageId) -> Message {
         let Self { author, body, .. } = self;
         Message {
             id: id.to_string(),
@@ -99,14 +99,14 @@ impl MessageDraft {
 
 /// The message that was posted under an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PostedUnder {
+pub struct PostRecord {
     /// The message.
     pub id: MessageId,
     /// The [`MessageDraft::digest`] of its content.
     pub digest: [u8; 16],
 }
 
-impl PostedUnder {
+impl PostRecord {
     /// Reads what was posted under the key. Returns `None` if nothing was, or if the message was removed.
     #[must_use]
     pub fn read(entity: &Entity) -> Option<Self> {
@@ -133,7 +133,7 @@ mod tests {
             times in proptest::collection::vec(any::<u64>(), 2),
             chances in proptest::collection::vec(any::<u64>(), 2),
         ) {
-            let id = |place: usize| MessageId::new(Timestamp::from_u64(times[place]), chances[place]);
+            let id = |index: usize| MessageId::new(Timestamp::from_u64(times[index]), chances[index]);
             prop_assert_eq!(id(0).time(), Timestamp::from_u64(times[0]));
             prop_assert_eq!(MessageId::parse(&id(0).to_string()), Some(id(0)));
             if times[0] != times[1] {
@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(cell.cell.bytes(), Some(&b"\x01\x03ada\x02hi\x00"[..]));
         entity.merge_cell(cell);
         let message = MessageDraft::read(&entity).expect("the message was just posted");
-        let message = message.shown(&topic, id);
+        let message = message.to_api(&topic, id);
         assert_eq!(message.at, "1970-01-01T00:00:01.000Z");
         for cell in LwwMap::new(&entity).remove(dot(2)) {
             entity.merge_cell(cell);

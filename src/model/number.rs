@@ -1,6 +1,6 @@
 //! Numbers: values that are whole numbers in decimal digits, so that clients can add to them.
 
-/// The most digits of a number, with its sign.
+/// Maximum number of digits of a number, with its sign.
 const MAX_NUMBER_BYTES: usize = 40;
 
 /// The reason why a number cannot be changed. No state changed.

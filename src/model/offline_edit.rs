@@ -35,8 +35,8 @@ pub trait OfflineOperation: fmt::Debug + Send + Sync {
         &self,
         edit: &OfflineEdit,
         outside: &OutsideEdit<'_>,
-        meeting: Meeting<'_>,
-    ) -> (Vec<FieldCell>, Fate);
+        context: MergeContext<'_>,
+    ) -> (Vec<FieldCell>, EditOutcome);
 }
 
 /// An operation as its collection has read it from JSON.
@@ -81,7 +81,7 @@ pub struct OfflineEdit {
 
 /// The result of an edit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum EditOutcome {
     /// The edit is written. These later edits stay visible, and the values of this edit are listed as
     /// conflicts.
     Applied(Vec<Later>),
@@ -97,7 +97,7 @@ pub enum Fate {
     Rejected(String),
 }
 
-impl Fate {
+impl EditOutcome {
     /// Returns the later edits that won against this one.
     #[must_use]
     pub fn later(&self) -> &[Later] {
@@ -111,7 +111,7 @@ impl Fate {
 
 /// The state of the replica that applies an edit.
 #[derive(Clone, Copy, Debug)]
-pub struct Meeting<'a> {
+pub struct MergeContext<'a> {
     /// The entity as the replica holds it.
     pub entity: &'a Entity,
     /// The GC frontier of the partition.
@@ -126,8 +126,8 @@ pub struct Meeting<'a> {
     pub own: &'a BTreeSet<Dot>,
     /// An upper limit of the ranks that may have been garbage-collected from the entity.
     pub forgotten: Rank,
-    /// The time of the edit by the clock of this replica: see [`OfflineEdit::made_at`].
-    pub wanted: Timestamp,
+    /// The time of the edit by the clock of this replica: see [`OfflineEdit::adjusted_time`].
+    pub edit_time: Timestamp,
     /// The region for reading phone numbers without a country code.
     pub region: Option<Region>,
     /// A short digest of the writer that sends the edit: see [`RequestKey`](grapevine_crdt::RequestKey).
@@ -136,7 +136,7 @@ pub struct Meeting<'a> {
     pub until: Timestamp,
 }
 
-impl Fate {
+impl EditOutcome {
     /// The result of a removal whose client does not say what it had read.
     #[must_use]
     pub fn without_version() -> Self {
@@ -148,7 +148,7 @@ impl OfflineEdit {
     /// Returns the time of the edit by this node's clock, which shows `now_ms`. The client's clock is
     /// `ahead_ms` ahead of it. The result is never later than `now_ms`.
     #[must_use]
-    pub fn made_at(&self, ahead_ms: i64, now_ms: u64) -> Timestamp {
+    pub fn adjusted_time(&self, ahead_ms: i64, now_ms: u64) -> Timestamp {
         let at_ms = self.at_ms.saturating_sub(ahead_ms);
         let at_ms = u64::try_from(at_ms).unwrap_or(0);
         Timestamp::from_unix_ms(at_ms.min(now_ms))
@@ -156,21 +156,21 @@ impl OfflineEdit {
 
     /// Applies the edit. Returns the cells of the write, and the result.
     #[must_use]
-    pub fn bring(&self, meeting: Meeting<'_>) -> (Vec<FieldCell>, Fate) {
-        if self.target.collection() == Collection::Contacts && !self.version.is_of(meeting.entity) {
+    pub fn bring(&self, context: MergeContext<'_>) -> (Vec<FieldCell>, EditOutcome) {
+        if self.target.collection() == Collection::Contacts && !self.version.is_of(context.entity) {
             // The contact that the client had read was removed and forgotten. Another one now has its key.
-            return (Vec::new(), Fate::Gone);
+            return (Vec::new(), EditOutcome::Gone);
         }
-        let seen = self.seen(meeting.entity, meeting.own);
+        let seen = self.seen(context.entity, context.own);
         let outside = OutsideEdit {
-            entity: meeting.entity,
+            entity: context.entity,
             seen: &seen,
-            frontier: meeting.forgotten,
-            wanted: meeting.wanted,
-            latest: meeting.time,
+            frontier: context.forgotten,
+            edit_time: context.edit_time,
+            latest: context.time,
             mark: self.mark(),
         };
-        self.operation.decide(self, &outside, meeting)
+        self.operation.decide(self, &outside, context)
     }
 
     /// Returns what the client had seen of `entity` when it made the edit. `own` has the writes of its
@@ -191,7 +191,7 @@ impl OfflineEdit {
         seen
     }
 
-    /// Returns the version that the client has read once it knows the result. `own` is as in [`Meeting`],
+    /// Returns the version that the client has read once it knows the result. `own` is as in [`MergeContext`],
     /// with the write that applied this edit.
     #[must_use]
     pub fn version_after(
@@ -204,7 +204,7 @@ impl OfflineEdit {
             let seen = self.seen(after, own);
             let has_seen_all = after.cells().all(|(_, cell)| seen.covers(cell.dot));
             return if has_seen_all {
-                EntityVersion::of(after)
+                EntityVersion::from_entity(after)
             } else {
                 self.version.clone()
             };
@@ -216,7 +216,7 @@ impl OfflineEdit {
             .filter(|(key, _)| key.attribute().is_none());
         observation.extend(registers.map(|(_, cell)| cell.dot));
         if self.version.lacking(vector) == 0 && observation.covers_all(after) {
-            return EntityVersion::of(after);
+            return EntityVersion::from_entity(after);
         }
         observation.truncate();
         EntityVersion(observation)
@@ -233,12 +233,12 @@ impl OfflineEdit {
     pub(super) fn write<T>(
         &self,
         outside: &OutsideEdit<'_>,
-        meeting: Meeting<'_>,
+        context: MergeContext<'_>,
         change: impl FnOnce(&mut OrMapWrite<'_>) -> T,
     ) -> (Vec<FieldCell>, T) {
-        let (map, observation) = (OrMap::new(meeting.entity), self.observation(meeting.own));
-        let is_behind = self.version.lacking(meeting.vector) > 0;
-        let write = map.write(meeting.dot, meeting.time, meeting.time.unix_ms());
+        let (map, observation) = (OrMap::new(context.entity), self.observation(context.own));
+        let is_behind = self.version.lacking(context.vector) > 0;
+        let write = map.write(context.dot, context.time, context.time.unix_ms());
         let mut write = write.offline(&observation, *outside, is_behind);
         let result = change(&mut write);
         (write.finish(), result)
@@ -252,7 +252,7 @@ impl OfflineEdit {
         let at_ms = object.get("at").and_then(read_instant);
         let at_ms = at_ms.ok_or("at must be a time: RFC 3339, or milliseconds since 1970")?;
         let (name, op) = (text(object, "collection")?, text(object, "op")?);
-        let read = match Collection::of_users(name) {
+        let read = match Collection::from_user_name(name) {
             Some(collection) => {
                 let read = (schema.hooks(collection).offline)(op, object, id)?;
                 read.map(|read| (collection, read))
@@ -294,19 +294,19 @@ pub fn traced(
     outside: &OutsideEdit<'_>,
     trace: FieldKey,
     dot: Dot,
-    decide: impl FnOnce() -> (Vec<FieldCell>, Fate),
-) -> (Vec<FieldCell>, Fate) {
+    decide: impl FnOnce() -> (Vec<FieldCell>, EditOutcome),
+) -> (Vec<FieldCell>, EditOutcome) {
     if outside.entity.field(&trace).is_some() {
         let removed = matches!(trace, FieldKey::Attribute(_)) && !outside.entity.is_visible();
-        let fate = if removed {
-            Fate::Gone
+        let outcome = if removed {
+            EditOutcome::Gone
         } else {
-            Fate::AlreadyThere
+            EditOutcome::AlreadyThere
         };
-        return (Vec::new(), fate);
+        return (Vec::new(), outcome);
     }
-    let (mut cells, fate) = decide();
-    if !cells.is_empty() && !matches!(fate, Fate::Lost(_)) {
+    let (mut cells, outcome) = decide();
+    if !cells.is_empty() && !matches!(outcome, EditOutcome::Lost(_)) {
         cells.push(FieldCell {
             field: trace,
             cell: Cell {
@@ -317,7 +317,7 @@ pub fn traced(
             },
         });
     }
-    (cells, fate)
+    (cells, outcome)
 }
 
 /// Writes all fields of a hidden entity again, in addition to the `cells` of an edit that brings it back.
@@ -335,14 +335,14 @@ pub fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
             written.cell.seen.merge(&seen);
             continue;
         }
-        let shown = field.shown();
+        let winner = field.winner();
         cells.push(FieldCell {
             field: key.clone(),
             cell: Cell {
-                rank: shown.rank,
+                rank: winner.rank,
                 dot,
                 seen,
-                value: shown.value.clone(),
+                value: winner.value.clone(),
             },
         });
     }
@@ -354,14 +354,14 @@ pub fn remove(
     outside: &OutsideEdit<'_>,
     dot: Dot,
     later: &dyn Fn(&str, &Cell) -> Later,
-) -> (Vec<FieldCell>, Fate) {
+) -> (Vec<FieldCell>, EditOutcome) {
     let Some(removal) = outside.remove(dot) else {
-        return (Vec::new(), Fate::without_version());
+        return (Vec::new(), EditOutcome::without_version());
     };
     let mut after = outside.entity.clone();
     after.merge_cell(removal.clone());
     if !after.is_visible() {
-        return (vec![removal], Fate::Applied(Vec::new()));
+        return (vec![removal], EditOutcome::Applied(Vec::new()));
     }
     let removed = after.removed();
     let unseen = after.cells().filter_map(|(key, cell)| {
@@ -372,7 +372,10 @@ pub fn remove(
     });
     let newest = unseen.max_by_key(|(_, cell)| (cell.rank, cell.dot));
     let later = newest.map(|(name, cell)| later(name, cell));
-    (vec![removal], Fate::Applied(later.into_iter().collect()))
+    (
+        vec![removal],
+        EditOutcome::Applied(later.into_iter().collect()),
+    )
 }
 
 /// Returns a text of the JSON of an edit.

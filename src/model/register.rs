@@ -16,7 +16,7 @@ pub(super) struct Register {
 impl Register {
     /// Returns the bytes that the register of `entity` holds, even if the entity is hidden.
     pub(super) fn bytes<'a>(&self, entity: &'a Entity) -> Option<&'a [u8]> {
-        entity.field(&self.key())?.shown().bytes()
+        entity.field(&self.key())?.winner().bytes()
     }
 
     /// Reads the value that the register of `entity` holds, even if the entity is hidden.

@@ -122,7 +122,8 @@ impl CommitRecord {
         /// The size of an entry in `needs`.
         const NEED_BYTES: usize = 24;
         let cells = self.entities.iter().flat_map(|entity| &entity.cells);
-        let cells = cells.map(|held| CELL_BYTES + held.cell.bytes().map_or(0, <[u8]>::len));
+        let cells =
+            cells.map(|field_cell| CELL_BYTES + field_cell.cell.bytes().map_or(0, <[u8]>::len));
         self.needs.len() * NEED_BYTES + cells.sum::<usize>()
     }
 
@@ -167,7 +168,7 @@ impl CommitRecord {
     }
 }
 
-/// A place in a partition's log, which is read in the order of the dots. The next page starts after it.
+/// A cursor in a partition's log, which is read in the order of the dots. The next page starts after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Cursor(pub Dot);
 
@@ -181,7 +182,7 @@ pub struct DeltaPage {
     /// The content of the partition in that snapshot. Pages from one incarnation of the server with equal
     /// stamps were read from equal content.
     pub stamp: u64,
-    /// The place after which the next page starts; `None` on the last page.
+    /// The cursor after which the next page starts; `None` on the last page.
     pub next: Option<Cursor>,
     /// The GC frontier of the server; only on the last page.
     pub frontier: Option<Frontier>,
@@ -285,10 +286,11 @@ impl EntityCells {
             source,
         };
         fence.map_or(Ok(()), Fence::check).map_err(malformed)?;
-        for held in cells {
-            held.check().map_err(malformed)?;
-            let is_time = held.field.is_timed() || held.field == FieldKey::ForgottenRequests;
-            if is_time && held.cell.rank.time() > announced {
+        for field_cell in cells {
+            field_cell.check().map_err(malformed)?;
+            let is_time =
+                field_cell.field.is_timed() || field_cell.field == FieldKey::ForgottenRequests;
+            if is_time && field_cell.cell.rank.time() > announced {
                 return Err(Invalid::Time(id.clone()));
             }
         }

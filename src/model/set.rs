@@ -13,19 +13,21 @@ mod offline;
 use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp};
 use serde_json::{Value, json};
 
-use super::{Collection, CollectionRules, EntityId, Hooks, MAX_KEY_BYTES, Spread, map::FieldValue};
+use super::{
+    Collection, CollectionRules, EntityId, Hooks, MAX_KEY_BYTES, Partitioning, map::FieldValue,
+};
 
 /// The character between the key of a set and the member.
 const SEPARATOR: char = '\0';
 
 /// The rules of the collection.
 pub(super) const RULES: CollectionRules = CollectionRules {
-    spread: Spread::Groups {
+    spread: Partitioning::Groups {
         separator: SEPARATOR,
         are_counted: true,
     },
     keeps_conflicts: true,
-    ..CollectionRules::of_users("sets")
+    ..CollectionRules::user("sets")
 };
 
 pub(super) const HOOKS: Hooks = Hooks {
@@ -140,8 +142,8 @@ impl Member {
             Some(text.as_bytes().to_vec())
         } else {
             rest.strip_prefix(HASH)?;
-            let held = entity.field(&FieldKey::Attribute(MEMBER.to_owned()));
-            let mut cells = held.into_iter().flat_map(Field::cells);
+            let stored = entity.field(&FieldKey::Attribute(MEMBER.to_owned()));
+            let mut cells = stored.into_iter().flat_map(Field::cells);
             cells.find_map(|cell| cell.bytes()).map(<[u8]>::to_vec)
         };
         Some(Self {
@@ -161,7 +163,7 @@ impl Member {
 
 /// Reads a member from JSON.
 pub fn member_of_json(json: Value) -> Result<Vec<u8>, InvalidSet> {
-    match FieldValue::of_json(json) {
+    match FieldValue::from_json(json) {
         Ok(FieldValue::Bytes(bytes)) if bytes.len() <= MAX_MEMBER_BYTES => Ok(bytes),
         Ok(FieldValue::Bytes(_)) => Err(InvalidSet::LongMember),
         Ok(FieldValue::Json(_)) | Err(_) => Err(InvalidSet::Member),

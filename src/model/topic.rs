@@ -10,19 +10,19 @@ use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Collection, CollectionRules, Deletions, EntityId, GROUP_SEPARATOR, MessageId, Spread,
+    Collection, CollectionRules, Deletions, EntityId, GROUP_SEPARATOR, MessageId, Partitioning,
     register::Register,
 };
 
 /// The rules of the collection. Clients are told of messages only when they come, so a deletion need not be
 /// remembered.
 pub(super) const RULES: CollectionRules = CollectionRules {
-    spread: Spread::Groups {
+    spread: Partitioning::Groups {
         separator: GROUP_SEPARATOR,
         are_counted: false,
     },
     deletions: Deletions::Passing,
-    ..CollectionRules::of_users("topics")
+    ..CollectionRules::user("topics")
 };
 
 /// The greatest length of the name of a topic, in bytes.
@@ -151,7 +151,7 @@ impl Retention {
 
     /// Returns the settings as those of `topic`.
     #[must_use]
-    pub fn shown(self, topic: &Topic) -> TopicSettings {
+    pub fn to_api(self, topic: &Topic) -> TopicSettings {
         TopicSettings {
             topic: topic.name().to_owned(),
             retain_count: self.count,
@@ -159,16 +159,16 @@ impl Retention {
         }
     }
 
-    /// Returns the settings, lowered to at most `most`.
+    /// Returns the settings, lowered to at most `max`.
     #[must_use]
-    pub fn within(self, most: Self) -> Self {
-        let less = |own: Option<u64>, most: Option<u64>| match (own, most) {
-            (Some(own), Some(most)) => Some(own.min(most)),
-            (own, most) => own.or(most),
+    pub fn within(self, max: Self) -> Self {
+        let less = |own: Option<u64>, max: Option<u64>| match (own, max) {
+            (Some(own), Some(max)) => Some(own.min(max)),
+            (own, max) => own.or(max),
         };
         Self {
-            count: less(self.count, most.count),
-            seconds: less(self.seconds, most.seconds),
+            count: less(self.count, max.count),
+            seconds: less(self.seconds, max.seconds),
         }
     }
 }
@@ -221,10 +221,10 @@ mod tests {
         assert_eq!(cell.cell.bytes(), Some(&[1, 1, 10, 0][..]));
         entity.merge_cell(cell);
         assert_eq!(Retention::read(&entity), set);
-        let most = Retention {
+        let max = Retention {
             count: Some(7),
             seconds: Some(60),
         };
-        assert_eq!(set.within(most), most);
+        assert_eq!(set.within(max), max);
     }
 }

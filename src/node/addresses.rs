@@ -47,7 +47,7 @@ impl PeerAddresses {
             .local_addr()
             .map_err(|source| failed("peer", config.peer, source))?;
         let peer_advertised = match config.advertise_peer {
-            Some(wanted) => with_port(wanted, peer_addr),
+            Some(configured) => with_port(configured, peer_addr),
             None => advertised(peer_addr, &config.seeds).await?,
         };
         Ok(Self {
@@ -81,22 +81,23 @@ impl Addresses {
     /// Binds the addresses of `config`.
     pub(super) async fn bind(config: &NodeConfig) -> Result<Self, NodeError> {
         let http = listen(config.http).map_err(|source| failed("http", config.http, source))?;
-        let redis = config.redis.map(|wanted| {
-            let listener = listen(wanted).map_err(|source| failed("redis", wanted, source))?;
-            Ok::<_, NodeError>((listener, wanted))
+        let redis = config.redis.map(|configured| {
+            let listener =
+                listen(configured).map_err(|source| failed("redis", configured, source))?;
+            Ok::<_, NodeError>((listener, configured))
         });
         let redis = redis.transpose()?;
         let peers = PeerAddresses::bind(config).await?;
-        let local = |listener: &TcpListener, what, wanted| {
+        let local = |listener: &TcpListener, what, configured| {
             let address = listener.local_addr();
-            address.map_err(|source| failed(what, wanted, source))
+            address.map_err(|source| failed(what, configured, source))
         };
         let http_addr = local(&http, "http", config.http)?;
         let redis_addr = redis
             .as_ref()
-            .map(|(bound, wanted)| local(bound, "redis", *wanted));
+            .map(|(bound, configured)| local(bound, "redis", *configured));
         let http_advertised = match config.advertise_http {
-            Some(wanted) => with_port(wanted, http_addr),
+            Some(configured) => with_port(configured, http_addr),
             None if http_addr.ip().is_unspecified() => {
                 SocketAddr::new(peers.peer_advertised.ip(), http_addr.port())
             }
@@ -113,11 +114,11 @@ impl Addresses {
     }
 }
 
-/// Returns `wanted`, with the port of `bound` if it has none.
-const fn with_port(wanted: SocketAddr, bound: SocketAddr) -> SocketAddr {
-    match wanted.port() {
-        0 => SocketAddr::new(wanted.ip(), bound.port()),
-        _ => wanted,
+/// Returns `configured`, with the port of `bound` if it has none.
+const fn with_port(configured: SocketAddr, bound: SocketAddr) -> SocketAddr {
+    match configured.port() {
+        0 => SocketAddr::new(configured.ip(), bound.port()),
+        _ => configured,
     }
 }
 

@@ -15,48 +15,48 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::membership::Known;
+use super::membership::KnownMembers;
 
 /// How often this is checked.
-const LOOK_PERIOD: Duration = Duration::from_millis(100);
+const CHECK_PERIOD: Duration = Duration::from_millis(100);
 /// How long to wait for a link to peers that should be there according to gossip, the member list or the
 /// settings.
 const AWAITED_FOR: Duration = Duration::from_secs(10);
 
 /// The reason why this node has not caught up. `None` once it has.
-pub(super) type CatchingUp = watch::Receiver<Option<String>>;
+pub(super) type CatchUpStatus = watch::Receiver<Option<String>>;
 
 /// Checks whether this node has caught up.
 pub(super) struct CatchUp {
     pub(super) store: Store,
     pub(super) driver: Driver,
-    pub(super) known: watch::Receiver<Arc<Known>>,
+    pub(super) known: watch::Receiver<Arc<KnownMembers>>,
     /// True if the settings name seeds.
     pub(super) has_seeds: bool,
 }
 
 impl CatchUp {
     /// Starts to check, until this node has caught up or `stopping` is cancelled.
-    pub(super) fn start(self, stopping: CancellationToken) -> CatchingUp {
+    pub(super) fn start(self, stopping: CancellationToken) -> CatchUpStatus {
         let first = Some("this node has just started".to_owned());
         let (sender, receiver) = watch::channel(first);
         let began = Instant::now();
-        let look = async move {
+        let check = async move {
             loop {
-                let reason = self.look(began.elapsed()).await;
+                let reason = self.check(began.elapsed()).await;
                 let is_done = reason.is_none();
                 sender.send_replace(reason);
                 if is_done {
                     return;
                 }
-                sleep(LOOK_PERIOD).await;
+                sleep(CHECK_PERIOD).await;
             }
         };
-        tokio::spawn(async move { stopping.run_until_cancelled(look).await });
+        tokio::spawn(async move { stopping.run_until_cancelled(check).await });
         receiver
     }
 
-    async fn look(&self, uptime: Duration) -> Option<String> {
+    async fn check(&self, uptime: Duration) -> Option<String> {
         let reports = self.driver.peers().await;
         let known = Arc::clone(&self.known.borrow());
         let up = || reports.iter().filter(|report| report.status.up);
@@ -87,13 +87,13 @@ fn behind(report: &PeerReport) -> Option<String> {
     let name = report.info.as_ref().map_or("?", |info| info.name.as_str());
     let has_reported = report
         .probed
-        .is_some_and(|probed| probed.answered_since(None));
+        .is_some_and(|probed| probed.replied_since(None));
     if report.status.agrees {
         return None;
     }
     if !has_reported {
         return Some(format!("{name} has not reported yet what it holds"));
     }
-    let wanted = report.status.wanted;
-    (wanted > 0).then(|| format!("{wanted} partitions are still to be fetched from {name}"))
+    let pending = report.status.pending;
+    (pending > 0).then(|| format!("{pending} partitions are still to be fetched from {name}"))
 }

@@ -4,7 +4,7 @@
 //! page by page, and pauses after each page for many times as long as the page took. So the numbers are as
 //! old as the last round.
 //!
-//! Invariant: the census uses a small part of one processor ([`REST_FACTOR`]), however much data there is.
+//! Invariant: the census uses a small part of one core ([`REST_FACTOR`]), however much data there is.
 
 use std::{
     collections::BTreeMap,
@@ -13,11 +13,13 @@ use std::{
 };
 
 use grapevine_model::{Collection, EntityId, PartitionId};
-use grapevine_store::{CensusPage, Held, Store, StoreError, Table, count_held, indexed};
+use grapevine_store::{
+    CensusPage, EntityCounts, Store, StoreError, Table, count_entities, indexed,
+};
 use grapevine_util::clock::WallClock;
 use tokio::{task::spawn_blocking, time::sleep};
 
-use super::rounds::Rounds;
+use super::worker::Worker;
 
 /// The pause before each round but the first.
 const ROUND_PERIOD: Duration = Duration::from_secs(20);
@@ -30,8 +32,8 @@ const REST_FACTOR: u32 = 20;
 
 /// The result of a round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counted {
-    pub(super) held: BTreeMap<Collection, Held>,
+pub(super) struct CensusTotals {
+    pub(super) stats: BTreeMap<Collection, EntityCounts>,
     /// Contacts with a conflict in at least one field.
     pub(super) conflicting: u64,
     /// The end of the round, in milliseconds since 1970-01-01T00:00:00Z.
@@ -39,7 +41,7 @@ pub(super) struct Counted {
 }
 
 /// The result of the last round, shared with its readers. `None` until the first round ends.
-pub(super) type LastCount = Arc<Mutex<Option<Counted>>>;
+pub(super) type LastCount = Arc<Mutex<Option<CensusTotals>>>;
 
 /// The counting task.
 pub(super) struct Census {
@@ -48,7 +50,7 @@ pub(super) struct Census {
     pub(super) last: LastCount,
 }
 
-impl Rounds for Census {
+impl Worker for Census {
     fn period(&self) -> Duration {
         let first = self.last.lock().expect("no holder panics").is_none();
         if first { FIRST_AFTER } else { ROUND_PERIOD }
@@ -59,28 +61,32 @@ impl Rounds for Census {
     }
 
     async fn round(&self) -> Result<(), StoreError> {
-        let mut counted = Counted::default();
+        let mut totals = CensusTotals::default();
         for partition in PartitionId::all() {
-            self.count(partition, &mut counted).await?;
+            self.count(partition, &mut totals).await?;
         }
-        counted.unix_ms = self.clock.unix_ms();
-        *self.last.lock().expect("no holder panics") = Some(counted);
+        totals.unix_ms = self.clock.unix_ms();
+        *self.last.lock().expect("no holder panics") = Some(totals);
         Ok(())
     }
 }
 
 impl Census {
-    async fn count(&self, partition: PartitionId, counted: &mut Counted) -> Result<(), StoreError> {
+    async fn count(
+        &self,
+        partition: PartitionId,
+        totals: &mut CensusTotals,
+    ) -> Result<(), StoreError> {
         let mut after: Option<EntityId> = None;
         loop {
             let cursor = after.take();
             let page = self.page(move |store| {
                 let snapshot = store.snapshot();
-                count_held(&*snapshot, partition, cursor.as_ref(), PAGE_ENTITIES)
+                count_entities(&*snapshot, partition, cursor.as_ref(), PAGE_ENTITIES)
             });
-            let CensusPage { held, next } = page.await?;
-            for (collection, held) in held {
-                *counted.held.entry(collection).or_default() += held;
+            let CensusPage { counts, next } = page.await?;
+            for (collection, counts) in counts {
+                *totals.stats.entry(collection).or_default() += counts;
             }
             after = next;
             if after.is_none() {
@@ -103,7 +109,7 @@ impl Census {
             let contacts = ids
                 .iter()
                 .filter(|id| id.collection() == Collection::Contacts);
-            counted.conflicting += contacts.count() as u64;
+            totals.conflicting += contacts.count() as u64;
             if ids.len() < PAGE_ENTITIES {
                 return Ok(());
             }

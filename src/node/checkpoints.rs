@@ -10,21 +10,21 @@ use std::{
 
 use grapevine_cluster::{ClusterView, driver::Driver};
 use grapevine_config::NodeConfig;
-use grapevine_model::Keeping;
-use grapevine_service::{Checkpoints, Remembering};
+use grapevine_model::CheckpointRetention;
+use grapevine_service::{Checkpoints, TombstoneRetention};
 use grapevine_store::{Store, StoreError};
 use grapevine_util::clock::WallClock;
 use tokio::time::{sleep, timeout};
 
-use super::rounds::{Rounds, alive, is_chosen};
+use super::worker::{Worker, alive, is_chosen};
 
 /// The least time between two checkpoints.
 const LEAST_REST: Duration = Duration::from_millis(100);
 /// Old checkpoints are cleaned up once in this many rounds.
-const ROUNDS_PER_TIDYING: u64 = 6;
+const ROUNDS_PER_PRUNE: u64 = 6;
 
 /// The loop that maintains the checkpoints.
-pub(super) struct CheckpointLoop {
+pub(super) struct CheckpointWorker {
     pub(super) store: Store,
     pub(super) cluster: Arc<dyn ClusterView>,
     pub(super) driver: Driver,
@@ -33,7 +33,7 @@ pub(super) struct CheckpointLoop {
     pub(super) rounds: AtomicU64,
 }
 
-impl CheckpointLoop {
+impl CheckpointWorker {
     pub(super) fn new(
         config: &NodeConfig,
         clock: &Arc<dyn WallClock>,
@@ -41,13 +41,13 @@ impl CheckpointLoop {
         cluster: &Arc<dyn ClusterView>,
         driver: &Driver,
     ) -> Self {
-        let remembering = remembering(config);
-        let checkpoints = Checkpoints::new(store.clone(), Arc::clone(clock), remembering);
+        let tombstone_retention = tombstone_retention(config);
+        let checkpoints = Checkpoints::new(store.clone(), Arc::clone(clock), tombstone_retention);
         Self {
             store: store.clone(),
             cluster: Arc::clone(cluster),
             driver: driver.clone(),
-            period: Duration::from_millis(remembering.keeping.period_ms),
+            period: Duration::from_millis(tombstone_retention.keeping.period_ms),
             checkpoints: Arc::new(checkpoints),
             rounds: AtomicU64::new(0),
         }
@@ -56,10 +56,10 @@ impl CheckpointLoop {
 
 /// Returns how long deletions are remembered, and how much space they may take. The time between checkpoints
 /// is at most 10 s.
-fn remembering(config: &NodeConfig) -> Remembering {
+fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
     let good_for_ms = config.remember_deletions_s.saturating_mul(1_000);
-    Remembering {
-        keeping: Keeping {
+    TombstoneRetention {
+        keeping: CheckpointRetention {
             good_for_ms,
             period_ms: (good_for_ms / 10).min(10_000),
         },
@@ -67,14 +67,14 @@ fn remembering(config: &NodeConfig) -> Remembering {
     }
 }
 
-impl Rounds for CheckpointLoop {
+impl Worker for CheckpointWorker {
     fn period(&self) -> Duration {
         self.period
     }
 
-    async fn rest(&self) {
+    async fn wait_for_work(&self) {
         sleep(LEAST_REST.min(self.period)).await;
-        let _due = timeout(self.period, self.checkpoints.wanted()).await;
+        let _due = timeout(self.period, self.checkpoints.requested()).await;
     }
 
     fn failure(&self) -> &'static str {
@@ -87,10 +87,7 @@ impl Rounds for CheckpointLoop {
             self.checkpoints.publish().await?;
         }
         let round = self.rounds.fetch_add(1, Ordering::Relaxed);
-        if let (true, Some(ours)) = (
-            round.is_multiple_of(ROUNDS_PER_TIDYING),
-            self.store.replica(),
-        ) {
+        if let (true, Some(ours)) = (round.is_multiple_of(ROUNDS_PER_PRUNE), self.store.replica()) {
             let alive = alive(&*self.cluster).await;
             let is_chosen = |key: &str| is_chosen(ours, &alive, key);
             self.checkpoints.tidy(is_chosen).await?;

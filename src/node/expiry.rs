@@ -27,7 +27,7 @@ use grapevine_telemetry::metrics::{Exposition, real};
 use grapevine_util::clock::WallClock;
 use tokio::sync::{Mutex, watch};
 
-use super::rounds::{Rounds, alive, blocking, is_chosen};
+use super::worker::{Worker, alive, blocking, is_chosen};
 
 /// The pause between two rounds. Data needs two of them: for its barrier, and for its removal.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
@@ -68,7 +68,7 @@ struct State {
     evicted_ms: u64,
 }
 
-impl Rounds for Expiry {
+impl Worker for Expiry {
     fn period(&self) -> Duration {
         EXPIRY_PERIOD
     }

@@ -26,9 +26,9 @@ const LEFT: u8 = 2;
 
 /// The state that all parts of this node share: member, leaving or left. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Leaving(Arc<AtomicU8>);
+pub(super) struct LeaveState(Arc<AtomicU8>);
 
-impl Leaving {
+impl LeaveState {
     /// Returns true if the node is leaving or has left.
     pub(super) fn is_set(&self) -> bool {
         self.0.load(Ordering::SeqCst) != MEMBER
@@ -48,7 +48,7 @@ impl Leaving {
 
 /// Makes the node a member again when dropped, unless it has left. The client's request may be cancelled
 /// before the end.
-struct LeaveAttempt<'a>(&'a Leaving);
+struct LeaveAttempt<'a>(&'a LeaveState);
 
 impl Drop for LeaveAttempt<'_> {
     fn drop(&mut self) {
@@ -61,7 +61,7 @@ impl Drop for LeaveAttempt<'_> {
 /// The parts of the node that leaving needs.
 pub(super) struct Departure<'a> {
     pub(super) view: &'a dyn ClusterView,
-    pub(super) leaving: &'a Leaving,
+    pub(super) leaving: &'a LeaveState,
     pub(super) member_list: &'a MemberList,
     pub(super) driver: &'a Driver,
     pub(super) gossip: &'a Arc<Gossip>,
@@ -109,7 +109,7 @@ impl Departure<'_> {
             if Instant::now() >= deadline {
                 return Err(LeaveError::Behind(behind));
             }
-            self.view.ask_peers();
+            self.view.probe_peers();
             sleep(ASK_PERIOD).await;
         }
     }

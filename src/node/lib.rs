@@ -10,7 +10,7 @@
 //! * `tcp_fallback` carries gossip messages that are too large for a datagram.
 //! * `leases` connects the leases with sync.
 //! * `secret_file` reads the cluster secrets again when their file changes.
-//! * `view` reports the state of the cluster, `measures` the metrics, and `census` the number of entities.
+//! * `view` reports the state of the cluster, `metrics` the metrics, and `census` the number of entities.
 //! * `catching_up` tells when a node that was away is up to date.
 //!
 //! This crate must not know what a request or a message means.
@@ -26,10 +26,9 @@ mod expiry;
 mod handle;
 mod leases;
 mod leaving;
-mod measures;
 mod membership;
+mod metrics;
 mod retention;
-mod rounds;
 mod running;
 mod secret_file;
 #[cfg(feature = "servers")]
@@ -37,6 +36,7 @@ mod servers;
 mod tcp_fallback;
 mod trimming;
 mod view;
+mod worker;
 
 pub use embedded::EmbeddedNode;
 pub use error::NodeError;

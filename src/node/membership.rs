@@ -9,13 +9,14 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Eviction, Gossip, GossipPeer, Listed, MAX_EVICTIONS, Member, MemberList, MemberListError,
+    Eviction, Gossip, GossipPeer, MAX_EVICTIONS, Member, MemberList, MemberListError,
+    MemberListSnapshot,
     driver::{Driver, MemberListRead},
 };
 use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{PartitionId, Root};
 use grapevine_store::{Store, StoreError};
-use grapevine_sync::engine::{Evicted, Evicting};
+use grapevine_sync::engine::{EvictedStores, EvictionId};
 use grapevine_util::warnings::Warnings;
 use tokio::{
     sync::watch,
@@ -24,7 +25,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{absence::Absence, leaving::Leaving};
+use super::{absence::Absence, leaving::LeaveState};
 
 /// The least time between two reads of the member list. It is read when the root digest has changed.
 const MEMBER_LIST_READ_PERIOD: Duration = Duration::from_millis(500);
@@ -32,12 +33,12 @@ const MEMBER_LIST_READ_PERIOD: Duration = Duration::from_millis(500);
 /// After how many gossip intervals of silence this node replaces a member with its own name and address.
 pub(super) const REPLACED_AFTER_ROUNDS: u32 = 25;
 
-/// The most bytes of a peer's address.
+/// Maximum number of bytes of a peer's address.
 const MAX_ADDRESS_BYTES: usize = 256;
 
 /// The known members.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Known {
+pub(super) struct KnownMembers {
     pub(super) member_list: BTreeMap<ReplicaId, Member>,
     /// All incarnations on the list, including those whose entries cannot be read.
     pub(super) incarnations: BTreeSet<ReplicaId>,
@@ -56,7 +57,7 @@ pub(super) struct Membership {
     pub(super) member_list: MemberList,
     pub(super) gossip: Arc<Gossip>,
     pub(super) driver: Driver,
-    pub(super) known: watch::Sender<Arc<Known>>,
+    pub(super) known: watch::Sender<Arc<KnownMembers>>,
     /// How long a member may be silent before it is evicted.
     pub(super) max_offline: Duration,
     /// How long a member with this node's name and address may be silent before this node replaces it.
@@ -64,12 +65,12 @@ pub(super) struct Membership {
     pub(super) absence: Absence,
     /// The incarnations of other nodes with this node's name that were reported last.
     pub(super) namesakes: BTreeSet<ReplicaId>,
-    pub(super) leaving: Leaving,
+    pub(super) leaving: LeaveState,
     pub(super) warnings: Warnings,
 }
 
 /// The time of the last read of the member list, and the root digest at that time.
-struct Reading {
+struct LastRead {
     at: Instant,
     root: Root,
 }
@@ -80,13 +81,13 @@ impl Membership {
         let started = Instant::now();
         let mut ticks = interval(period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut reading = None;
+        let mut last_read = None;
         loop {
             tokio::select! {
                 () = stopping.cancelled() => return,
                 _ = ticks.tick() => {}
             }
-            if let Err(error) = self.round(&mut reading, started.elapsed()).await {
+            if let Err(error) = self.round(&mut last_read, started.elapsed()).await {
                 // On a full disk, this fails at every interval.
                 let warning = "cannot update the member list";
                 if let Some(repeated) = self.warnings.due(warning) {
@@ -98,7 +99,7 @@ impl Membership {
 
     async fn round(
         &mut self,
-        reading: &mut Option<Reading>,
+        last_read: &mut Option<LastRead>,
         uptime: Duration,
     ) -> Result<(), MemberListError> {
         // A write gets a wrong time while the clock is wrong. A node that leaves must not add itself again.
@@ -112,21 +113,21 @@ impl Membership {
         let peers = self.gossip.peers().await;
         let roots = peers.iter().map(|peer| (peer.replica, peer.root));
         self.driver.gossiped(roots.collect());
-        let read_again = reading.as_ref().is_none_or(|reading| {
-            reading.root != root && reading.at.elapsed() >= MEMBER_LIST_READ_PERIOD
+        let read_again = last_read.as_ref().is_none_or(|last_read| {
+            last_read.root != root && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
         });
-        let mut known = Known::clone(&self.known.borrow());
+        let mut known = KnownMembers::clone(&self.known.borrow());
         known.gossip = peers;
         let mut read = VersionVector::default();
         if read_again {
-            *reading = Some(Reading {
+            *last_read = Some(LastRead {
                 at: Instant::now(),
                 root,
             });
             // The version vector is read before the entries, so the entries may be newer than it, but never
             // older.
             let state = self.store.snapshot();
-            let member_list = state.state().partition(PartitionId::of_member_list());
+            let member_list = state.state().partition(PartitionId::member_list());
             read.clone_from(&member_list.vector);
             known.take(read_member_list(&self.member_list).await?);
         }
@@ -155,7 +156,7 @@ impl Membership {
 
     /// Returns the addresses where peers may be found: those from gossip and from the member list, and the
     /// seeds.
-    fn addresses(&self, known: &Known) -> BTreeSet<String> {
+    fn addresses(&self, known: &KnownMembers) -> BTreeSet<String> {
         let member_list = known.member_list.values().map(|member| &member.peer);
         let gossip = known.gossip.iter().map(|peer| &peer.peer);
         member_list
@@ -168,7 +169,7 @@ impl Membership {
     }
 
     /// Returns the members that are alive according to gossip or a connection.
-    async fn alive(&self, known: &Known) -> BTreeSet<ReplicaId> {
+    async fn alive(&self, known: &KnownMembers) -> BTreeSet<ReplicaId> {
         let gossip = known.gossip.iter().filter(|peer| peer.alive);
         let reports = self.driver.peers().await;
         let up = reports.iter().filter(|report| report.status.up);
@@ -189,7 +190,7 @@ impl Membership {
     /// its report and collect no garbage meanwhile.
     async fn tidy(
         &mut self,
-        known: &Known,
+        known: &KnownMembers,
         alive: &BTreeSet<ReplicaId>,
     ) -> Result<(), MemberListError> {
         if !known.member_list.contains_key(&self.replica) {
@@ -214,7 +215,7 @@ impl Membership {
     }
 
     /// Logs each incarnation of another node with this node's name, once.
-    fn warn_of_namesakes(&mut self, known: &Known, alive: &BTreeSet<ReplicaId>) {
+    fn warn_of_namesakes(&mut self, known: &KnownMembers, alive: &BTreeSet<ReplicaId>) {
         let others = known.member_list.iter().filter(|(replica, member)| {
             let is_other = member.store_id != self.ourselves.store_id;
             let is_replaced = self.replaces(member) && !alive.contains(replica);
@@ -232,7 +233,7 @@ impl Membership {
     /// replaces is evicted much sooner.
     async fn evict(
         &mut self,
-        known: &Known,
+        known: &KnownMembers,
         alive: &BTreeSet<ReplicaId>,
         uptime: Duration,
     ) -> Result<(), MemberListError> {
@@ -258,7 +259,7 @@ impl Membership {
 
     /// Deletes the eviction records of this node once it has rejoined, and the oldest records beyond
     /// [`MAX_EVICTIONS`].
-    async fn clear(&self, known: &Known) -> Result<(), MemberListError> {
+    async fn clear(&self, known: &KnownMembers) -> Result<(), MemberListError> {
         let returned = self.driver.returned();
         let ours = |eviction: &&Eviction| {
             eviction.store == self.ourselves.store_id && returned.contains(&evicting(eviction))
@@ -276,8 +277,8 @@ impl Membership {
     }
 }
 
-impl Known {
-    pub(super) fn take(&mut self, listed: Listed) {
+impl KnownMembers {
+    pub(super) fn take(&mut self, listed: MemberListSnapshot) {
         self.incarnations = listed.incarnations();
         self.evictions = listed.evictions;
         self.member_list = listed.members;
@@ -286,8 +287,8 @@ impl Known {
 }
 
 /// Returns the evicted stores, each with the members that evicted it.
-fn evicted(evictions: &[Eviction]) -> Evicted {
-    let mut stores = Evicted::new();
+fn evicted(evictions: &[Eviction]) -> EvictedStores {
+    let mut stores = EvictedStores::new();
     for eviction in evictions {
         let by = stores.entry(eviction.store).or_default();
         by.insert(evicting(eviction));
@@ -296,15 +297,17 @@ fn evicted(evictions: &[Eviction]) -> Evicted {
 }
 
 /// Converts an eviction to the engine's type.
-const fn evicting(eviction: &Eviction) -> Evicting {
-    Evicting {
+const fn evicting(eviction: &Eviction) -> EvictionId {
+    EvictionId {
         by: eviction.by,
         mark: eviction.mark,
     }
 }
 
 /// Reads the member list on a thread for blocking work.
-pub(super) async fn read_member_list(member_list: &MemberList) -> Result<Listed, MemberListError> {
+pub(super) async fn read_member_list(
+    member_list: &MemberList,
+) -> Result<MemberListSnapshot, MemberListError> {
     let member_list = member_list.clone();
     match spawn_blocking(move || member_list.read()).await {
         Ok(listed) => Ok(listed?),

@@ -14,18 +14,18 @@ use std::{
 use grapevine_cluster::ClusterView;
 use grapevine_crdt::{LwwMap, ReplicaId, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, MessageId, PartitionId, PostedUnder, Retention, Topic, TopicEntity,
+    Collection, EntityId, MessageId, PartitionId, PostRecord, Retention, Topic, TopicEntity,
     read_topic_key,
 };
-use grapevine_store::{HeldRow, Range, Snapshot, Store, StoreError, list_groups, list_within};
+use grapevine_store::{EntityRow, Range, Snapshot, Store, StoreError, list_groups, list_within};
 use grapevine_util::clock::WallClock;
 use tokio::task::JoinSet;
 
-use super::rounds::{Rounds, alive, blocking, is_chosen, write};
+use super::worker::{Worker, alive, blocking, is_chosen, write};
 
 /// The pause before each check of the topics.
 const RETENTION_PERIOD: Duration = Duration::from_secs(5);
-/// The most entities of a topic that are deleted in one round.
+/// Maximum number of entities of a topic that are deleted in one round.
 const MAX_REMOVED_PER_TOPIC: usize = 10_000;
 /// How many deletions run at once.
 const REMOVALS_AT_ONCE: usize = 64;
@@ -42,13 +42,13 @@ pub(super) struct TopicRetention {
     pub(super) cluster: Arc<dyn ClusterView>,
     pub(super) clock: Arc<dyn WallClock>,
     /// The limits for all topics.
-    pub(super) most: Retention,
+    pub(super) max_retention: Retention,
     /// For each topic that was within its limits at the last check, the step count of its partition at that
     /// time.
     pub(super) counted: Mutex<BTreeMap<Topic, u64>>,
 }
 
-impl Rounds for TopicRetention {
+impl Worker for TopicRetention {
     fn period(&self) -> Duration {
         RETENTION_PERIOD
     }
@@ -68,14 +68,14 @@ impl Rounds for TopicRetention {
         for (topic, partition) in topics {
             let snapshot = self.store.snapshot();
             let content = snapshot.state().partition(partition).steps;
-            let look = Look {
+            let scan = TopicScan {
                 is_new: before.get(&topic) != Some(&content),
                 topic: topic.clone(),
                 partition,
-                most: self.most,
+                max_retention: self.max_retention,
                 now: self.clock.unix_ms(),
             };
-            let ids = blocking(move || look.excess(&snapshot)).await?;
+            let ids = blocking(move || scan.excess(&snapshot)).await?;
             if ids.is_empty() {
                 let mut counted = self.counted.lock().expect(NOT_POISONED);
                 counted.insert(topic, content);
@@ -118,36 +118,36 @@ impl TopicRetention {
 }
 
 /// A check of one topic.
-struct Look {
+struct TopicScan {
     topic: Topic,
     partition: PartitionId,
     /// True if something was written since the messages were counted.
     is_new: bool,
-    most: Retention,
+    max_retention: Retention,
     now: u64,
 }
 
-impl Look {
+impl TopicScan {
     /// Returns what to delete: the oldest messages, and the idempotency records of messages that are gone.
     fn excess(&self, snapshot: &Snapshot) -> Result<Vec<EntityId>, StoreError> {
         let settings = snapshot.entity(&self.topic.settings_id())?;
         let retention = settings.as_ref().map(Retention::read).unwrap_or_default();
-        let retention = retention.within(self.most);
+        let retention = retention.within(self.max_retention);
         let mut too_many = 0;
-        if let (true, Some(most)) = (self.is_new, retention.count) {
+        if let (true, Some(max_count)) = (self.is_new, retention.count) {
             let mut count: u64 = 0;
             self.visible(snapshot, MESSAGES, &mut |_, _| {
                 count += 1;
                 Ok(ControlFlow::Continue(()))
             })?;
-            too_many = count.saturating_sub(most);
+            too_many = count.saturating_sub(max_count);
         }
-        let kept_ms = retention
+        let max_age_ms = retention
             .seconds
             .map(|seconds| seconds.saturating_mul(1_000));
-        let oldest = kept_ms.map_or(0, |ms| self.now.saturating_sub(ms));
+        let oldest = max_age_ms.map_or(0, |ms| self.now.saturating_sub(ms));
         let oldest = MessageId::first_at(Timestamp::from_unix_ms(oldest));
-        let mut kept_from = oldest;
+        let mut retained_from = oldest;
         let mut gone = Vec::new();
         self.visible(snapshot, MESSAGES, &mut |id, _| {
             let message = match read_topic_key(id.key()) {
@@ -158,7 +158,7 @@ impl Look {
             };
             let goes = too_many > 0 || message < oldest;
             if !goes || gone.len() == MAX_REMOVED_PER_TOPIC {
-                kept_from = kept_from.max(message);
+                retained_from = retained_from.max(message);
                 return Ok(ControlFlow::Break(()));
             }
             too_many = too_many.saturating_sub(1);
@@ -167,8 +167,8 @@ impl Look {
         })?;
         if self.is_new || !gone.is_empty() {
             self.visible(snapshot, REQUESTS, &mut |id, row| {
-                let posted = PostedUnder::read(&row.read()?);
-                if posted.is_some_and(|posted| posted.id < kept_from) {
+                let posted = PostRecord::read(&row.read()?);
+                if posted.is_some_and(|posted| posted.id < retained_from) {
                     gone.push(id);
                 }
                 Ok(ControlFlow::Continue(()))
@@ -206,7 +206,7 @@ impl Look {
     }
 }
 
-type Visit<'a> = dyn FnMut(EntityId, HeldRow<'_>) -> Result<ControlFlow<()>, StoreError> + 'a;
+type Visit<'a> = dyn FnMut(EntityId, EntityRow<'_>) -> Result<ControlFlow<()>, StoreError> + 'a;
 
 /// Deletes these entities, all at once.
 pub(super) async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
@@ -238,13 +238,13 @@ mod tests {
     use grapevine_util::clock::SystemClock;
 
     use super::*;
-    use crate::rounds::tests::Alive;
+    use crate::worker::tests::Alive;
 
     async fn post(store: &Store, topic: &Topic, ms: u64, request: Option<[u8; 16]>) {
         let id = MessageId::new(Timestamp::from_unix_ms(ms), 0);
         let draft = MessageDraft::new("ada".to_owned(), "hi".to_owned()).expect("a valid message");
         if let Some(request) = request {
-            let posted = PostedUnder {
+            let posted = PostRecord {
                 id,
                 digest: draft.digest(),
             };
@@ -260,18 +260,18 @@ mod tests {
     }
 
     /// Returns the times of the stored messages, and the number of idempotency records.
-    fn held(store: &Store, topic: &Topic) -> (Vec<u64>, usize) {
+    fn stored(store: &Store, topic: &Topic) -> (Vec<u64>, usize) {
         let (mut times, mut requests) = (Vec::new(), 0);
-        let look = Look {
+        let scan = TopicScan {
             topic: topic.clone(),
             partition: topic.settings_id().partition(),
             is_new: true,
-            most: Retention::default(),
+            max_retention: Retention::default(),
             now: 0,
         };
         let snapshot = store.snapshot();
         let both = [MESSAGES[0], "\u{7f}"];
-        look.visible(&snapshot, both, &mut |id, _| {
+        scan.visible(&snapshot, both, &mut |id, _| {
             match read_topic_key(id.key()) {
                 Some((_, TopicEntity::Message(id))) => times.push(id.time().unix_ms()),
                 _ => requests += 1,
@@ -310,22 +310,25 @@ mod tests {
             store: store.clone(),
             cluster: cluster.clone(),
             clock: Arc::new(SystemClock),
-            most: Retention {
+            max_retention: Retention {
                 count: Some(5),
                 seconds: Some(3_003),
             },
             counted: Mutex::default(),
         };
         keeping.round().await.expect("the round succeeds");
-        assert_eq!(held(&store, &by_count), (vec![now - 2_000, now - 1_000], 1));
-        let (times, requests) = held(&store, &by_age);
+        assert_eq!(
+            stored(&store, &by_count),
+            (vec![now - 2_000, now - 1_000], 1)
+        );
+        let (times, requests) = stored(&store, &by_age);
         assert!(times.len() <= 3 && !times.is_empty(), "{times:?}");
         assert!(requests <= 2, "{requests}");
         // A new message is noticed although the others were counted before.
         keeping.round().await.expect("the round succeeds");
         post(&store, &by_count, now, None).await;
         keeping.round().await.expect("the round succeeds");
-        assert_eq!(held(&store, &by_count).0, [now - 1_000, now]);
+        assert_eq!(stored(&store, &by_count).0, [now - 1_000, now]);
         // Now another member is chosen for the topic, so this node deletes nothing.
         let other = (1..=255)
             .map(|number| ReplicaId::from_bytes([number; 16]))
@@ -339,7 +342,7 @@ mod tests {
         cluster.set(vec![other.expect("about half of the ids are chosen")]);
         post(&store, &by_count, now + 1, None).await;
         keeping.round().await.expect("the round succeeds");
-        assert_eq!(held(&store, &by_count).0.len(), 3);
+        assert_eq!(stored(&store, &by_count).0.len(), 3);
         store.close().await;
     }
 }

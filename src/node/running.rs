@@ -36,17 +36,17 @@ use super::{
     addresses::PeerAddresses,
     catching_up::CatchUp,
     census::{Census, LastCount},
-    checkpoints::CheckpointLoop,
+    checkpoints::CheckpointWorker,
     expiry::Expiry,
     leases,
-    leaving::Leaving,
-    membership::{Known, Membership, REPLACED_AFTER_ROUNDS, read_member_list},
+    leaving::LeaveState,
+    membership::{KnownMembers, Membership, REPLACED_AFTER_ROUNDS, read_member_list},
     retention::TopicRetention,
-    rounds::BackgroundLoop,
     secret_file::SecretFile,
     tcp_fallback::tcp_fallback,
-    trimming::Trimming,
+    trimming::TrimWorker,
     view::{ExportMetrics, View},
+    worker::WorkerHandle,
 };
 
 /// The parts that every running node has, whether it serves clients or is embedded.
@@ -66,7 +66,7 @@ pub struct NodeCore {
     checkpoints: Arc<Checkpoints>,
     /// The background loops: they trim conflicts, apply the limits of topics, delete expired key-values,
     /// count entities and write checkpoints.
-    loops: [BackgroundLoop; 5],
+    loops: [WorkerHandle; 5],
 }
 
 impl NodeCore {
@@ -193,8 +193,8 @@ impl NodeCore {
             tcp_fallback(&driver),
         ));
         let secrets = SecretFile::watch(config, keys, &membership_stopping);
-        let (known_sender, known) = watch::channel(Arc::new(Known::default()));
-        let departure = Leaving::default();
+        let (known_sender, known) = watch::channel(Arc::new(KnownMembers::default()));
+        let departure = LeaveState::default();
         let membership = Membership {
             ourselves: member,
             replica,
@@ -228,7 +228,7 @@ impl NodeCore {
         );
         let (count, metrics) = (Arc::clone(&view.count), Arc::clone(&view.expiry));
         let cluster: Arc<dyn ClusterView> = Arc::new(view);
-        let keeping = CheckpointLoop::new(config, &clock, &store, &cluster, &driver);
+        let keeping = CheckpointWorker::new(config, &clock, &store, &cluster, &driver);
         let checkpoints = Arc::clone(&keeping.checkpoints);
         let expiry = Expiry::new(config, &clock, &store, &cluster, driver.stable(), metrics);
         let loops = start_loops(config, &store, &cluster, &clock, count, keeping, expiry);
@@ -275,7 +275,7 @@ fn view(
     gossip: Arc<Gossip>,
     catch_up: CatchUp,
     redis: Option<ExportMetrics>,
-    (leaving, stopping): (Leaving, CancellationToken),
+    (leaving, stopping): (LeaveState, CancellationToken),
 ) -> View {
     View {
         local,
@@ -300,10 +300,10 @@ fn start_loops(
     cluster: &Arc<dyn ClusterView>,
     clock: &Arc<dyn WallClock>,
     count: LastCount,
-    checkpoints: CheckpointLoop,
+    checkpoints: CheckpointWorker,
     expiry: Expiry,
-) -> [BackgroundLoop; 5] {
-    let trimming = Trimming {
+) -> [WorkerHandle; 5] {
+    let trimming = TrimWorker {
         store: store.clone(),
         cluster: cluster.clone(),
         clock: clock.clone(),
@@ -312,7 +312,7 @@ fn start_loops(
         store: store.clone(),
         cluster: cluster.clone(),
         clock: clock.clone(),
-        most: config.topic_retention(),
+        max_retention: config.topic_retention(),
         counted: Mutex::default(),
     };
     let census = Census {
@@ -321,11 +321,11 @@ fn start_loops(
         last: count,
     };
     [
-        BackgroundLoop::start(trimming),
-        BackgroundLoop::start(keeping),
-        BackgroundLoop::start(expiry),
-        BackgroundLoop::start(census),
-        BackgroundLoop::start(checkpoints),
+        WorkerHandle::start(trimming),
+        WorkerHandle::start(keeping),
+        WorkerHandle::start(expiry),
+        WorkerHandle::start(census),
+        WorkerHandle::start(checkpoints),
     ]
 }
 
@@ -340,7 +340,7 @@ async fn open_store(config: &NodeConfig, clock: Arc<dyn WallClock>) -> Result<St
 /// everything.
 fn check_guarded(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
     let is_guarded = !config.cluster_secrets.is_empty() || config.insecure;
-    if !is_guarded && Grants::new(store.clone()).any_made()? {
+    if !is_guarded && Grants::new(store.clone()).has_tokens()? {
         return Err(NodeError::PeersUnguarded);
     }
     Ok(())

@@ -173,7 +173,7 @@ impl Servers {
     }
 }
 
-/// Returns the threads that serve Redis clients: one for every two processors. A command is so short that more threads
+/// Returns the threads that serve Redis clients: one for every two cores. A command is so short that more threads
 /// would mostly wake each other. And a long command delays neither HTTP clients nor peers.
 fn redis_runtime() -> Handle {
     static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {

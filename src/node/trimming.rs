@@ -14,7 +14,7 @@ use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Store, StoreError};
 use grapevine_util::clock::WallClock;
 
-use super::rounds::{Rounds, alive, blocking, is_chosen, write};
+use super::worker::{Worker, alive, blocking, is_chosen, write};
 
 /// The pause before each search for conflicts to trim.
 const TRIM_PERIOD: Duration = Duration::from_secs(60 * 60);
@@ -24,7 +24,7 @@ const CONTACTS_PER_STEP: usize = 1_000;
 const STEP_PERIOD: Duration = Duration::from_millis(100);
 
 /// The loop that trims conflicts.
-pub(super) struct Trimming {
+pub(super) struct TrimWorker {
     pub(super) store: Store,
     pub(super) cluster: Arc<dyn ClusterView>,
     pub(super) clock: Arc<dyn WallClock>,
@@ -32,13 +32,13 @@ pub(super) struct Trimming {
 
 /// The result of one step.
 #[derive(Debug, Default)]
-struct Found {
+struct TrimCandidates {
     to_trim: Vec<EntityId>,
     /// The key of the last contact that was checked, if there may be more.
     next: Option<String>,
 }
 
-impl Rounds for Trimming {
+impl Worker for TrimWorker {
     fn period(&self) -> Duration {
         TRIM_PERIOD
     }
@@ -87,18 +87,18 @@ fn trim(collection: Collection, entity: &Entity, dot: Dot, now: Timestamp) -> Ve
     markers
 }
 
-impl Trimming {
+impl TrimWorker {
     async fn step(
         &self,
         collection: Collection,
         after: Option<String>,
         ours: ReplicaId,
         alive: Vec<ReplicaId>,
-    ) -> Result<Found, StoreError> {
+    ) -> Result<TrimCandidates, StoreError> {
         let snapshot = self.store.snapshot();
         let now = Timestamp::from_unix_ms(self.clock.unix_ms());
         blocking(move || {
-            let mut found = Found::default();
+            let mut found = TrimCandidates::default();
             let mut left = CONTACTS_PER_STEP;
             snapshot.list_conflicting(collection, after.as_deref(), &mut |id, entity| {
                 let key = id.key().to_owned();
@@ -133,7 +133,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::rounds::tests::Alive;
+    use crate::worker::tests::Alive;
 
     fn replica(number: u8) -> ReplicaId {
         ReplicaId::from_bytes([number; 16])
@@ -210,7 +210,7 @@ mod tests {
         own.await.expect("the contact is written");
         let ours = store.replica().expect("the store has written");
         let cluster = Arc::new(Alive::default());
-        let trimming = Trimming {
+        let trimming = TrimWorker {
             store: store.clone(),
             cluster: cluster.clone(),
             clock: Arc::new(SystemClock),

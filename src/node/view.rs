@@ -7,15 +7,15 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Alarms, BlockedWhy, Blocker, ClusterView, Collection, Divergence, ForgetError, Gossip,
+    Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Gossip,
     GossipPeer, Health, LeaveError, MemberList, MemberListError, MemberStatus, NodeStatus,
     RefusedStatus,
-    driver::{Driver, LocalPeer, PeerReport, Probed},
+    driver::{Driver, LocalPeer, PeerReport, ProbeState},
 };
 use grapevine_crdt::ReplicaId;
 use grapevine_model::Root;
 use grapevine_store::Store;
-use grapevine_sync::engine::Blocked;
+use grapevine_sync::engine::BlockCause;
 use grapevine_telemetry::metrics::Exposition;
 use tokio::{
     sync::watch,
@@ -23,12 +23,12 @@ use tokio::{
 };
 
 use super::{
-    catching_up::CatchingUp,
+    catching_up::CatchUpStatus,
     census::LastCount,
     expiry::ExpiryMetrics,
-    leaving::{Departure, Leaving},
-    measures,
-    membership::{Known, read_member_list},
+    leaving::{Departure, LeaveState},
+    membership::{KnownMembers, read_member_list},
+    metrics,
 };
 
 /// How often the peers are asked again while a request waits for them to agree.
@@ -44,14 +44,14 @@ pub(super) struct View {
     pub(super) store: Store,
     pub(super) member_list: MemberList,
     pub(super) driver: Driver,
-    pub(super) known: watch::Receiver<Arc<Known>>,
+    pub(super) known: watch::Receiver<Arc<KnownMembers>>,
     pub(super) gossip: Arc<Gossip>,
-    pub(super) leaving: Leaving,
+    pub(super) leaving: LeaveState,
     pub(super) count: LastCount,
     pub(super) expiry: Arc<ExpiryMetrics>,
     /// The metrics of the server for Redis clients, if there is one.
     pub(super) redis: Option<ExportMetrics>,
-    pub(super) catching_up: CatchingUp,
+    pub(super) catching_up: CatchUpStatus,
 }
 
 #[async_trait::async_trait]
@@ -72,7 +72,7 @@ impl ClusterView for View {
         let cached = Arc::clone(&self.known.borrow());
         let known = match read_member_list(&self.member_list).await {
             Ok(listed) => {
-                let mut known = Known::clone(&cached);
+                let mut known = KnownMembers::clone(&cached);
                 known.take(listed);
                 known
             }
@@ -96,12 +96,12 @@ impl ClusterView for View {
             name: name(blocker.replica),
             replica: blocker.replica,
             why: match blocker.why {
-                Blocked::Silent => BlockedWhy::Silent,
-                Blocked::Open => BlockedWhy::Open,
-                Blocked::Ahead => BlockedWhy::Ahead,
-                Blocked::Unwarned => BlockedWhy::Unwarned,
-                Blocked::Behind => BlockedWhy::Behind,
-                Blocked::Unmet => BlockedWhy::Unmet,
+                BlockCause::Silent => BlockReason::Silent,
+                BlockCause::Open => BlockReason::Open,
+                BlockCause::Ahead => BlockReason::Ahead,
+                BlockCause::Unwarned => BlockReason::Unwarned,
+                BlockCause::Behind => BlockReason::Behind,
+                BlockCause::Unmet => BlockReason::Unmet,
             },
             lasted: Duration::from_millis(blocker.blocked_ms),
         });
@@ -112,7 +112,7 @@ impl ClusterView for View {
             lasted: Duration::from_millis(divergence.lasted_ms),
         });
         Health {
-            collection: Collection {
+            collection: GcStatus {
                 partitions_collected: health.collection.partitions_collected,
                 garbage: health.collection.garbage,
                 remembered: health.collection.remembered,
@@ -184,7 +184,7 @@ impl ClusterView for View {
     }
 
     async fn measure(&self, out: &mut Exposition) {
-        measures::measure(self, out).await;
+        metrics::export(self, out).await;
     }
 
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>> {
@@ -192,7 +192,7 @@ impl ClusterView for View {
         let deadline = tokio::time::Instant::from_std(began + wait);
         let (mut changes, mut commits) = (self.driver.changes(), self.store.changes());
         let before = self.driver.peers().await;
-        let mut asked: Option<Instant> = None;
+        let mut probed_at: Option<Instant> = None;
         loop {
             changes.borrow_and_update();
             commits.borrow_and_update();
@@ -203,9 +203,9 @@ impl ClusterView for View {
             if began.elapsed() >= wait {
                 return Err(disagreeing);
             }
-            if asked.is_none_or(|asked| asked.elapsed() >= REPROBE_PERIOD) {
+            if probed_at.is_none_or(|probed_at| probed_at.elapsed() >= REPROBE_PERIOD) {
                 self.driver.probe_all();
-                asked = Some(Instant::now());
+                probed_at = Some(Instant::now());
             }
             tokio::select! {
                 Ok(()) = changes.changed() => {}
@@ -216,7 +216,7 @@ impl ClusterView for View {
         }
     }
 
-    fn ask_peers(&self) {
+    fn probe_peers(&self) {
         self.driver.probe_all();
     }
 }
@@ -234,7 +234,7 @@ impl View {
         let root = self.root();
         let agreed = |replica| {
             probed(&reports, replica).is_some_and(|now| {
-                now.told() == Some(root) && now.answered_since(probed(before, replica))
+                now.reported_root() == Some(root) && now.replied_since(probed(before, replica))
             })
         };
         let ourselves = self.store.replica();
@@ -247,7 +247,7 @@ impl View {
 
     /// Combines the member list, gossip and links into one list, sorted by name. It includes live nodes that
     /// are not on the member list yet.
-    fn compose(&self, known: &Known, reports: &[PeerReport]) -> Vec<MemberStatus> {
+    fn compose(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
         let root = self.root();
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
         for (replica, member) in &known.member_list {
@@ -270,7 +270,7 @@ impl View {
                 continue;
             };
             member.alive |= status.up;
-            let reported = report.probed.and_then(|probed| probed.told());
+            let reported = report.probed.and_then(|probed| probed.reported_root());
             member.agrees = reported.map_or(status.agrees, |reported| reported == root);
             member.lag = status.lag;
             member.clock_offset_ms = report.clock_offset_ms;
@@ -304,7 +304,7 @@ fn is_alive(peer: &GossipPeer, reports: &[PeerReport]) -> bool {
     peer.alive && !replaced
 }
 
-fn probed(reports: &[PeerReport], replica: ReplicaId) -> Option<&Probed> {
+fn probed(reports: &[PeerReport], replica: ReplicaId) -> Option<&ProbeState> {
     let mut reports = reports.iter();
     let report = reports.find(|report| report.status.replica == replica)?;
     report.probed.as_ref()

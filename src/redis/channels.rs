@@ -10,10 +10,10 @@ use grapevine_model::{Collection, Topic};
 use grapevine_service::{Filter, ServiceError};
 
 use super::{
-    answer::{Answer, RedisError},
     client::Client,
     glob::literal_prefix,
-    group::Plan,
+    pipeline::Plan,
+    reply::{RedisError, Reply},
     scan::checked_pattern,
     subscriptions::Subject,
 };
@@ -28,7 +28,7 @@ fn topic(channel: &[u8]) -> Result<Topic, RedisError> {
     Topic::new(name).map_err(|error| ServiceError::from(error).into())
 }
 
-/// `PUBLISH channel message`. The answer is the number of clients that are subscribed to the channel on this node.
+/// `PUBLISH channel message`. The reply is the number of clients that are subscribed to the channel on this node.
 pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, RedisError> {
     let topic = topic(&arguments[1])?;
     let body = str::from_utf8(&arguments[2]);
@@ -44,7 +44,7 @@ pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, Redi
     };
     let write = client.service.post_message(&topic, message, None)?;
     let receivers = client.service.feed().listeners_of(&topic);
-    Ok(Plan::of_write(write, Answer::count(receivers)))
+    Ok(Plan::from_write(write, Reply::count(receivers)))
 }
 
 impl Client {
@@ -53,22 +53,25 @@ impl Client {
         &mut self,
         arguments: &[Bytes],
         by_pattern: bool,
-    ) -> Result<Answer, RedisError> {
+    ) -> Result<Reply, RedisError> {
         let name = if by_pattern {
             "psubscribe"
         } else {
             "subscribe"
         };
-        let mut answers = Vec::new();
-        for wanted in &arguments[1..] {
+        let mut replies = Vec::new();
+        for requested in &arguments[1..] {
             let service = Arc::clone(&self.service);
             let caller = self.caller()?.clone();
             // A small copy, so that it keeps no larger memory.
-            let wanted = Bytes::copy_from_slice(wanted);
+            let requested = Bytes::copy_from_slice(requested);
             let (subject, topic) = if by_pattern {
-                (Subject::Pattern(checked_pattern(&wanted)?.clone()), None)
+                (Subject::Pattern(checked_pattern(&requested)?.clone()), None)
             } else {
-                (Subject::Channel(wanted.clone()), Some(topic(&wanted)?))
+                (
+                    Subject::Channel(requested.clone()),
+                    Some(topic(&requested)?),
+                )
             };
             if !self.subscriptions.tasks.contains_key(&subject) {
                 if self.subscriptions.tasks.len() == MAX_SUBSCRIPTIONS {
@@ -79,25 +82,25 @@ impl Client {
                 } else {
                     let filter = Filter {
                         collection: Some(Collection::Topics),
-                        prefix: literal_prefix(&wanted).to_owned(),
+                        prefix: literal_prefix(&requested).to_owned(),
                     };
                     service.watch(caller, filter, None).await?
                 };
                 self.subscriptions.add(subject, listener);
             }
-            answers.push(self.subscribed(name, Answer::Bytes(wanted)));
+            replies.push(self.subscribed(name, Reply::Bytes(requested)));
         }
-        Ok(Answer::Several(answers))
+        Ok(Reply::Several(replies))
     }
 
-    fn subscribed(&self, name: &'static str, subject: Answer) -> Answer {
-        let count = Answer::count(self.subscriptions.tasks.len());
-        Answer::Push(vec![name.into(), subject, count])
+    fn subscribed(&self, name: &'static str, subject: Reply) -> Reply {
+        let count = Reply::count(self.subscriptions.tasks.len());
+        Reply::Push(vec![name.into(), subject, count])
     }
 }
 
 /// `UNSUBSCRIBE [channel...]` and `PUNSUBSCRIBE [pattern...]`. Without arguments, the client leaves all of them.
-pub(super) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let by_pattern = arguments[0].eq_ignore_ascii_case(b"punsubscribe");
     let name = if by_pattern {
         "punsubscribe"
@@ -117,12 +120,12 @@ pub(super) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<An
         all.cloned().collect()
     };
     if subjects.is_empty() {
-        return Ok(client.subscribed(name, Answer::Nothing));
+        return Ok(client.subscribed(name, Reply::Nothing));
     }
-    let answers = subjects.into_iter().map(|subject| {
+    let replies = subjects.into_iter().map(|subject| {
         client.subscriptions.tasks.remove(&subject);
         let (Subject::Channel(left) | Subject::Pattern(left)) = subject;
-        client.subscribed(name, Answer::Bytes(left))
+        client.subscribed(name, Reply::Bytes(left))
     });
-    Ok(Answer::Several(answers.collect()))
+    Ok(Reply::Several(replies.collect()))
 }

@@ -5,18 +5,18 @@ use std::{net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use grapevine_service::{
     Caller, ClientAddress, RequestId, RequestSource, Service, ServiceError,
-    access::{Admitted, Refusal},
+    access::{Principal, Refusal},
 };
 
 use super::{
-    answer::{Answer, Protocol, RedisError},
     decoder::{CommandLimits, integer},
+    reply::{Protocol, RedisError, Reply},
     shared::Shared,
     subscriptions::Subscriptions,
     transaction::Transaction,
 };
 
-/// The version of Redis whose commands and answers these are.
+/// The version of Redis whose commands and replies these are.
 pub(super) const VERSION: &str = "7.0.15";
 
 /// What a client may send that has no access token yet, as in Redis.
@@ -58,7 +58,7 @@ pub(super) struct Client {
     pub(super) name: String,
     pub(super) transaction: Option<Transaction>,
     pub(super) subscriptions: Subscriptions,
-    /// Whether the connection ends after the answers so far.
+    /// Whether the connection ends after the replies so far.
     pub(super) has_ended: bool,
 }
 
@@ -118,7 +118,7 @@ impl Client {
     fn admit(&mut self, token: Option<&str>) {
         let source = RequestSource {
             client: ClientAddress::new(self.address, None),
-            id: RequestId::Made(self.id),
+            id: RequestId::Generated(self.id),
         };
         (self.caller, self.refused) = match self.service.admit(token, source) {
             Ok(caller) => (Some(caller), NO_AUTH),
@@ -127,21 +127,21 @@ impl Client {
     }
 
     /// `AUTH [username] token`. The name of the user is not used.
-    pub(super) fn auth(&mut self, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    pub(super) fn auth(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let (token, has_user) = match arguments {
             [_, token] => (token, false),
             [_, _user, token] => (token, true),
             _ => return Err(RedisError::SYNTAX),
         };
         self.admit(Some(str::from_utf8(token).unwrap_or_default()));
-        match self.caller()?.admitted() {
-            Admitted::Open if !has_user => Err(NO_PASSWORD),
-            Admitted::Open | Admitted::Owner | Admitted::By(_) => Ok(Answer::OK),
+        match self.caller()?.principal() {
+            Principal::Open if !has_user => Err(NO_PASSWORD),
+            Principal::Open | Principal::Owner | Principal::By(_) => Ok(Reply::OK),
         }
     }
 
     /// `HELLO [version [AUTH username token] [SETNAME name]]`.
-    pub(super) fn hello(&mut self, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    pub(super) fn hello(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let protocol = match arguments.get(1).map(|version| integer(version)) {
             None => self.protocol,
             Some(Some(2)) => Protocol::Resp2,
@@ -182,30 +182,30 @@ impl Client {
         self.protocol = protocol;
         self.name = name.unwrap_or_else(|| std::mem::take(&mut self.name));
         let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
-        Ok(Answer::Map(vec![
+        Ok(Reply::Map(vec![
             ("server".into(), "redis".into()),
             ("version".into(), VERSION.into()),
-            ("proto".into(), Answer::Integer(version)),
-            ("id".into(), Answer::count(self.id)),
+            ("proto".into(), Reply::Integer(version)),
+            ("id".into(), Reply::count(self.id)),
             ("mode".into(), "standalone".into()),
             ("role".into(), "master".into()),
-            ("modules".into(), Answer::Array(Vec::new())),
+            ("modules".into(), Reply::Array(Vec::new())),
         ]))
     }
 
     /// `CLIENT`, with the subcommands that clients use when they connect.
-    pub(super) fn client(&mut self, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    pub(super) fn client(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let command = arguments[1].to_ascii_lowercase();
         match (command.as_slice(), &arguments[2..]) {
-            (b"id", []) => Ok(Answer::count(self.id)),
-            (b"getname", []) if self.name.is_empty() => Ok(Answer::Nothing),
+            (b"id", []) => Ok(Reply::count(self.id)),
+            (b"getname", []) if self.name.is_empty() => Ok(Reply::Nothing),
             (b"getname", []) => Ok(self.name.clone().into()),
             (b"setname", [name]) => {
                 self.name = checked_name(name)?;
-                Ok(Answer::OK)
+                Ok(Reply::OK)
             }
             // The name and the version of the client's library. Nobody here asks for them.
-            (b"setinfo", [_, _]) => Ok(Answer::OK),
+            (b"setinfo", [_, _]) => Ok(Reply::OK),
             (b"info", []) => {
                 let (id, address, name) = (self.id, self.address, &self.name);
                 let version = if self.protocol == Protocol::Resp3 {
@@ -214,7 +214,7 @@ impl Client {
                     2
                 };
                 let text = format!("id={id} addr={address} name={name} db=0 resp={version}\n");
-                Ok(Answer::Text(text))
+                Ok(Reply::Text(text))
             }
             (b"id" | b"getname" | b"setname" | b"setinfo" | b"info", _) => Err(wrong_arguments(
                 &format!("client|{}", String::from_utf8_lossy(&command)),
@@ -224,25 +224,25 @@ impl Client {
     }
 
     /// `RESET`: the connection is as new.
-    pub(super) fn reset(&mut self, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    pub(super) fn reset(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
         self.protocol = Protocol::default();
         self.name.clear();
         self.transaction = None;
         self.subscriptions = Subscriptions::default();
         self.admit(None);
-        Ok(Answer::Status("RESET"))
+        Ok(Reply::Status("RESET"))
     }
 
-    pub(super) fn quit(&mut self, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    pub(super) fn quit(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
         self.has_ended = true;
-        Ok(Answer::OK)
+        Ok(Reply::OK)
     }
 
     /// Ends the connection of a browser. A web page can make it send commands here, in the body of a request.
-    pub(super) fn foreign(&mut self, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    pub(super) fn foreign(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
         tracing::warn!(client = %self.address, "an HTTP request came to the port for Redis clients; its connection is closed");
         self.has_ended = true;
-        Ok(Answer::Several(Vec::new()))
+        Ok(Reply::Several(Vec::new()))
     }
 }
 
@@ -255,8 +255,8 @@ fn checked_name(name: &[u8]) -> Result<String, RedisError> {
 /// Returns the error for a client that was not let in.
 fn refused(refusal: Refusal) -> RedisError {
     match refusal {
-        Refusal::NoToken { any_made: true } => NO_AUTH,
-        Refusal::NoToken { any_made: false } => NO_TOKEN_YET,
+        Refusal::NoToken { has_tokens: true } => NO_AUTH,
+        Refusal::NoToken { has_tokens: false } => NO_TOKEN_YET,
         Refusal::BadToken => WRONG_PASSWORD,
         Refusal::Expired => RedisError::new("WRONGPASS this access token has expired"),
         Refusal::TooMany { wait } => {

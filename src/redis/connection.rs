@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_model::Role;
-use grapevine_server::{Place as Slot, Reservation};
+use grapevine_server::{ConnectionPermit, Reservation};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink},
     time::{Duration, Instant, sleep_until, timeout},
@@ -12,10 +12,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    answer::{Answer, Protocol, RedisError},
     client::{Client, wrong_arguments},
     decoder::Decoder,
-    group::{Answered, CommandIndex, Group},
+    pipeline::{CommandIndex, IndexedReply, Pipeline},
+    reply::{Protocol, RedisError, Reply},
     table::{Access, Alone, COMMANDS, Command, Run, find},
 };
 
@@ -23,7 +23,7 @@ use super::{
 const MAX_GROUP: usize = 4_096;
 /// How much is read at once: at first, and at most.
 const READ_BYTES: [usize; 2] = [8 * 1_024, 256 * 1_024];
-/// A command that has begun to arrive counts as memory from this size on, and answers that wait for the client do.
+/// A command that has begun to arrive counts as memory from this size on, and replies that wait for the client do.
 const SMALL_BYTES: usize = 64 * 1_024;
 /// How long a client that must leave may still send.
 const LINGER: Duration = Duration::from_secs(1);
@@ -45,9 +45,9 @@ pub(super) struct Connection<S> {
     stream: S,
     client: Client,
     decoder: Decoder,
-    /// The answers that were not sent yet.
+    /// The replies that were not sent yet.
     out: Vec<u8>,
-    slot: Arc<Slot>,
+    permit: Arc<ConnectionPermit>,
     /// The memory of a large command that has begun to arrive, and its size.
     reserved: Option<(Reservation, usize)>,
 }
@@ -56,39 +56,39 @@ pub(super) struct Connection<S> {
 type RunsAlone = (CommandIndex, Vec<Bytes>);
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    pub(super) fn new(stream: S, client: Client, slot: Arc<Slot>) -> Self {
+    pub(super) fn new(stream: S, client: Client, permit: Arc<ConnectionPermit>) -> Self {
         Self {
             stream,
             decoder: Decoder::new(client.limits()),
             client,
             out: Vec::new(),
-            slot,
+            permit,
             reserved: None,
         }
     }
 
-    /// Answers commands until the client leaves or `closing` is cancelled.
+    /// Replies to commands until the client leaves or `closing` is cancelled.
     pub(super) async fn serve(mut self, closing: &CancellationToken) -> io::Result<()> {
-        let [mut read_bytes, most] = READ_BYTES;
+        let [mut read_bytes, max_bytes] = READ_BYTES;
         // When the rest of a command, or of a large transaction, must have arrived.
         let mut deadline = None;
         loop {
-            let has_answered = self.answer_arrived().await?;
+            let has_replied = self.process_input().await?;
             self.flush().await?;
             if self.client.has_ended {
                 return leave(self.stream).await;
             }
             let transaction = self.client.transaction.as_ref();
-            let holds_much = transaction.is_some_and(|it| it.held_bytes() > SMALL_BYTES);
-            if self.decoder.held_bytes() == 0 && !holds_much {
+            let is_large = transaction.is_some_and(|it| it.buffered_bytes() > SMALL_BYTES);
+            if self.decoder.buffered_bytes() == 0 && !is_large {
                 deadline = None;
-            } else if (has_answered && !holds_much) || deadline.is_none() {
+            } else if (has_replied && !is_large) || deadline.is_none() {
                 deadline = Some(Instant::now() + self.client.shared.limits.command_timeout);
             }
             if self.client.subscriptions.is_empty() {
-                self.slot.waits();
+                self.permit.mark_idle();
             } else {
-                self.slot.asked();
+                self.permit.mark_busy();
             }
             let late = async {
                 match deadline {
@@ -97,14 +97,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
             };
             let buffer = self.decoder.space(read_bytes);
-            let room = buffer.capacity() - buffer.len();
+            let spare = buffer.capacity() - buffer.len();
             tokio::select! {
                 read = self.stream.read_buf(buffer) => {
                     let bytes = read?;
                     if bytes == 0 {
                         return Ok(());
                     }
-                    read_bytes = if bytes == room { most.min(room * 2) } else { READ_BYTES[0] };
+                    read_bytes = if bytes == spare { max_bytes.min(spare * 2) } else { READ_BYTES[0] };
                 }
                 message = self.client.subscriptions.next() => match message {
                     Some(message) => message.encode(self.client.protocol, &mut self.out),
@@ -116,9 +116,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 () = closing.cancelled() => return Ok(()),
             }
-            // A stranger cannot keep its place by reading slowly.
+            // A stranger cannot keep its permit by reading slowly.
             if !self.client.is_public() {
-                self.slot.asked();
+                self.permit.mark_busy();
             }
             self.count_memory().await;
         }
@@ -126,22 +126,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Ends the connection with an error.
     fn end(&mut self, error: String) {
-        self.put((None, Answer::Error(error.into())));
+        self.put((None, Reply::Error(error.into())));
         self.client.has_ended = true;
     }
 
     /// Counts the memory of a large command while it arrives and until it is answered.
     async fn count_memory(&mut self) {
-        let held = self.decoder.held_bytes();
-        if held <= SMALL_BYTES {
+        let buffered = self.decoder.buffered_bytes();
+        if buffered <= SMALL_BYTES {
             return;
         }
         let memory = &self.client.shared.memory;
         let (reservation, reserved) = self
             .reserved
             .get_or_insert_with(|| (memory.reservation(self.client.is_public()), 0));
-        let more = u32::try_from(held.saturating_sub(*reserved)).unwrap_or(u32::MAX);
-        *reserved = held.max(*reserved);
+        let more = u32::try_from(buffered.saturating_sub(*reserved)).unwrap_or(u32::MAX);
+        *reserved = buffered.max(*reserved);
         if !reservation.try_take(more) {
             match reservation.wait(more).await {
                 Ok(more) => reservation.keep(more),
@@ -150,11 +150,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Answers the commands that have arrived completely. Returns true if there were any.
-    async fn answer_arrived(&mut self) -> io::Result<bool> {
+    /// Replies to the commands that have arrived completely. Returns true if there were any.
+    async fn process_input(&mut self) -> io::Result<bool> {
         let began = Instant::now();
-        let mut has_answered = false;
-        let mut group = Group::default();
+        let mut has_replied = false;
+        let mut pipeline = Pipeline::default();
         self.client.check_access();
         while !self.client.has_ended {
             self.decoder.limit(self.client.limits());
@@ -162,55 +162,58 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Ok(Some(arguments)) => arguments,
                 Ok(None) => break,
                 Err(error) => {
-                    self.run(&mut group).await?;
+                    self.run(&mut pipeline).await?;
                     self.end(format!("ERR Protocol error: {error}"));
                     break;
                 }
             };
-            has_answered = true;
-            if let Some((place, arguments)) = take(&mut self.client, arguments, &mut group) {
-                self.run(&mut group).await?;
-                let answer = alone(&mut self.client, place, &arguments, &mut group).await;
-                self.put((Some(place), answer));
+            has_replied = true;
+            if let Some((index, arguments)) = take(&mut self.client, arguments, &mut pipeline) {
+                self.run(&mut pipeline).await?;
+                let reply = alone(&mut self.client, index, &arguments, &mut pipeline).await;
+                self.put((Some(index), reply));
                 if self.out.len() > SMALL_BYTES {
                     self.flush().await?;
                 }
-                group.give_way().await;
+                pipeline.give_way().await;
             }
-            if group.len() == MAX_GROUP {
-                self.run(&mut group).await?;
+            if pipeline.len() == MAX_GROUP {
+                self.run(&mut pipeline).await?;
             }
         }
-        self.run(&mut group).await?;
-        if has_answered {
+        self.run(&mut pipeline).await?;
+        if has_replied {
             self.reserved = None;
             self.client.shared.meter.took(began.elapsed());
         }
-        Ok(has_answered)
+        Ok(has_replied)
     }
 
-    /// Runs the commands of `group`, and sends the answers if they are large.
-    async fn run(&mut self, group: &mut Group) -> io::Result<()> {
-        while group.len() > 0 {
+    /// Runs the commands of `pipeline`, and sends the replies if they are large.
+    async fn run(&mut self, pipeline: &mut Pipeline) -> io::Result<()> {
+        while pipeline.len() > 0 {
             let caller = self.client.caller();
-            let answers = group.run_some(&self.client.service, caller).await;
-            for answer in answers {
-                self.put(answer);
+            let replies = pipeline.run_some(&self.client.service, caller).await;
+            for reply in replies {
+                self.put(reply);
             }
             if self.out.len() > SMALL_BYTES {
                 self.flush().await?;
             }
-            group.give_way().await;
+            pipeline.give_way().await;
         }
         Ok(())
     }
 
-    fn put(&mut self, (place, answer): Answered) {
-        self.client.shared.meter.answered(place, answer.is_error());
-        answer.encode(self.client.protocol, &mut self.out);
+    fn put(&mut self, (index, reply): IndexedReply) {
+        self.client
+            .shared
+            .meter
+            .record_command(index, reply.is_error());
+        reply.encode(self.client.protocol, &mut self.out);
     }
 
-    /// Sends the answers. Large ones count as memory until the client has read them.
+    /// Sends the replies. Large ones count as memory until the client has read them.
     async fn flush(&mut self) -> io::Result<()> {
         if self.out.is_empty() {
             return Ok(());
@@ -220,11 +223,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.out.clear();
         } else {
             let out = std::mem::take(&mut self.out);
-            let answers = match self.client.caller() {
-                Ok(_) => &self.client.shared.answers,
-                Err(_) => &self.client.shared.answers_to_strangers,
+            let response_memory = match self.client.caller() {
+                Ok(_) => &self.client.shared.response_memory,
+                Err(_) => &self.client.shared.anonymous_response_memory,
             };
-            let pending = answers.reserve(out.len(), self.slot.cut_off());
+            let pending = response_memory.reserve(out.len(), self.permit.cut_off());
             let pending = pending.await.map_err(io::Error::other)?;
             for chunk in out.chunks(SMALL_BYTES) {
                 self.stream.write_all(chunk).await?;
@@ -235,7 +238,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 }
 
-/// Ends a connection, and reads for a moment what the client still sends. Closing at once would destroy the last answer on
+/// Ends a connection, and reads for a moment what the client still sends. Closing at once would destroy the last reply on
 /// its way.
 pub(super) async fn leave<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) -> io::Result<()> {
     stream.shutdown().await?;
@@ -243,69 +246,69 @@ pub(super) async fn leave<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) -> i
     Ok(())
 }
 
-/// Adds a command to `group`, or returns it if it runs alone.
-fn take(client: &mut Client, arguments: Vec<Bytes>, group: &mut Group) -> Option<RunsAlone> {
-    let Some(place) = find(&arguments[0]) else {
+/// Adds a command to `pipeline`, or returns it if it runs alone.
+fn take(client: &mut Client, arguments: Vec<Bytes>, pipeline: &mut Pipeline) -> Option<RunsAlone> {
+    let Some(index) = find(&arguments[0]) else {
         fail_transaction(client);
-        group.push_answer(None, Answer::Error(unknown(&arguments)));
+        pipeline.push_reply(None, Reply::Error(unknown(&arguments)));
         return None;
     };
-    let command = &COMMANDS[place];
+    let command = &COMMANDS[index];
     if let Err(error) = check(client, command, arguments.len()) {
         fail_transaction(client);
-        group.push_answer(Some(place), Answer::Error(error));
+        pipeline.push_reply(Some(index), Reply::Error(error));
         return None;
     }
     let max_bytes = client.shared.limits.commands.command_bytes;
     if let Some(transaction) = &mut client.transaction
         && !AT_ONCE.contains(&command.name)
     {
-        let answer = match command.run {
-            Run::Data(_) | Run::Own(_) => transaction.queue(place, &arguments, max_bytes),
+        let reply = match command.run {
+            Run::Data(_) | Run::Own(_) => transaction.queue(index, &arguments, max_bytes),
             Run::OwnAfterOthers(_) | Run::Alone(_) => {
                 transaction.fail();
                 Err(format!("ERR {} cannot be part of a transaction", command.name).into())
             }
         };
-        group.push_answer(Some(place), answer.into());
+        pipeline.push_reply(Some(index), reply.into());
         return None;
     }
-    add(client, place, arguments, group)
+    add(client, index, arguments, pipeline)
 }
 
-/// Adds a command that the client may use to `group`, or returns it if it runs alone.
+/// Adds a command that the client may use to `pipeline`, or returns it if it runs alone.
 fn add(
     client: &mut Client,
-    place: CommandIndex,
+    index: CommandIndex,
     arguments: Vec<Bytes>,
-    group: &mut Group,
+    pipeline: &mut Pipeline,
 ) -> Option<RunsAlone> {
-    match COMMANDS[place].run {
+    match COMMANDS[index].run {
         Run::Data(plan) => match plan(client, &arguments) {
-            Ok(plan) => group.push(place, plan),
-            Err(error) => group.push_answer(Some(place), Answer::Error(error)),
+            Ok(plan) => pipeline.push(index, plan),
+            Err(error) => pipeline.push_reply(Some(index), Reply::Error(error)),
         },
-        Run::Own(run) => group.push_answer(Some(place), run(client, &arguments).into()),
-        Run::OwnAfterOthers(_) | Run::Alone(_) => return Some((place, arguments)),
+        Run::Own(run) => pipeline.push_reply(Some(index), run(client, &arguments).into()),
+        Run::OwnAfterOthers(_) | Run::Alone(_) => return Some((index, arguments)),
     }
     None
 }
 
-/// Runs a command that runs alone. `group` is empty.
+/// Runs a command that runs alone. `pipeline` is empty.
 async fn alone(
     client: &mut Client,
-    place: CommandIndex,
+    index: CommandIndex,
     arguments: &[Bytes],
-    group: &mut Group,
-) -> Answer {
+    pipeline: &mut Pipeline,
+) -> Reply {
     let shared = Arc::clone(&client.shared);
-    let _turn = match COMMANDS[place].run {
+    let _permit = match COMMANDS[index].run {
         Run::Alone(Alone::Keys | Alone::DbSize | Alone::Members | Alone::HashScan) => {
-            shared.long_answers.acquire().await.ok()
+            shared.long_replies.acquire().await.ok()
         }
         _ => None,
     };
-    let answer = match COMMANDS[place].run {
+    let reply = match COMMANDS[index].run {
         Run::OwnAfterOthers(run) | Run::Own(run) => run(client, arguments),
         Run::Alone(Alone::Scan) => client.scan(arguments).await,
         Run::Alone(Alone::Keys) => client.keys(arguments).await,
@@ -313,26 +316,26 @@ async fn alone(
         Run::Alone(Alone::HashScan) => client.hscan(arguments).await,
         Run::Alone(Alone::SetScan) => client.sscan(arguments).await,
         Run::Alone(Alone::Members) => client.smembers(arguments).await,
-        Run::Alone(Alone::Exec) => exec(client, group).await,
+        Run::Alone(Alone::Exec) => exec(client, pipeline).await,
         Run::Alone(Alone::Subscribe) => client.subscribe(arguments, false).await,
         Run::Alone(Alone::PatternSubscribe) => client.subscribe(arguments, true).await,
         Run::Data(_) => Err(RedisError::SYNTAX),
     };
-    answer.into()
+    reply.into()
 }
 
 /// `EXEC`: runs the commands since `MULTI` in one commit, with nothing in between.
-async fn exec(client: &mut Client, group: &mut Group) -> Result<Answer, RedisError> {
+async fn exec(client: &mut Client, pipeline: &mut Pipeline) -> Result<Reply, RedisError> {
     let transaction = client.transaction.take();
     let mut transaction = transaction.ok_or(RedisError::new("ERR EXEC without MULTI"))?;
-    for (place, arguments) in transaction.finish()? {
-        let _none_runs_alone = add(client, place, arguments, group);
+    for (index, arguments) in transaction.finish()? {
+        let _none_runs_alone = add(client, index, arguments, pipeline);
     }
-    let mut answers = group.run_some(&client.service, client.caller()).await;
+    let mut replies = pipeline.run_some(&client.service, client.caller()).await;
     let full = "ERR not tried, because the commands before it are too large for one commit";
-    group.refuse(&mut answers, &RedisError::new(full));
-    let answers = answers.into_iter().map(|(_, answer)| answer);
-    Ok(Answer::Array(answers.collect()))
+    pipeline.refuse(&mut replies, &RedisError::new(full));
+    let replies = replies.into_iter().map(|(_, reply)| reply);
+    Ok(Reply::Array(replies.collect()))
 }
 
 fn fail_transaction(client: &mut Client) {
@@ -369,17 +372,17 @@ fn check(client: &Client, command: &Command, arguments: usize) -> Result<(), Red
 /// Returns the error for a command that does not exist, as Redis words it.
 fn unknown(arguments: &[Bytes]) -> RedisError {
     const MAX_BYTES: usize = 128;
-    let shown = |bytes: &[u8], most: usize| {
-        String::from_utf8_lossy(&bytes[..bytes.len().min(most)]).into_owned()
+    let truncate = |bytes: &[u8], max_bytes: usize| {
+        String::from_utf8_lossy(&bytes[..bytes.len().min(max_bytes)]).into_owned()
     };
     let mut given = String::new();
     for argument in &arguments[1..] {
         if given.len() >= MAX_BYTES {
             break;
         }
-        let argument = shown(argument, MAX_BYTES - given.len());
+        let argument = truncate(argument, MAX_BYTES - given.len());
         given.extend(["'", &argument, "' "]);
     }
-    let name = shown(&arguments[0], MAX_BYTES);
+    let name = truncate(&arguments[0], MAX_BYTES);
     format!("ERR unknown command '{name}', with args beginning with: {given}").into()
 }

@@ -12,45 +12,45 @@ const MAX_CURSORS: usize = 16_384;
 pub(super) type ScanPosition = (usize, Option<String>);
 
 /// The cursors that clients may still use.
-pub(super) struct Cursors(Mutex<Remembered>);
+pub(super) struct Cursors(Mutex<CursorTable>);
 
-struct Remembered {
-    /// The number of the first cursor in `places`.
+struct CursorTable {
+    /// The number of the first cursor in `positions`.
     first: u64,
     /// Where the page after each cursor begins.
-    places: VecDeque<ScanPosition>,
+    positions: VecDeque<ScanPosition>,
 }
 
 impl Default for Cursors {
     /// Begins at a random number, so that a cursor of an earlier run is not taken for one of this run. All numbers are
     /// exact in JavaScript.
     fn default() -> Self {
-        Self(Mutex::new(Remembered {
+        Self(Mutex::new(CursorTable {
             first: (u64::from(rand::random::<u32>()) + 1) << 20,
-            places: VecDeque::new(),
+            positions: VecDeque::new(),
         }))
     }
 }
 
 impl Cursors {
-    /// Returns the cursor for the page that begins at `place`.
-    pub(super) fn remember(&self, place: ScanPosition) -> u64 {
-        let mut held = self.held();
-        if held.places.len() == MAX_CURSORS {
-            held.places.pop_front();
-            held.first += 1;
+    /// Returns the cursor for the page that begins at `position`.
+    pub(super) fn remember(&self, position: ScanPosition) -> u64 {
+        let mut table = self.table();
+        if table.positions.len() == MAX_CURSORS {
+            table.positions.pop_front();
+            table.first += 1;
         }
-        held.places.push_back(place);
-        held.first + held.places.len() as u64 - 1
+        table.positions.push_back(position);
+        table.first + table.positions.len() as u64 - 1
     }
 
-    pub(super) fn place(&self, cursor: u64) -> Option<ScanPosition> {
-        let held = self.held();
-        let number = usize::try_from(cursor.checked_sub(held.first)?).ok()?;
-        held.places.get(number).cloned()
+    pub(super) fn get(&self, cursor: u64) -> Option<ScanPosition> {
+        let table = self.table();
+        let number = usize::try_from(cursor.checked_sub(table.first)?).ok()?;
+        table.positions.get(number).cloned()
     }
 
-    fn held(&self) -> MutexGuard<'_, Remembered> {
+    fn table(&self) -> MutexGuard<'_, CursorTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

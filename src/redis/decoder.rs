@@ -29,7 +29,7 @@ pub struct CommandLimits {
     pub command_bytes: usize,
 }
 
-/// The bytes of a client are no command. The connection ends, because the place of the next command is unknown.
+/// The bytes of a client are no command. The connection ends, because the offset of the next command is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProtocolError {
@@ -61,17 +61,17 @@ pub struct Decoder {
     allocated: usize,
     limits: CommandLimits,
     /// The arguments of the next command that have arrived, if it is an array.
-    begun: Option<Begun>,
+    begun: Option<PartialCommand>,
     /// How many bytes of the next command were searched for the end of a line.
     searched: usize,
 }
 
-/// A command of which only a part has arrived. All places count from the beginning of the buffer.
+/// A command of which only a part has arrived. All offsets count from the beginning of the buffer.
 #[derive(Debug)]
-struct Begun {
+struct PartialCommand {
     missing: usize,
     arguments: Vec<Range<usize>>,
-    /// The place of the next argument.
+    /// The offset of the next argument.
     next: usize,
     /// The length of the next argument, once it is known.
     length: Option<usize>,
@@ -114,7 +114,7 @@ impl Decoder {
 
     /// Returns the approximate memory of the command that has begun to arrive; 0 if there is none.
     #[must_use]
-    pub fn held_bytes(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         let arguments = self.begun.as_ref().map_or(0, |it| it.arguments.len());
         self.buffer.len() + arguments * ARGUMENT_BYTES
     }
@@ -147,7 +147,7 @@ impl Decoder {
                     if missing > self.limits.arguments {
                         return Err(ProtocolError::Count);
                     }
-                    self.begun = Some(Begun {
+                    self.begun = Some(PartialCommand {
                         missing,
                         arguments: Vec::new(),
                         next,
@@ -195,7 +195,7 @@ impl Decoder {
     }
 }
 
-impl Begun {
+impl PartialCommand {
     /// Takes the arguments that have arrived. Returns true if none is missing.
     fn take(&mut self, buffer: &[u8], limits: CommandLimits) -> Result<bool, ProtocolError> {
         while self.missing > 0 {
@@ -239,7 +239,7 @@ impl Begun {
     }
 }
 
-/// Reads the number in the line at `from`, after its first character. Returns the number, if it is one, and the place
+/// Reads the number in the line at `from`, after its first character. Returns the number, if it is one, and the offset
 /// after the line. Returns `None` if the line does not end within its limit.
 fn number(buffer: &[u8], from: usize) -> Option<(Option<i64>, usize)> {
     let line = &buffer[from..buffer.len().min(from + MAX_NUMBER_LINE_BYTES)];

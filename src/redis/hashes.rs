@@ -7,11 +7,11 @@ use grapevine_model::kv::AddError;
 use grapevine_service::{KeyOperation, KeyQuery, KeyReply};
 
 use super::{
-    answer::{Answer, RedisError},
     client::{Client, wrong_arguments},
     decoder::integer,
-    group::Plan,
-    keys::{Planned, count_of, first, one, shown},
+    keys::{PlanResult, count_of, first, one, to_reply},
+    pipeline::Plan,
+    reply::{RedisError, Reply},
 };
 
 const NO_INTEGER: RedisError = RedisError::new("ERR hash value is not an integer");
@@ -27,7 +27,7 @@ fn names(fields: &[Bytes]) -> Result<Vec<String>, RedisError> {
     fields.iter().map(|field| name(field)).collect()
 }
 
-pub(super) fn hset(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hset(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let pairs = arguments[2..].chunks_exact(2);
     if !pairs.remainder().is_empty() {
         return Err(wrong_arguments("hset"));
@@ -38,68 +38,68 @@ pub(super) fn hset(_: &Client, arguments: &[Bytes]) -> Planned {
     one(&arguments[1], operation, first)
 }
 
-pub(super) fn hdel(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let changes = names(&arguments[2..])?.into_iter().map(|name| (name, None));
     one(&arguments[1], KeyOperation::change_fields(changes)?, first)
 }
 
-pub(super) fn hincrby(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hincrby(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let by = integer(&arguments[3]).ok_or(RedisError::NO_INTEGER)?;
     let operation = KeyOperation::AddToField(name(&arguments[2])?, by);
     one(&arguments[1], operation, |mut replies| {
         match replies.next() {
-            Some(KeyReply::NotAdded(AddError::NotANumber)) => Answer::Error(NO_INTEGER),
-            reply => reply.map_or(Answer::Nothing, shown),
+            Some(KeyReply::NotAdded(AddError::NotANumber)) => Reply::Error(NO_INTEGER),
+            reply => reply.map_or(Reply::Nothing, to_reply),
         }
     })
 }
 
-fn values(arguments: &[Bytes], answer: fn(Replies) -> Answer) -> Planned {
+fn values(arguments: &[Bytes], render: fn(Replies) -> Reply) -> PlanResult {
     let query = KeyQuery::Values(names(&arguments[2..])?);
-    one(&arguments[1], KeyOperation::Read(query), answer)
+    one(&arguments[1], KeyOperation::Read(query), render)
 }
 
-pub(super) fn hget(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hget(_: &Client, arguments: &[Bytes]) -> PlanResult {
     values(arguments, |replies| match first(replies) {
-        Answer::Array(values) => values.into_iter().next().unwrap_or(Answer::Nothing),
+        Reply::Array(values) => values.into_iter().next().unwrap_or(Reply::Nothing),
         other => other,
     })
 }
 
-pub(super) fn hmget(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hmget(_: &Client, arguments: &[Bytes]) -> PlanResult {
     values(arguments, first)
 }
 
-pub(super) fn hexists(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hexists(_: &Client, arguments: &[Bytes]) -> PlanResult {
     values(arguments, |replies| match first(replies) {
-        Answer::Array(values) => count_of(values.iter().filter(|it| **it != Answer::Nothing)),
+        Reply::Array(values) => count_of(values.iter().filter(|it| **it != Reply::Nothing)),
         other => other,
     })
 }
 
-pub(super) fn hlen(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyOperation::Read(KeyQuery::FieldCount);
     one(&arguments[1], query, first)
 }
 
-fn fields(arguments: &[Bytes], answer: fn(Replies) -> Answer) -> Planned {
-    one(&arguments[1], KeyOperation::Read(KeyQuery::Fields), answer)
+fn fields(arguments: &[Bytes], render: fn(Replies) -> Reply) -> PlanResult {
+    one(&arguments[1], KeyOperation::Read(KeyQuery::Fields), render)
 }
 
-pub(super) fn hgetall(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hgetall(_: &Client, arguments: &[Bytes]) -> PlanResult {
     fields(arguments, first)
 }
 
-pub(super) fn hkeys(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hkeys(_: &Client, arguments: &[Bytes]) -> PlanResult {
     fields(arguments, |replies| match first(replies) {
-        Answer::Map(fields) => Answer::Array(fields.into_iter().map(|(name, _)| name).collect()),
+        Reply::Map(fields) => Reply::Array(fields.into_iter().map(|(name, _)| name).collect()),
         other => other,
     })
 }
 
-pub(super) fn hvals(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn hvals(_: &Client, arguments: &[Bytes]) -> PlanResult {
     fields(arguments, |replies| match first(replies) {
-        Answer::Map(fields) => Answer::Array(fields.into_iter().map(|(_, value)| value).collect()),
+        Reply::Map(fields) => Reply::Array(fields.into_iter().map(|(_, value)| value).collect()),
         other => other,
     })
 }

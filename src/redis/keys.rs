@@ -1,6 +1,6 @@
 //! Commands on keys that hold a text, bytes or a number. Redis calls them strings.
 //!
-//! This reads the arguments, and forms the answers. The service decides the meaning of each command.
+//! This reads the arguments, and forms the replies. The service decides the meaning of each command.
 
 use std::vec;
 
@@ -11,13 +11,13 @@ use grapevine_service::{
 };
 
 use super::{
-    answer::{Answer, RedisError},
     client::{Client, wrong_arguments},
     decoder::integer,
-    group::Plan,
+    pipeline::Plan,
+    reply::{RedisError, Reply},
 };
 
-/// `SET` with `NX` and a time limit is how locks are made.
+/// `SET` with `NX` and a TTL is how locks are made.
 const NO_LOCK: RedisError = RedisError::new(
     "ERR SET with NX and a time limit is used as a lock, and this is no lock: while the network is cut, a client on each side would get it. For a lock, use a lease: `grapevine lock` or /v1/leases. For anything else, leave out NX or the time limit",
 );
@@ -26,7 +26,7 @@ pub(super) const WRONG_TYPE: RedisError =
     RedisError::new("WRONGTYPE Operation against a key holding the wrong kind of value");
 const OVERFLOW: RedisError = RedisError::new("ERR increment or decrement would overflow");
 
-pub(super) type Planned = Result<Plan, RedisError>;
+pub(super) type PlanResult = Result<Plan, RedisError>;
 type Replies = vec::IntoIter<KeyReply>;
 
 pub(super) fn text(key: &[u8]) -> Result<&str, RedisError> {
@@ -39,74 +39,78 @@ fn id(key: &[u8]) -> Result<EntityId, RedisError> {
 }
 
 /// Does one thing with the key.
-pub(super) fn one(key: &[u8], operation: KeyOperation, answer: fn(Replies) -> Answer) -> Planned {
-    Plan::of_keys(vec![(id(key)?, operation)], answer)
+pub(super) fn one(key: &[u8], operation: KeyOperation, render: fn(Replies) -> Reply) -> PlanResult {
+    Plan::from_keys(vec![(id(key)?, operation)], render)
 }
 
 /// Does two things with the key, with nothing in between.
-fn two(key: &[u8], operations: [KeyOperation; 2], answer: fn(Replies) -> Answer) -> Planned {
+fn two(key: &[u8], operations: [KeyOperation; 2], render: fn(Replies) -> Reply) -> PlanResult {
     let id = id(key)?;
     let operations = operations.map(|operation| (id.clone(), operation));
-    Plan::of_keys(operations.into(), answer)
+    Plan::from_keys(operations.into(), render)
 }
 
 /// Does the same with each key.
-fn each(keys: &[Bytes], operation: fn() -> KeyOperation, answer: fn(Replies) -> Answer) -> Planned {
+fn each(
+    keys: &[Bytes],
+    operation: fn() -> KeyOperation,
+    render: fn(Replies) -> Reply,
+) -> PlanResult {
     let operations = keys.iter().map(|key| Ok((id(key)?, operation())));
-    Plan::of_keys(operations.collect::<Result<_, RedisError>>()?, answer)
+    Plan::from_keys(operations.collect::<Result<_, RedisError>>()?, render)
 }
 
 const fn value() -> KeyOperation {
     KeyOperation::Read(KeyQuery::Value)
 }
 
-pub(super) fn get(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn get(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], value(), first)
 }
 
-pub(super) fn mget(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn mget(_: &Client, arguments: &[Bytes]) -> PlanResult {
     each(&arguments[1..], value, |replies| {
         let values = replies.map(|reply| match reply {
-            KeyReply::WrongType => Answer::Nothing,
-            reply => shown(reply),
+            KeyReply::WrongType => Reply::Nothing,
+            reply => to_reply(reply),
         });
-        Answer::Array(values.collect())
+        Reply::Array(values.collect())
     })
 }
 
-pub(super) fn exists(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn exists(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = || KeyOperation::Read(KeyQuery::Type);
     each(&arguments[1..], query, count)
 }
 
-pub(super) fn del(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn del(_: &Client, arguments: &[Bytes]) -> PlanResult {
     each(&arguments[1..], || KeyOperation::Delete, count)
 }
 
-pub(super) fn getdel(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn getdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
     two(&arguments[1], [value(), KeyOperation::Delete], first)
 }
 
-pub(super) fn strlen(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn strlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyOperation::Read(KeyQuery::Length);
     one(&arguments[1], query, |replies| match first(replies) {
-        Answer::Nothing => Answer::Integer(0),
+        Reply::Nothing => Reply::Integer(0),
         length => length,
     })
 }
 
-pub(super) fn append(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn append(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let operation = KeyOperation::Append(arguments[2].clone());
     one(&arguments[1], operation, first)
 }
 
 /// `INCR key` and `INCRBY key number`.
-pub(super) fn incr(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn incr(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], KeyOperation::Add(amount(arguments)?), first)
 }
 
 /// `DECR key` and `DECRBY key number`.
-pub(super) fn decr(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn decr(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let by = amount(arguments)?.checked_neg();
     let by = by.ok_or(RedisError::new("ERR decrement would overflow"))?;
     one(&arguments[1], KeyOperation::Add(by), first)
@@ -117,26 +121,26 @@ fn amount(arguments: &[Bytes]) -> Result<i64, RedisError> {
     amount.ok_or(RedisError::NO_INTEGER)
 }
 
-pub(super) fn type_of(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn type_of(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyOperation::Read(KeyQuery::Type);
     one(&arguments[1], query, |replies| match first(replies) {
-        Answer::Nothing => Answer::Status("none"),
+        Reply::Nothing => Reply::Status("none"),
         name => name,
     })
 }
 
-pub(super) fn mset(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn mset(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let pairs = arguments[1..].chunks_exact(2);
     if !pairs.remainder().is_empty() {
         return Err(wrong_arguments("mset"));
     }
     let set = |pair: &[Bytes]| Ok((id(&pair[0])?, KeyOperation::set(&pair[1], None, None)?));
     let operations: Result<_, RedisError> = pairs.map(set).collect();
-    Plan::of_keys(operations?, first)
+    Plan::from_keys(operations?, first)
 }
 
 /// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`.
-pub(super) fn set(client: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let (key, bytes) = (&arguments[1], &arguments[2]);
     let (mut exists, mut returns_old, mut keeps_limit) = (None, false, false);
     let mut limit = None;
@@ -180,7 +184,7 @@ pub(super) fn set(client: &Client, arguments: &[Bytes]) -> Planned {
 }
 
 /// `SETEX key seconds value`, and `PSETEX` with milliseconds.
-pub(super) fn setex(client: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn setex(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let (name, unit) = if arguments[0].eq_ignore_ascii_case(b"setex") {
         ("setex", Unit::Seconds)
     } else {
@@ -192,7 +196,7 @@ pub(super) fn setex(client: &Client, arguments: &[Bytes]) -> Planned {
 }
 
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`.
-pub(super) fn getex(client: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn getex(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let expire = match &arguments[2..] {
         [] => return one(&arguments[1], value(), first),
         [option] if option.eq_ignore_ascii_case(b"persist") => PERSIST,
@@ -210,7 +214,7 @@ pub(super) fn getex(client: &Client, arguments: &[Bytes]) -> Planned {
 }
 
 /// `EXPIRE key seconds [NX | XX | GT | LT]`, and its forms with milliseconds and with a time.
-pub(super) fn expire(client: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn expire(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let name = arguments[0].to_ascii_lowercase();
     let (name, unit) = match name.as_slice() {
         b"expire" => ("expire", Unit::Seconds),
@@ -245,19 +249,19 @@ const PERSIST: KeyOperation = KeyOperation::Expire {
     only_if: ExpiryCondition::Expires,
 };
 
-pub(super) fn persist(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn persist(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], PERSIST, count)
 }
 
-pub(super) fn ttl(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn ttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyOperation::Read(KeyQuery::Left);
     one(&arguments[1], query, |replies| match left(replies) {
-        Answer::Integer(ms @ 0..) => Answer::Integer((ms + 500) / 1_000),
+        Reply::Integer(ms @ 0..) => Reply::Integer((ms + 500) / 1_000),
         other => other,
     })
 }
 
-pub(super) fn pttl(_: &Client, arguments: &[Bytes]) -> Planned {
+pub(super) fn pttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], KeyOperation::Read(KeyQuery::Left), left)
 }
 
@@ -299,7 +303,7 @@ impl Unit {
             .ok_or_else(|| invalid_time(command))
     }
 
-    /// The same for a new value, which must not begin with a time limit of zero or less.
+    /// The same for a new value, which must not begin with a TTL of zero or less.
     fn limit(self, amount: &[u8], now_ms: u64, command: &str) -> Result<u64, RedisError> {
         match integer(amount) {
             Some(..=0) => Err(invalid_time(command)),
@@ -312,57 +316,57 @@ fn invalid_time(command: &str) -> RedisError {
     format!("ERR invalid expire time in '{command}' command").into()
 }
 
-/// The answer with the first result.
-pub(super) fn first(mut replies: Replies) -> Answer {
-    replies.next().map_or(Answer::Nothing, shown)
+/// The reply with the first result.
+pub(super) fn first(mut replies: Replies) -> Reply {
+    replies.next().map_or(Reply::Nothing, to_reply)
 }
 
-/// The answer with the number of keys that were there.
-fn count(replies: Replies) -> Answer {
-    Answer::count(replies.filter(|reply| *reply != KeyReply::Nothing).count())
+/// The reply with the number of keys that were there.
+fn count(replies: Replies) -> Reply {
+    Reply::count(replies.filter(|reply| *reply != KeyReply::Nothing).count())
 }
 
-/// The answer with the number of items.
-pub(super) fn count_of(items: impl Iterator) -> Answer {
-    Answer::count(items.count())
+/// The reply with the number of items.
+pub(super) fn count_of(items: impl Iterator) -> Reply {
+    Reply::count(items.count())
 }
 
-/// The answer with the time that is left in milliseconds: -1 if the key never expires, -2 if there is none.
-fn left(mut replies: Replies) -> Answer {
+/// The reply with the time that is left in milliseconds: -1 if the key never expires, -2 if there is none.
+fn left(mut replies: Replies) -> Reply {
     match replies.next() {
-        Some(KeyReply::Left(Some(ms))) => Answer::count(ms),
-        Some(KeyReply::Left(None)) => Answer::Integer(-1),
-        _ => Answer::Integer(-2),
+        Some(KeyReply::Left(Some(ms))) => Reply::count(ms),
+        Some(KeyReply::Left(None)) => Reply::Integer(-1),
+        _ => Reply::Integer(-2),
     }
 }
 
-pub(super) fn shown(reply: KeyReply) -> Answer {
+pub(super) fn to_reply(reply: KeyReply) -> Reply {
     match reply {
-        KeyReply::Nothing => Answer::Nothing,
-        KeyReply::Done => Answer::OK,
-        KeyReply::Value(value) => Answer::Bytes(value.into()),
-        KeyReply::Number(number) => Answer::Integer(number),
+        KeyReply::Nothing => Reply::Nothing,
+        KeyReply::Done => Reply::OK,
+        KeyReply::Value(value) => Reply::Bytes(value.into()),
+        KeyReply::Number(number) => Reply::Integer(number),
         KeyReply::Values(values) => {
-            let shown = |value: Option<Vec<u8>>| {
-                value.map_or(Answer::Nothing, |value| Answer::Bytes(value.into()))
+            let to_reply = |value: Option<Vec<u8>>| {
+                value.map_or(Reply::Nothing, |value| Reply::Bytes(value.into()))
             };
-            Answer::Array(values.into_iter().map(shown).collect())
+            Reply::Array(values.into_iter().map(to_reply).collect())
         }
         KeyReply::Fields(fields) => {
-            let shown =
-                |(name, value): (String, Vec<u8>)| (name.into(), Answer::Bytes(value.into()));
-            Answer::Map(fields.into_iter().map(shown).collect())
+            let to_reply =
+                |(name, value): (String, Vec<u8>)| (name.into(), Reply::Bytes(value.into()));
+            Reply::Map(fields.into_iter().map(to_reply).collect())
         }
         KeyReply::AreMembers(are) => {
-            let shown = |is_in: bool| Answer::Integer(is_in.into());
-            Answer::Array(are.into_iter().map(shown).collect())
+            let to_reply = |is_in: bool| Reply::Integer(is_in.into());
+            Reply::Array(are.into_iter().map(to_reply).collect())
         }
-        KeyReply::WrongType => Answer::Error(WRONG_TYPE),
-        KeyReply::NotAdded(AddError::OutOfRange) => Answer::Error(OVERFLOW),
-        KeyReply::NotAdded(_) => Answer::Error(RedisError::NO_INTEGER),
-        KeyReply::Left(left) => left.map_or(Answer::Nothing, Answer::count),
-        KeyReply::Type(KeyType::String) => Answer::Status("string"),
-        KeyReply::Type(KeyType::Hash) => Answer::Status("hash"),
-        KeyReply::Type(KeyType::Set) => Answer::Status("set"),
+        KeyReply::WrongType => Reply::Error(WRONG_TYPE),
+        KeyReply::NotAdded(AddError::OutOfRange) => Reply::Error(OVERFLOW),
+        KeyReply::NotAdded(_) => Reply::Error(RedisError::NO_INTEGER),
+        KeyReply::Left(left) => left.map_or(Reply::Nothing, Reply::count),
+        KeyReply::Type(KeyType::String) => Reply::Status("string"),
+        KeyReply::Type(KeyType::Hash) => Reply::Status("hash"),
+        KeyReply::Type(KeyType::Set) => Reply::Status("set"),
     }
 }

@@ -1,7 +1,7 @@
 //! The Redis protocol, RESP2 and RESP3, on top of the service: code that was written for Redis works with any node.
 //!
-//! `decoder` reads commands, `table` lists them, and `answer` writes the answers. `connection` puts the commands that have
-//! arrived together into a `group`, which shares one read or one durable commit. `docs/redis.md` says which commands
+//! `decoder` reads commands, `table` lists them, and `reply` writes the replies. `connection` puts the commands that have
+//! arrived together into a `pipeline`, which shares one read or one durable commit. `docs/redis.md` says which commands
 //! there are, and what merging means for them.
 //!
 //! This crate must not know how the store keeps data, or how cells merge.
@@ -11,18 +11,18 @@
     reason = "all commands of the table have the same signature"
 )]
 
-mod answer;
 mod channels;
 mod client;
 mod connection;
 mod cursors;
 mod decoder;
 mod glob;
-mod group;
 mod hashes;
 mod keys;
 mod meter;
 mod multi;
+mod pipeline;
+mod reply;
 mod scan;
 mod server;
 mod server_info;

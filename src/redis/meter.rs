@@ -16,7 +16,7 @@ use prometheus_client::metrics::{
     histogram::{Histogram, exponential_buckets},
 };
 
-use super::group::CommandIndex;
+use super::pipeline::CommandIndex;
 
 /// The results of a command.
 const OUTCOMES: [&str; 2] = ["ok", "error"];
@@ -49,21 +49,21 @@ impl Meter {
     }
 
     /// Counts an answered command.
-    pub(super) fn answered(&self, place: Option<CommandIndex>, is_error: bool) {
-        let counts = &self.commands[place.unwrap_or(self.names.len())];
+    pub(super) fn record_command(&self, index: Option<CommandIndex>, is_error: bool) {
+        let counts = &self.commands[index.unwrap_or(self.names.len())];
         counts[usize::from(is_error)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Notes how long the answers to some commands took that had arrived together.
+    /// Notes how long the replies to some commands took that had arrived together.
     pub(super) fn took(&self, time: Duration) {
         self.seconds.observe(time.as_secs_f64());
     }
 
     /// Counts an accepted connection. It counts as open until the returned value is dropped.
-    pub(super) fn connected(self: &Arc<Self>) -> Connected {
+    pub(super) fn connected(self: &Arc<Self>) -> ConnectionGuard {
         self.connections.inc();
         let id = self.accepted.fetch_add(1, Ordering::Relaxed) + 1;
-        Connected {
+        ConnectionGuard {
             meter: Arc::clone(self),
             id,
         }
@@ -106,13 +106,13 @@ impl Meter {
 }
 
 /// An open connection.
-pub(super) struct Connected {
+pub(super) struct ConnectionGuard {
     meter: Arc<Meter>,
     /// The number of the connection, from 1.
     pub(super) id: u64,
 }
 
-impl Drop for Connected {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.meter.connections.dec();
     }

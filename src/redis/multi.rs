@@ -5,8 +5,8 @@
 use bytes::Bytes;
 
 use super::{
-    answer::{Answer, RedisError},
     client::Client,
+    reply::{RedisError, Reply},
     transaction::Transaction,
 };
 
@@ -17,24 +17,24 @@ const NO_SCRIPTS: RedisError = RedisError::new(
     "ERR scripts are not supported: their result could not be merged with that of another node",
 );
 
-pub(super) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     if client.transaction.is_some() {
         return Err(RedisError::new("ERR MULTI calls can not be nested"));
     }
     let memory = client.shared.memory.reservation(client.is_public());
     client.transaction = Some(Transaction::new(memory));
-    Ok(Answer::OK)
+    Ok(Reply::OK)
 }
 
-pub(super) fn discard(client: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn discard(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let transaction = client.transaction.take();
     transaction.map_or_else(
         || Err(RedisError::new("ERR DISCARD without MULTI")),
-        |_| Ok(Answer::OK),
+        |_| Ok(Reply::OK),
     )
 }
 
-pub(super) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     if client.transaction.is_some() {
         return Err(RedisError::new("ERR WATCH inside MULTI is not allowed"));
     }
@@ -42,10 +42,10 @@ pub(super) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Answer,
 }
 
 /// `UNWATCH` has nothing to undo. Clients send it when they clean up.
-pub(super) fn unwatch(_: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
-    Ok(Answer::OK)
+pub(super) fn unwatch(_: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    Ok(Reply::OK)
 }
 
-pub(super) fn script(_: &mut Client, _arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn script(_: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     Err(NO_SCRIPTS)
 }

@@ -8,14 +8,14 @@ use grapevine_model::{Collection, MAX_KEY_BYTES};
 use grapevine_service::{KEY_COLLECTIONS, MAX_PAGE_LIMIT, Page, PageRequest, Session};
 
 use super::{
-    answer::{Answer, RedisError},
     client::Client,
     cursors::ScanPosition,
     decoder::integer,
     glob::{literal_prefix, matches},
-    group::Group,
     hashes,
     keys::WRONG_TYPE,
+    pipeline::Pipeline,
+    reply::{RedisError, Reply},
     sets::set_key,
 };
 
@@ -29,8 +29,8 @@ const ITEM_BYTES: usize = 16;
 const MAX_PATTERN_BYTES: usize = MAX_KEY_BYTES;
 
 /// What a scan asks for.
-struct Asked {
-    place: ScanPosition,
+struct ScanOptions {
+    position: ScanPosition,
     pattern: Bytes,
     count: usize,
     /// The collections of the keys that it asks for.
@@ -64,19 +64,19 @@ impl Client {
     }
 
     /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`.
-    pub(super) async fn scan(&self, arguments: &[Bytes]) -> Result<Answer, RedisError> {
-        let Asked {
-            place,
+    pub(super) async fn scan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+        let ScanOptions {
+            position,
             pattern,
             count,
             collections,
-        } = self.asked(&arguments[1..], true)?;
-        let (mut keys, mut next) = (Vec::new(), Some(place));
-        while let Some(place) = next {
-            let (more, after) = if collections.contains(&KEY_COLLECTIONS[place.0]) {
-                self.page(&pattern, place, count - keys.len()).await?
+        } = self.scan_options(&arguments[1..], true)?;
+        let (mut keys, mut next) = (Vec::new(), Some(position));
+        while let Some(position) = next {
+            let (more, after) = if collections.contains(&KEY_COLLECTIONS[position.0]) {
+                self.page(&pattern, position, count - keys.len()).await?
             } else {
-                (Vec::new(), next_collection(place.0))
+                (Vec::new(), next_collection(position.0))
             };
             keys.extend(more);
             next = after;
@@ -85,41 +85,40 @@ impl Client {
                 break;
             }
         }
-        Ok(self.found(next, shown(keys)))
+        Ok(self.found(next, array_reply(keys)))
     }
 
     /// `HSCAN key cursor [MATCH pattern] [COUNT count]`. All fields are in one page.
-    pub(super) async fn hscan(&self, arguments: &[Bytes]) -> Result<Answer, RedisError> {
-        let asked = self.asked(&arguments[2..], false)?;
-        let mut group = Group::default();
-        group.push(0, hashes::all_fields(arguments)?);
-        let mut answers = group.run_some(&self.service, self.caller()).await;
-        let Some((_, Answer::Map(fields))) = answers.pop_if(|(_, answer)| !answer.is_error())
-        else {
-            return Ok(answers.pop().map_or(Answer::Nothing, |(_, error)| error));
+    pub(super) async fn hscan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+        let scan = self.scan_options(&arguments[2..], false)?;
+        let mut pipeline = Pipeline::default();
+        pipeline.push(0, hashes::all_fields(arguments)?);
+        let mut replies = pipeline.run_some(&self.service, self.caller()).await;
+        let Some((_, Reply::Map(fields))) = replies.pop_if(|(_, reply)| !reply.is_error()) else {
+            return Ok(replies.pop().map_or(Reply::Nothing, |(_, error)| error));
         };
-        let is_asked = |name: &Answer| match name {
-            Answer::Bytes(name) => matches(&asked.pattern, name),
+        let is_match = |name: &Reply| match name {
+            Reply::Bytes(name) => matches(&scan.pattern, name),
             _ => false,
         };
-        let fields = fields.into_iter().filter(|(name, _)| is_asked(name));
+        let fields = fields.into_iter().filter(|(name, _)| is_match(name));
         let fields = fields.flat_map(|(name, value)| [name, value]);
-        Ok(self.found(None, Answer::Array(fields.collect())))
+        Ok(self.found(None, Reply::Array(fields.collect())))
     }
 
     /// `SSCAN key cursor [MATCH pattern] [COUNT count]`.
-    pub(super) async fn sscan(&self, arguments: &[Bytes]) -> Result<Answer, RedisError> {
-        let asked = self.asked(&arguments[2..], false)?;
-        let (_, after) = asked.place;
-        let page = self.members(&arguments[1], after, asked.count).await?;
+    pub(super) async fn sscan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+        let scan = self.scan_options(&arguments[2..], false)?;
+        let (_, after) = scan.position;
+        let page = self.members(&arguments[1], after, scan.count).await?;
         let next = page.next.map(|last| (0, Some(last)));
         let members = page.items.into_iter();
-        let members = members.filter(|member| matches(&asked.pattern, member));
-        Ok(self.found(next, shown(members.collect())))
+        let members = members.filter(|member| matches(&scan.pattern, member));
+        Ok(self.found(next, array_reply(members.collect())))
     }
 
     /// `SMEMBERS key`.
-    pub(super) async fn smembers(&self, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    pub(super) async fn smembers(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let (mut members, mut bytes, mut after) = (Vec::new(), 0, None);
         loop {
             let page = self.members(&arguments[1], after, usize::MAX).await?;
@@ -128,10 +127,10 @@ impl Client {
                 return Err(RedisError::new("ERR the set is too large; use SSCAN"));
             }
             let items = page.items.into_iter();
-            members.extend(items.map(|member| Answer::Bytes(member.into())));
+            members.extend(items.map(|member| Reply::Bytes(member.into())));
             after = page.next;
             if after.is_none() {
-                return Ok(Answer::Set(members));
+                return Ok(Reply::Set(members));
             }
         }
     }
@@ -161,21 +160,21 @@ impl Client {
     }
 
     /// Reads a cursor and the options after it.
-    fn asked(&self, arguments: &[Bytes], has_type: bool) -> Result<Asked, RedisError> {
+    fn scan_options(&self, arguments: &[Bytes], has_type: bool) -> Result<ScanOptions, RedisError> {
         let cursor = str::from_utf8(&arguments[0]).ok();
         let cursor: Option<u64> = cursor.and_then(|cursor| cursor.parse().ok());
-        let place = match cursor.ok_or(RedisError::new("ERR invalid cursor"))? {
+        let position = match cursor.ok_or(RedisError::new("ERR invalid cursor"))? {
             0 => (0, None),
             cursor => {
                 let unknown = "ERR this cursor is unknown or too old; begin again with 0";
                 self.shared
                     .cursors
-                    .place(cursor)
+                    .get(cursor)
                     .ok_or(RedisError::new(unknown))?
             }
         };
-        let mut asked = Asked {
-            place,
+        let mut scan = ScanOptions {
+            position,
             pattern: Bytes::from_static(b"*"),
             count: DEFAULT_COUNT,
             collections: KEY_COLLECTIONS.to_vec(),
@@ -186,14 +185,16 @@ impl Client {
         }
         for option in options {
             match option[0].to_ascii_lowercase().as_slice() {
-                b"match" => asked.pattern = checked_pattern(&option[1])?.clone(),
+                b"match" => scan.pattern = checked_pattern(&option[1])?.clone(),
                 b"count" => {
-                    let wanted = integer(&option[1]).ok_or(RedisError::NO_INTEGER)?;
-                    let wanted = usize::try_from(wanted).ok().filter(|wanted| *wanted > 0);
-                    asked.count = wanted.ok_or(RedisError::SYNTAX)?.min(MAX_PAGE_LIMIT);
+                    let requested = integer(&option[1]).ok_or(RedisError::NO_INTEGER)?;
+                    let requested = usize::try_from(requested)
+                        .ok()
+                        .filter(|requested| *requested > 0);
+                    scan.count = requested.ok_or(RedisError::SYNTAX)?.min(MAX_PAGE_LIMIT);
                 }
                 b"type" if has_type => {
-                    asked.collections = match option[1].to_ascii_lowercase().as_slice() {
+                    scan.collections = match option[1].to_ascii_lowercase().as_slice() {
                         b"string" => vec![Collection::Kv, Collection::Counters],
                         b"hash" => vec![Collection::Maps],
                         b"set" => vec![Collection::Sets],
@@ -203,21 +204,21 @@ impl Client {
                 _ => return Err(RedisError::SYNTAX),
             }
         }
-        Ok(asked)
+        Ok(scan)
     }
 
-    /// Returns the answer to a scan: the cursor of the next page, and the items.
-    fn found(&self, next: Option<ScanPosition>, items: Answer) -> Answer {
-        let next = next.map_or(0, |place| self.shared.cursors.remember(place));
-        Answer::Array(vec![next.to_string().into(), items])
+    /// Returns the reply to a scan: the cursor of the next page, and the items.
+    fn found(&self, next: Option<ScanPosition>, items: Reply) -> Reply {
+        let next = next.map_or(0, |position| self.shared.cursors.remember(position));
+        Reply::Array(vec![next.to_string().into(), items])
     }
 
     /// `KEYS pattern`.
-    pub(super) async fn keys(&self, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+    pub(super) async fn keys(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let pattern = checked_pattern(&arguments[1])?;
         let (mut keys, mut bytes, mut next) = (Vec::new(), 0, Some((0, None)));
-        while let Some(place) = next {
-            let (more, after) = self.page(pattern, place, usize::MAX).await?;
+        while let Some(position) = next {
+            let (more, after) = self.page(pattern, position, usize::MAX).await?;
             bytes += bytes_of(&more);
             if bytes > MAX_LIST_BYTES {
                 return Err(RedisError::new("ERR too many keys match; use SCAN"));
@@ -225,19 +226,19 @@ impl Client {
             keys.extend(more);
             next = after;
         }
-        Ok(shown(keys))
+        Ok(array_reply(keys))
     }
 
     /// `DBSIZE`. It counts the keys, so it takes long if there are many.
-    pub(super) async fn dbsize(&self) -> Result<Answer, RedisError> {
+    pub(super) async fn dbsize(&self) -> Result<Reply, RedisError> {
         let (mut count, mut next) = (0, Some((0, None)));
         let all = Bytes::from_static(b"*");
-        while let Some(place) = next {
-            let (keys, after) = self.page(&all, place, usize::MAX).await?;
+        while let Some(position) = next {
+            let (keys, after) = self.page(&all, position, usize::MAX).await?;
             count += keys.len();
             next = after;
         }
-        Ok(Answer::count(count))
+        Ok(Reply::count(count))
     }
 }
 
@@ -257,7 +258,7 @@ fn bytes_of(items: &[Vec<u8>]) -> usize {
     items.iter().map(|item| ITEM_BYTES + item.len()).sum()
 }
 
-fn shown(keys: Vec<Vec<u8>>) -> Answer {
-    let keys = keys.into_iter().map(|key| Answer::Bytes(key.into()));
-    Answer::Array(keys.collect())
+fn array_reply(keys: Vec<Vec<u8>>) -> Reply {
+    let keys = keys.into_iter().map(|key| Reply::Bytes(key.into()));
+    Reply::Array(keys.collect())
 }

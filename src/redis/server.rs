@@ -2,7 +2,9 @@
 
 use std::{future::Future, sync::Arc};
 
-use grapevine_server::{Accepted, Answers, Opened, RequestMemory, Server, Tls};
+use grapevine_server::{
+    IncomingConnection, NegotiatedStream, RequestMemory, ResponseMemory, Server, Tls,
+};
 use grapevine_service::Service;
 use tokio::{io::AsyncWriteExt as _, net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -15,8 +17,8 @@ use super::{
     shared::{RedisLimits, Shared},
 };
 
-/// The maximum number of long answers, such as that of `KEYS`, that are made at a time.
-const MAX_LONG_ANSWERS: usize = 4;
+/// The maximum number of long replies, such as that of `KEYS`, that are made at a time.
+const MAX_LONG_REPLIES: usize = 4;
 
 /// The service, and what only Redis clients need.
 pub struct RedisState {
@@ -48,14 +50,14 @@ pub async fn serve(listener: TcpListener, state: RedisState, shutdown: impl Futu
     let shared = Arc::new(Shared {
         limits,
         meter,
-        answers: Answers::default(),
-        answers_to_strangers: Answers::for_strangers(),
+        response_memory: ResponseMemory::default(),
+        anonymous_response_memory: ResponseMemory::for_anonymous(),
         memory: RequestMemory::default(),
         cursors: Cursors::default(),
-        long_answers: Semaphore::new(MAX_LONG_ANSWERS),
+        long_replies: Semaphore::new(MAX_LONG_REPLIES),
     });
     let close = || service.close();
-    let serve = |accepted: Accepted| {
+    let serve = |accepted: IncomingConnection| {
         let connected = shared.meter.connected();
         let (service, shared) = (service.clone(), shared.clone());
         let client = Client::new(service, shared, accepted.client, connected.id);
@@ -67,15 +69,15 @@ pub async fn serve(listener: TcpListener, state: RedisState, shutdown: impl Futu
     server.run(shutdown, close, serve).await;
 }
 
-async fn connection(accepted: Accepted, client: Client) {
+async fn connection(accepted: IncomingConnection, client: Client) {
     let (address, closing) = (accepted.client, accepted.closing.clone());
-    let place = accepted.place.clone();
+    let permit = accepted.permit.clone();
     let ended = match accepted.open().await {
-        Some(Opened::AsExpected(stream) | Opened::Http2(stream)) => {
-            let connection = Connection::new(stream, client, place);
+        Some(NegotiatedStream::AsExpected(stream) | NegotiatedStream::Http2(stream)) => {
+            let connection = Connection::new(stream, client, permit);
             connection.serve(&closing).await
         }
-        Some(Opened::WithoutTls(mut stream)) => {
+        Some(NegotiatedStream::WithoutTls(mut stream)) => {
             let error = b"-ERR this port needs TLS; use rediss:// instead of redis://\r\n";
             match stream.write_all(error).await {
                 Ok(()) => leave(stream).await,

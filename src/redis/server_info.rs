@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 
 use super::{
-    answer::{Answer, Protocol, RedisError},
     client::{Client, VERSION, unknown_subcommand, wrong_arguments},
     decoder::integer,
     glob::matches,
+    reply::{Protocol, RedisError, Reply},
 };
 
 /// What `CONFIG GET` returns. Some clients ask for it.
@@ -21,42 +21,42 @@ const SETTINGS: [(&str, &str); 6] = [
     ("timeout", "0"),
 ];
 
-pub(super) fn ping(client: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn ping(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let text = match arguments {
         [_] => None,
         [_, text] => Some(text),
         _ => return Err(wrong_arguments("ping")),
     };
     if client.protocol == Protocol::Resp2 && !client.subscriptions.is_empty() {
-        let text = Answer::Bytes(text.cloned().unwrap_or_default());
-        return Ok(Answer::Array(vec!["pong".into(), text]));
+        let text = Reply::Bytes(text.cloned().unwrap_or_default());
+        return Ok(Reply::Array(vec!["pong".into(), text]));
     }
-    Ok(text.map_or(Answer::Status("PONG"), |text| Answer::Bytes(text.clone())))
+    Ok(text.map_or(Reply::Status("PONG"), |text| Reply::Bytes(text.clone())))
 }
 
-pub(super) fn echo(_: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
-    Ok(Answer::Bytes(arguments[1].clone()))
+pub(super) fn echo(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    Ok(Reply::Bytes(arguments[1].clone()))
 }
 
 /// There is one database, with the number 0.
-pub(super) fn select(_: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn select(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     match integer(&arguments[1]) {
-        Some(0) => Ok(Answer::OK),
+        Some(0) => Ok(Reply::OK),
         Some(_) => Err(RedisError::new("ERR DB index is out of range")),
         None => Err(RedisError::NO_INTEGER),
     }
 }
 
-pub(super) fn time(client: &mut Client, _: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn time(client: &mut Client, _: &[Bytes]) -> Result<Reply, RedisError> {
     let now_ms = client.now_ms();
     let (seconds, micros) = (now_ms / 1_000, now_ms % 1_000 * 1_000);
-    Ok(Answer::Array(vec![
+    Ok(Reply::Array(vec![
         seconds.to_string().into(),
         micros.to_string().into(),
     ]))
 }
 
-pub(super) fn info(client: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn info(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let node = client.service.node();
     let uptime = node.uptime.as_secs();
     let own = env!("CARGO_PKG_VERSION");
@@ -75,34 +75,34 @@ pub(super) fn info(client: &mut Client, arguments: &[Bytes]) -> Result<Answer, R
         ),
         ("Cluster", "cluster_enabled:0\r\n".to_owned()),
     ];
-    let is_asked = |name: &str| {
-        let mut asked = arguments[1..].iter();
+    let is_requested = |name: &str| {
+        let mut requested = arguments[1..].iter();
         let all = ["all", "default", "everything", name];
         arguments.len() == 1
-            || asked.any(|it| {
+            || requested.any(|it| {
                 all.iter()
                     .any(|name| it.eq_ignore_ascii_case(name.as_bytes()))
             })
     };
     let mut text = String::new();
-    for (name, lines) in sections.iter().filter(|(name, _)| is_asked(name)) {
+    for (name, lines) in sections.iter().filter(|(name, _)| is_requested(name)) {
         let gap = if text.is_empty() { "" } else { "\r\n" };
         write!(text, "{gap}# {name}\r\n{lines}").expect("memory takes every text");
     }
-    Ok(Answer::Text(text))
+    Ok(Reply::Text(text))
 }
 
 /// `CONFIG GET`. The settings of a node are not changed by clients.
-pub(super) fn config(_: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+pub(super) fn config(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     match &arguments[1..] {
         [get, patterns @ ..] if get.eq_ignore_ascii_case(b"get") && !patterns.is_empty() => {
-            let is_asked = |name: &str| {
+            let is_requested = |name: &str| {
                 let mut patterns = patterns.iter().map(|pattern| pattern.to_ascii_lowercase());
                 patterns.any(|pattern| matches(&pattern, name.as_bytes()))
             };
-            let found = SETTINGS.iter().filter(|(name, _)| is_asked(name));
+            let found = SETTINGS.iter().filter(|(name, _)| is_requested(name));
             let found = found.map(|(name, value)| ((*name).into(), (*value).into()));
-            Ok(Answer::Map(found.collect()))
+            Ok(Reply::Map(found.collect()))
         }
         [other, ..] => Err(unknown_subcommand("CONFIG", other)),
         [] => Err(wrong_arguments("config")),

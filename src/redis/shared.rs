@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_config::NodeConfig;
-use grapevine_server::{Answers, DrainTimes, RequestMemory};
+use grapevine_server::{DrainTimes, RequestMemory, ResponseMemory};
 use tokio::sync::Semaphore;
 
 use super::{cursors::Cursors, decoder::CommandLimits, meter::Meter};
@@ -42,10 +42,10 @@ impl From<&NodeConfig> for RedisLimits {
 pub(super) struct Shared {
     pub(super) limits: RedisLimits,
     pub(super) meter: Arc<Meter>,
-    pub(super) answers: Answers,
-    pub(super) answers_to_strangers: Answers,
+    pub(super) response_memory: ResponseMemory,
+    pub(super) anonymous_response_memory: ResponseMemory,
     pub(super) memory: RequestMemory,
     pub(super) cursors: Cursors,
-    /// The long answers that are being made.
-    pub(super) long_answers: Semaphore,
+    /// The long replies that are being made.
+    pub(super) long_replies: Semaphore,
 }

@@ -8,7 +8,7 @@ use grapevine_service::{ChangeItem, Event, Listener};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{answer::Answer, glob::matches};
+use super::{glob::matches, reply::Reply};
 
 /// How many messages wait for one client. The others wait in the feed of the node, which all clients share.
 const MAX_WAITING: usize = 1;
@@ -47,7 +47,7 @@ impl Subscriptions {
     }
 
     /// Waits for the next message. Returns `None` if the connection must end.
-    pub(super) async fn next(&mut self) -> Option<Answer> {
+    pub(super) async fn next(&mut self) -> Option<Reply> {
         let Some((_, deliveries)) = &mut self.queue else {
             return pending().await;
         };
@@ -60,11 +60,11 @@ impl Subscriptions {
                     channel,
                     body,
                 } => {
-                    return Some(Answer::Push(match subject {
+                    return Some(Reply::Push(match subject {
                         Subject::Channel(_) => vec!["message".into(), channel.into(), body.into()],
                         Subject::Pattern(pattern) => vec![
                             "pmessage".into(),
-                            Answer::Bytes(pattern),
+                            Reply::Bytes(pattern),
                             channel.into(),
                             body.into(),
                         ],
@@ -92,12 +92,12 @@ async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<
             Event::Overflow | Event::End => break,
         };
         for item in changes.items.iter().filter(|item| is_about(&subject, item)) {
-            // The message is copied only when there is a place for it.
-            let Ok(place) = sender.reserve().await else {
+            // The message is copied only when there is a permit for it.
+            let Ok(permit) = sender.reserve().await else {
                 return;
             };
             if let Some((channel, body)) = message(&subject, item) {
-                place.send(Delivery::Message {
+                permit.send(Delivery::Message {
                     subject: subject.clone(),
                     channel,
                     body,

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 
 use super::{
-    answer::{Answer, RedisError},
     client::{Client, unknown_subcommand},
-    group::{CommandIndex, Plan},
-    hashes, keys, multi, server_info, sets,
+    hashes, keys, multi,
+    pipeline::{CommandIndex, Plan},
+    reply::{RedisError, Reply},
+    server_info, sets,
 };
 
 /// A command.
@@ -17,7 +18,7 @@ pub(super) struct Command {
     pub(super) arity: i8,
     /// What the command does with data.
     pub(super) access: Access,
-    /// The places of the keys among the arguments: the first, the last (from the end, if it is negative) and the step.
+    /// The indices of the keys among the arguments: the first, the last (from the end, if it is negative) and the step.
     pub(super) keys: [i8; 3],
     pub(super) run: Run,
 }
@@ -43,9 +44,9 @@ pub(super) enum Run {
     /// It reads or changes data. All such commands that have arrived share one commit.
     Data(fn(&Client, &[Bytes]) -> Result<Plan, RedisError>),
     /// It needs only what the connection knows.
-    Own(fn(&mut Client, &[Bytes]) -> Result<Answer, RedisError>),
+    Own(fn(&mut Client, &[Bytes]) -> Result<Reply, RedisError>),
     /// The same, but the commands before it are answered first.
-    OwnAfterOthers(fn(&mut Client, &[Bytes]) -> Result<Answer, RedisError>),
+    OwnAfterOthers(fn(&mut Client, &[Bytes]) -> Result<Reply, RedisError>),
     /// It takes its time. The commands before it are answered first.
     Alone(Alone),
 }
@@ -208,11 +209,11 @@ pub(super) fn find(name: &[u8]) -> Option<CommandIndex> {
 impl Command {
     /// Checks the number of arguments, with the name.
     pub(super) fn takes(&self, arguments: usize) -> bool {
-        let wanted = usize::from(self.arity.unsigned_abs());
+        let expected = usize::from(self.arity.unsigned_abs());
         if self.arity < 0 {
-            arguments >= wanted
+            arguments >= expected
         } else {
-            arguments == wanted
+            arguments == expected
         }
     }
 }
@@ -224,39 +225,39 @@ pub fn command_names() -> Vec<&'static str> {
 }
 
 /// `COMMAND`, `COMMAND COUNT`, `COMMAND INFO` and `COMMAND DOCS`. There are no texts for the last one.
-fn command(_: &mut Client, arguments: &[Bytes]) -> Result<Answer, RedisError> {
+fn command(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let Some(subcommand) = arguments.get(1) else {
-        return Ok(Answer::Array(COMMANDS.iter().map(described).collect()));
+        return Ok(Reply::Array(COMMANDS.iter().map(described).collect()));
     };
     let names = &arguments[2..];
     match subcommand.to_ascii_lowercase().as_slice() {
-        b"count" => Ok(Answer::count(COMMANDS.len())),
-        b"docs" => Ok(Answer::Map(Vec::new())),
-        b"info" if names.is_empty() => Ok(Answer::Array(COMMANDS.iter().map(described).collect())),
+        b"count" => Ok(Reply::count(COMMANDS.len())),
+        b"docs" => Ok(Reply::Map(Vec::new())),
+        b"info" if names.is_empty() => Ok(Reply::Array(COMMANDS.iter().map(described).collect())),
         b"info" => {
             let found = names.iter().map(|name| find(name));
             let found =
-                found.map(|found| found.map_or(Answer::Nothing, |it| described(&COMMANDS[it])));
-            Ok(Answer::Array(found.collect()))
+                found.map(|found| found.map_or(Reply::Nothing, |it| described(&COMMANDS[it])));
+            Ok(Reply::Array(found.collect()))
         }
         _ => Err(unknown_subcommand("COMMAND", subcommand)),
     }
 }
 
-fn described(command: &Command) -> Answer {
+fn described(command: &Command) -> Reply {
     let flags = match command.access {
-        Access::Read => vec![Answer::Status("readonly")],
-        Access::Add | Access::Write => vec![Answer::Status("write")],
-        Access::Open => vec![Answer::Status("no_auth")],
+        Access::Read => vec![Reply::Status("readonly")],
+        Access::Add | Access::Write => vec![Reply::Status("write")],
+        Access::Open => vec![Reply::Status("no_auth")],
         Access::Nothing => Vec::new(),
     };
     let mut described = vec![
         command.name.into(),
-        Answer::Integer(command.arity.into()),
-        Answer::Array(flags),
+        Reply::Integer(command.arity.into()),
+        Reply::Array(flags),
     ];
-    described.extend(command.keys.map(|place| Answer::Integer(place.into())));
+    described.extend(command.keys.map(|index| Reply::Integer(index.into())));
     // Access categories, tips, key specifications and subcommands.
-    described.extend([const { Answer::Array(Vec::new()) }; 4]);
-    Answer::Array(described)
+    described.extend([const { Reply::Array(Vec::new()) }; 4]);
+    Reply::Array(described)
 }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use grapevine_server::{OutOfRequestMemory, Reservation};
 
 use super::{
-    answer::{Answer, RedisError},
-    group::CommandIndex,
+    pipeline::CommandIndex,
+    reply::{RedisError, Reply},
 };
 
 /// The maximum number of commands in a transaction.
@@ -34,13 +34,13 @@ impl Transaction {
     /// Adds a command. Its arguments are copied, so that they keep no larger memory.
     pub(super) fn queue(
         &mut self,
-        place: CommandIndex,
+        index: CommandIndex,
         arguments: &[Bytes],
         max_bytes: usize,
-    ) -> Result<Answer, RedisError> {
+    ) -> Result<Reply, RedisError> {
         let Some(memory) = &self.memory else {
             // It will not run.
-            return Ok(Answer::Status("QUEUED"));
+            return Ok(Reply::Status("QUEUED"));
         };
         let bytes = arguments.iter().map(|it| ARGUMENT_BYTES + it.len());
         let bytes = bytes.sum::<usize>();
@@ -55,8 +55,8 @@ impl Transaction {
             return Err(format!("ERR {OutOfRequestMemory}").into());
         }
         let arguments = arguments.iter().map(|it| Bytes::copy_from_slice(it));
-        self.commands.push((place, arguments.collect()));
-        Ok(Answer::Status("QUEUED"))
+        self.commands.push((index, arguments.collect()));
+        Ok(Reply::Status("QUEUED"))
     }
 
     /// Notes that a command was refused.
@@ -65,7 +65,7 @@ impl Transaction {
     }
 
     /// Returns the approximate memory of the commands.
-    pub(super) const fn held_bytes(&self) -> usize {
+    pub(super) const fn buffered_bytes(&self) -> usize {
         self.bytes
     }
 

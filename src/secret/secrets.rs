@@ -50,10 +50,10 @@ pub enum SecretFileError {
 impl Secrets {
     /// Creates the secrets of a node. The first is used to send.
     pub fn new(secrets: Vec<Secret>) -> Result<Self, SecretError> {
-        Self::of(secrets.into_iter().map(Some).collect())
+        Self::from_slots(secrets.into_iter().map(Some).collect())
     }
 
-    fn of(secrets: Vec<Option<Secret>>) -> Result<Self, SecretError> {
+    fn from_slots(secrets: Vec<Option<Secret>>) -> Result<Self, SecretError> {
         if secrets.len() > MAX_SECRETS {
             return Err(SecretError::TooMany);
         }
@@ -81,7 +81,7 @@ impl Secrets {
         if secrets.iter().all(Option::is_none) {
             return Err(SecretError::Missing);
         }
-        Self::of(secrets)
+        Self::from_slots(secrets)
     }
 
     /// Reads a file in the format of [`Self::parse`].
@@ -132,7 +132,10 @@ pub fn warn_if_shared(path: &Path) {
     #[cfg(unix)]
     {
         use std::os::unix::fs::MetadataExt as _;
-        if path.metadata().is_ok_and(|of| of.mode() & 0o007 != 0) {
+        if path
+            .metadata()
+            .is_ok_and(|metadata| metadata.mode() & 0o007 != 0)
+        {
             let path = path.display();
             tracing::warn!("every user of this machine can open {path}; run `chmod 600 {path}`");
         }
@@ -192,10 +195,10 @@ mod tests {
         let path = directory.path().join("secrets");
         std::fs::write(&path, "gvsecret1_nearly-right").expect("it can be written");
         let error = Secrets::read(&path).expect_err("the content is not valid");
-        let shown = format!("{error} {error:?}");
+        let output = format!("{error} {error:?}");
         assert!(
-            shown.contains("secrets") && !shown.contains("nearly"),
-            "{shown}"
+            output.contains("secrets") && !output.contains("nearly"),
+            "{output}"
         );
         std::fs::write(&path, "#".repeat(5_000)).expect("it can be written");
         let error = Secrets::read(&path).expect_err("the file is too long");

@@ -191,13 +191,13 @@ mod tests {
     fn debug_output_does_not_show_the_secret() {
         let secret = Secret::random();
         let text = secret.reveal();
-        let shown = format!("{secret:?} {:?}", Secret::parse("gvsecret1_abc"));
-        assert!(!shown.contains(&text[PREFIX.len()..]), "{shown}");
-        assert!(!shown.contains("abc"), "{shown}");
+        let output = format!("{secret:?} {:?}", Secret::parse("gvsecret1_abc"));
+        assert!(!output.contains(&text[PREFIX.len()..]), "{output}");
+        assert!(!output.contains("abc"), "{output}");
         for window in secret.bytes().windows(4) {
             let hex = window.iter().map(|byte| format!("{byte:02x}"));
             let hex = hex.collect::<Vec<_>>().concat();
-            assert!(!shown.contains(&hex), "{shown}");
+            assert!(!output.contains(&hex), "{output}");
         }
     }
 }

@@ -26,7 +26,7 @@ const RETRY_PERIOD: Duration = Duration::from_millis(100);
 pub(crate) struct Connections {
     began: Instant,
     slots: Arc<Semaphore>,
-    held: Arc<Mutex<BTreeMap<u64, Arc<Idle>>>>,
+    registry: Arc<Mutex<BTreeMap<u64, Arc<Idle>>>>,
 }
 
 /// Since when a connection waits for its client.
@@ -37,7 +37,7 @@ struct Idle {
 }
 
 /// The slot of one connection.
-pub struct Place {
+pub struct ConnectionPermit {
     connections: Connections,
     number: u64,
     idle: Arc<Idle>,
@@ -45,17 +45,17 @@ pub struct Place {
 }
 
 impl Connections {
-    pub(crate) fn new(most: usize) -> Self {
+    pub(crate) fn new(max_connections: usize) -> Self {
         Self {
             began: Instant::now(),
-            slots: Arc::new(Semaphore::new(most)),
-            held: Arc::default(),
+            slots: Arc::new(Semaphore::new(max_connections)),
+            registry: Arc::default(),
         }
     }
 
     /// Returns a slot for a connection that `cut_off` closes. Waits only if all other connections are busy
     /// with a request.
-    pub(crate) async fn enter(&self, cut_off: CancellationToken) -> Place {
+    pub(crate) async fn enter(&self, cut_off: CancellationToken) -> ConnectionPermit {
         let slot = loop {
             if self.slots.available_permits() == 0 {
                 self.cut_idlest();
@@ -68,10 +68,10 @@ impl Connections {
             since_ms: AtomicU64::new(self.now_ms()),
             cut_off,
         });
-        let mut held = self.held();
-        let number = held.last_key_value().map_or(0, |(last, _)| last + 1);
-        held.insert(number, Arc::clone(&idle));
-        Place {
+        let mut registry = self.registry();
+        let number = registry.last_key_value().map_or(0, |(last, _)| last + 1);
+        registry.insert(number, Arc::clone(&idle));
+        ConnectionPermit {
             connections: self.clone(),
             number,
             idle,
@@ -80,9 +80,9 @@ impl Connections {
     }
 
     fn cut_idlest(&self) {
-        let held = self.held();
+        let registry = self.registry();
         let since = |idle: &Arc<Idle>| idle.since_ms.load(Ordering::Relaxed);
-        let waiting = held
+        let waiting = registry
             .values()
             .filter(|idle| since(idle) > 0 && !idle.cut_off.is_cancelled());
         if let Some(idlest) = waiting.min_by_key(|idle| since(idle)) {
@@ -94,33 +94,33 @@ impl Connections {
         u64::try_from(self.began.elapsed().as_millis()).map_or(u64::MAX, |ms| ms.saturating_add(1))
     }
 
-    fn held(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Idle>>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn registry(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Idle>>> {
+        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Place {
+impl ConnectionPermit {
     /// Returns the token that closes the connection at once.
     #[must_use]
     pub fn cut_off(&self) -> &CancellationToken {
         &self.idle.cut_off
     }
 
-    /// Notes that the client has sent a request and waits for the answer.
-    pub fn asked(&self) {
+    /// Notes that the client has sent a request and waits for the response.
+    pub fn mark_busy(&self) {
         self.idle.since_ms.store(0, Ordering::Relaxed);
     }
 
     /// Notes that the connection waits for its client: for a request, or for the rest of one.
-    pub fn waits(&self) {
+    pub fn mark_idle(&self) {
         let now_ms = self.connections.now_ms();
         self.idle.since_ms.store(now_ms, Ordering::Relaxed);
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.connections.held().remove(&self.number);
+        self.connections.registry().remove(&self.number);
     }
 }
 
@@ -133,7 +133,7 @@ mod tests {
         let connections = Connections::new(2);
         let tokens: Vec<_> = (0..3).map(|_| CancellationToken::new()).collect();
         let busy = connections.enter(tokens[0].clone()).await;
-        busy.asked();
+        busy.mark_busy();
         let silent = connections.enter(tokens[1].clone()).await;
         let ended = async {
             tokens[1].cancelled().await;
@@ -142,16 +142,16 @@ mod tests {
         let (new, ()) = tokio::join!(connections.enter(tokens[2].clone()), ended);
         assert!(!tokens[0].is_cancelled() && !tokens[2].is_cancelled());
         drop((busy, new));
-        assert!(connections.held().is_empty());
+        assert!(connections.registry().is_empty());
     }
 
     #[tokio::test]
     async fn a_connection_that_becomes_idle_makes_space_for_one_that_waits() {
         let connections = Connections::new(1);
         let busy = connections.enter(CancellationToken::new()).await;
-        busy.asked();
+        busy.mark_busy();
         let ends = async move {
-            busy.waits();
+            busy.mark_idle();
             let closed = timeout(Duration::from_secs(30), busy.cut_off().cancelled());
             closed.await.expect("the idle connection is closed");
         };

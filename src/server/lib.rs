@@ -1,9 +1,9 @@
 //! What the servers of all protocols share: they accept connections, speak TLS, limit connections and memory,
-//! disconnect clients that read too slowly, and shut down without losing an answer.
+//! disconnect clients that read too slowly, and shut down without losing a response.
 //!
 //! This crate must not know what a request is.
 
-mod accepting;
+mod accept;
 mod connections;
 mod read_deadline;
 mod request_memory;
@@ -11,10 +11,10 @@ mod response_memory;
 mod socket;
 mod tls;
 
-pub use accepting::DrainTimes;
-pub use accepting::{Accepted, Opened, Server, max_connections};
-pub use connections::Place;
+pub use accept::DrainTimes;
+pub use accept::{IncomingConnection, NegotiatedStream, Server, max_connections};
+pub use connections::ConnectionPermit;
 pub use read_deadline::ReadDeadline;
-pub use request_memory::{OutOfRequestMemory, RequestMemory, Reservation, Waiting};
-pub use response_memory::{Answers, OutOfResponseMemory, PendingResponse};
+pub use request_memory::{AcquireFuture, OutOfRequestMemory, RequestMemory, Reservation};
+pub use response_memory::{OutOfResponseMemory, PendingResponse, ResponseMemory};
 pub use tls::{Tls, TlsError};

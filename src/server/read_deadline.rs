@@ -144,7 +144,7 @@ mod tests {
             if began.elapsed() > PERIOD * 2
                 && let Some(stop) = stop.take()
             {
-                let _told = stop.send(());
+                let _sent = stop.send(());
             }
         }
         written

@@ -30,7 +30,7 @@ const MEMORY_WAIT: Duration = Duration::from_secs(1);
 pub struct OutOfRequestMemory;
 
 /// More memory, once there is some.
-pub type Waiting =
+pub type AcquireFuture =
     Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, OutOfRequestMemory>> + Send>>;
 
 /// The memory budget. Cheap to clone.
@@ -66,7 +66,7 @@ impl RequestMemory {
         };
         Reservation {
             budget: budget.clone(),
-            held: Mutex::new(None),
+            permit: Mutex::new(None),
         }
     }
 }
@@ -75,14 +75,14 @@ impl RequestMemory {
 #[derive(Debug)]
 pub struct Reservation {
     budget: Arc<Semaphore>,
-    held: Mutex<Option<OwnedSemaphorePermit>>,
+    permit: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
 impl Reservation {
     /// Adds memory that this waited for.
     pub fn keep(&self, more: OwnedSemaphorePermit) {
-        match &mut *self.held() {
-            Some(held) => held.merge(more),
+        match &mut *self.permit() {
+            Some(permit) => permit.merge(more),
             none => *none = Some(more),
         }
     }
@@ -94,7 +94,7 @@ impl Reservation {
     }
 
     /// Waits for memory, for a limited time.
-    pub fn wait(&self, bytes: u32) -> Waiting {
+    pub fn wait(&self, bytes: u32) -> AcquireFuture {
         let more = self.budget.clone().acquire_many_owned(bytes);
         Box::pin(async move {
             match timeout(MEMORY_WAIT, more).await {
@@ -104,7 +104,7 @@ impl Reservation {
         })
     }
 
-    fn held(&self) -> MutexGuard<'_, Option<OwnedSemaphorePermit>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn permit(&self) -> MutexGuard<'_, Option<OwnedSemaphorePermit>> {
+        self.permit.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

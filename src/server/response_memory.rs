@@ -13,8 +13,8 @@ use std::{
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum size of all responses that are being sent: 256 MiB. Those that wait for a place may have as much again.
-const MAX_ANSWERS_BYTES: usize = 256 * 1024 * 1024;
+/// The maximum size of all responses that are being sent: 256 MiB. Those that wait for memory may have as much again.
+const MAX_TOTAL_BYTES: usize = 256 * 1024 * 1024;
 /// The maximum size of all responses to clients without an access token.
 const MAX_STRANGERS_BYTES: usize = 32 * 1024 * 1024;
 /// A client that has read nothing for this long may be disconnected.
@@ -31,46 +31,46 @@ pub struct OutOfResponseMemory;
 
 /// The responses that wait for their clients. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Answers(Arc<Mutex<Held>>);
+pub struct ResponseMemory(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
-struct Held {
+struct State {
     max_bytes: usize,
     stalled_after: Duration,
     next: u64,
     bytes: usize,
-    /// The size of the responses that wait for a place.
+    /// The size of the responses that wait for memory.
     waiting_bytes: usize,
-    by_number: BTreeMap<u64, Counted>,
+    by_number: BTreeMap<u64, Allocation>,
 }
 
 #[derive(Debug)]
-struct Counted {
+struct Allocation {
     bytes: usize,
     /// When its client read something last.
     last_read: Instant,
     connection: CancellationToken,
 }
 
-impl Default for Answers {
+impl Default for ResponseMemory {
     fn default() -> Self {
-        Self::new(MAX_ANSWERS_BYTES, STALLED_AFTER)
+        Self::new(MAX_TOTAL_BYTES, STALLED_AFTER)
     }
 }
 
-impl Answers {
+impl ResponseMemory {
     fn new(max_bytes: usize, stalled_after: Duration) -> Self {
-        let held = Held {
+        let state = State {
             max_bytes,
             stalled_after,
-            ..Held::default()
+            ..State::default()
         };
-        Self(Arc::new(Mutex::new(held)))
+        Self(Arc::new(Mutex::new(state)))
     }
 
     /// Returns the memory for clients without an access token. A new response does not wait: it replaces the oldest.
     #[must_use]
-    pub fn for_strangers() -> Self {
+    pub fn for_anonymous() -> Self {
         Self::new(MAX_STRANGERS_BYTES, Duration::ZERO)
     }
 
@@ -84,9 +84,9 @@ impl Answers {
         let began = Instant::now();
         let mut waiting = None;
         loop {
-            if let Some(number) = self.held().enter(bytes, connection) {
-                let answers = self.clone();
-                return Ok(PendingResponse { answers, number });
+            if let Some(number) = self.state().enter(bytes, connection) {
+                let memory = self.clone();
+                return Ok(PendingResponse { memory, number });
             }
             if began.elapsed() > MAX_WAIT {
                 return Err(OutOfResponseMemory);
@@ -98,27 +98,27 @@ impl Answers {
         }
     }
 
-    /// Counts a response that waits for a place, until the result is dropped. Such a response already takes memory.
-    fn wait(&self, bytes: usize) -> Result<Waiting, OutOfResponseMemory> {
-        let mut held = self.held();
-        if held.waiting_bytes + bytes > held.max_bytes {
+    /// Counts a response that waits for memory, until the result is dropped. Such a response already takes memory.
+    fn wait(&self, bytes: usize) -> Result<WaitGuard, OutOfResponseMemory> {
+        let mut state = self.state();
+        if state.waiting_bytes + bytes > state.max_bytes {
             return Err(OutOfResponseMemory);
         }
-        held.waiting_bytes += bytes;
-        Ok(Waiting(self.clone(), bytes))
+        state.waiting_bytes += bytes;
+        Ok(WaitGuard(self.clone(), bytes))
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Held {
+impl State {
     fn enter(&mut self, bytes: usize, connection: &CancellationToken) -> Option<u64> {
         self.free_memory(bytes, None).then(|| {
             self.next += 1;
             self.bytes += bytes;
-            let one = Counted {
+            let one = Allocation {
                 bytes,
                 last_read: Instant::now(),
                 connection: connection.clone(),
@@ -145,33 +145,33 @@ impl Held {
         true
     }
 
-    fn leave(&mut self, number: u64) -> Option<Counted> {
+    fn leave(&mut self, number: u64) -> Option<Allocation> {
         let one = self.by_number.remove(&number)?;
         self.bytes -= one.bytes;
         Some(one)
     }
 }
 
-/// A response that waits for a place, with its size.
-struct Waiting(Answers, usize);
+/// A response that waits for memory, with its size.
+struct WaitGuard(ResponseMemory, usize);
 
-impl Drop for Waiting {
+impl Drop for WaitGuard {
     fn drop(&mut self) {
-        self.0.held().waiting_bytes -= self.1;
+        self.0.state().waiting_bytes -= self.1;
     }
 }
 
 /// A response that waits for its client, with the memory that it holds.
 #[derive(Debug)]
 pub struct PendingResponse {
-    answers: Answers,
+    memory: ResponseMemory,
     number: u64,
 }
 
 impl PendingResponse {
     /// Notes that the client has read something.
     pub fn note_read(&self) {
-        if let Some(one) = self.answers.held().by_number.get_mut(&self.number) {
+        if let Some(one) = self.memory.state().by_number.get_mut(&self.number) {
             one.last_read = Instant::now();
         }
     }
@@ -179,12 +179,12 @@ impl PendingResponse {
     /// Sets the size of the response. Returns false if there is no memory for that.
     #[must_use]
     pub fn resize(&self, bytes: usize) -> bool {
-        let mut held = self.answers.held();
-        let before = held.by_number.get(&self.number).map_or(0, |one| one.bytes);
-        let fits = held.free_memory(bytes.saturating_sub(before), Some(self.number));
-        if let Some(one) = held.by_number.get_mut(&self.number).filter(|_| fits) {
+        let mut state = self.memory.state();
+        let before = state.by_number.get(&self.number).map_or(0, |one| one.bytes);
+        let fits = state.free_memory(bytes.saturating_sub(before), Some(self.number));
+        if let Some(one) = state.by_number.get_mut(&self.number).filter(|_| fits) {
             one.bytes = bytes;
-            held.bytes = held.bytes + bytes - before;
+            state.bytes = state.bytes + bytes - before;
         }
         fits
     }
@@ -192,7 +192,7 @@ impl PendingResponse {
 
 impl Drop for PendingResponse {
     fn drop(&mut self) {
-        self.answers.held().leave(self.number);
+        self.memory.state().leave(self.number);
     }
 }
 
@@ -205,36 +205,37 @@ mod tests {
     #[tokio::test]
     async fn an_idle_client_is_disconnected_when_responses_need_memory() {
         const BYTES: usize = 8 * 1024 * 1024;
-        let answers = Answers::default();
-        let hold = async |connection: &CancellationToken| answers.reserve(BYTES, connection).await;
+        let memory = ResponseMemory::default();
+        let reserve =
+            async |connection: &CancellationToken| memory.reserve(BYTES, connection).await;
         let idle = CancellationToken::new();
         let mut unread = Vec::new();
-        for _ in 0..MAX_ANSWERS_BYTES / BYTES {
-            unread.push(hold(&idle).await.expect("the limit is not reached"));
+        for _ in 0..MAX_TOTAL_BYTES / BYTES {
+            unread.push(reserve(&idle).await.expect("the limit is not reached"));
         }
-        assert_eq!(answers.held().bytes, MAX_ANSWERS_BYTES);
-        for one in answers.held().by_number.values_mut() {
+        assert_eq!(memory.state().bytes, MAX_TOTAL_BYTES);
+        for one in memory.state().by_number.values_mut() {
             one.last_read = Instant::now() + Duration::from_secs(3_600);
         }
         let new = CancellationToken::new();
         // As many responses may wait as are being sent, and the next one is refused at once.
         let (began, mut waiting) = (Instant::now(), JoinSet::new());
-        for _ in 0..=MAX_ANSWERS_BYTES / BYTES {
-            let (answers, new) = (answers.clone(), new.clone());
-            waiting.spawn(async move { answers.reserve(BYTES, &new).await.map(drop) });
+        for _ in 0..=MAX_TOTAL_BYTES / BYTES {
+            let (memory, new) = (memory.clone(), new.clone());
+            waiting.spawn(async move { memory.reserve(BYTES, &new).await.map(drop) });
         }
         let refused = waiting.join_next().await.expect("some wait");
         refused.expect("no panic").expect_err("too many wait");
         assert!(began.elapsed() < MAX_WAIT);
         drop(waiting);
-        hold(&new).await.expect_err("all clients are reading");
+        reserve(&new).await.expect_err("all clients are reading");
         let long_ago = Instant::now().checked_sub(STALLED_AFTER);
-        if let Some(mut first) = answers.held().by_number.first_entry() {
+        if let Some(mut first) = memory.state().by_number.first_entry() {
             first.get_mut().last_read = long_ago.expect("the machine has been up for longer");
         }
-        let last = hold(&new).await.expect("one client is idle");
+        let last = reserve(&new).await.expect("one client is idle");
         assert!(idle.is_cancelled() && !new.is_cancelled());
         drop((unread, last));
-        assert_eq!(answers.held().bytes, 0);
+        assert_eq!(memory.state().bytes, 0);
     }
 }

@@ -18,7 +18,7 @@ const NO_SYN: [SockFilter; 4] = [
 ];
 
 /// Refuses new connections. Connections that are already established can still be accepted. Closing
-/// `listener` instead would reset them, and requests that they have sent would get no answer.
+/// `listener` instead would reset them, and requests that they have sent would get no response.
 #[cfg_attr(
     not(target_os = "linux"),
     allow(unused_variables, clippy::unnecessary_wraps)

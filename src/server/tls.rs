@@ -33,7 +33,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::either::Either;
 
 /// How often the files are read.
-const LOOK_PERIOD: Duration = Duration::from_secs(2);
+const POLL_PERIOD: Duration = Duration::from_secs(2);
 /// How long a handshake may take. Handshakes run at the same time, so a silent client does not block others.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum size of each file in bytes.
@@ -150,7 +150,7 @@ impl Tls {
     /// Reads the files again every few seconds, for ever.
     pub async fn reload_when_changed(self: Arc<Self>) {
         loop {
-            sleep(LOOK_PERIOD).await;
+            sleep(POLL_PERIOD).await;
             let tls = self.clone();
             let reloaded = tokio::task::spawn_blocking(move || tls.reload());
             match reloaded.await {
@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     /// Makes a certificate and its key, in PEM.
-    fn made() -> (String, String) {
+    fn generate_certificate() -> (String, String) {
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a valid name");
         let key = KeyPair::generate().expect("a key can be generated");
         let cert = params
@@ -268,7 +268,7 @@ mod tests {
     }
 
     fn opened(directory: &TempDir) -> Tls {
-        let (cert, key) = made();
+        let (cert, key) = generate_certificate();
         let paths = ["cert", "key"].map(|name| directory.path().join(name));
         fs::write(&paths[0], cert).expect("the file can be written");
         fs::write(&paths[1], key).expect("the file can be written");
@@ -282,7 +282,7 @@ mod tests {
         let served = || tls.certificate.0.load_full().cert.clone();
         let before = served();
         assert!(matches!(tls.reload(), Ok(false)));
-        let (cert, key) = made();
+        let (cert, key) = generate_certificate();
         for broken in [cert.as_str(), "nonsense", ""] {
             fs::write(&tls.cert, broken).expect("the file can be written");
             tls.reload()
@@ -329,10 +329,10 @@ mod tests {
     fn the_debug_output_does_not_show_the_private_key() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let tls = opened(&directory);
-        let shown = format!("{tls:?}");
+        let debug = format!("{tls:?}");
         assert!(
-            shown.contains("key") && !shown.contains("PRIVATE"),
-            "{shown}"
+            debug.contains("key") && !debug.contains("PRIVATE"),
+            "{debug}"
         );
     }
 }

@@ -18,10 +18,10 @@ impl Activity {
     /// write arrived more than `for_ms` ago.
     pub fn note(&mut self, now: &State, now_ms: u64, for_ms: u64) {
         if let Some(before) = &self.before {
-            for (partition, held) in now.partitions() {
+            for (partition, current) in now.partitions() {
                 let before = before.partition(partition);
-                if !Arc::ptr_eq(before, held) {
-                    let raised = held.vector.raised_above(&before.vector);
+                if !Arc::ptr_eq(before, current) {
+                    let raised = current.vector.raised_above(&before.vector);
                     self.last_ms
                         .extend(raised.map(|(replica, _)| (replica, now_ms)));
                 }

@@ -10,12 +10,12 @@ use grapevine_config::AuditLog;
 use grapevine_model::{EntityId, Role};
 
 use super::{Caller, RequestSource, ServiceError};
-use crate::access::Admitted;
+use crate::access::Principal;
 
 /// An operation of a client, with its entry in the log. The entry is written when this value is dropped, so a cancelled
 /// request has one too.
 #[derive(Debug)]
-pub(super) struct Audited {
+pub(super) struct AuditEntry {
     /// `None` if the log does not record this operation.
     caller: Option<Caller>,
     operation: &'static str,
@@ -34,8 +34,8 @@ impl Caller {
     }
 
     /// Begins an operation that needs `role`.
-    pub(super) fn begin(&self, role: Role, operation: &'static str) -> Audited {
-        Audited {
+    pub(super) fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
+        AuditEntry {
             caller: self.is_audited(role).then(|| self.clone()),
             operation,
             id: None,
@@ -44,9 +44,9 @@ impl Caller {
     }
 }
 
-impl Audited {
+impl AuditEntry {
     /// Names the entity that the operation changes.
-    pub(super) fn of(mut self, id: &EntityId) -> Self {
+    pub(super) fn with_entity(mut self, id: &EntityId) -> Self {
         if self.caller.is_some() {
             self.id = Some(id.clone());
         }
@@ -69,10 +69,10 @@ impl Audited {
     }
 }
 
-impl Drop for Audited {
+impl Drop for AuditEntry {
     fn drop(&mut self) {
         if let Some(caller) = &self.caller {
-            let by = Some(&caller.admitted);
+            let by = Some(&caller.principal);
             let id = self.id.as_ref();
             write(&caller.source, by, self.operation, id, self.outcome);
         }
@@ -83,7 +83,7 @@ impl Drop for Audited {
 pub(super) fn refused(
     log: AuditLog,
     source: &RequestSource,
-    by: Option<&Admitted>,
+    by: Option<&Principal>,
     id: Option<&EntityId>,
 ) {
     if log != AuditLog::Off {
@@ -93,16 +93,16 @@ pub(super) fn refused(
 
 fn write(
     source: &RequestSource,
-    by: Option<&Admitted>,
+    by: Option<&Principal>,
     operation: &str,
     id: Option<&EntityId>,
     outcome: &str,
 ) {
     let (token, role) = match by {
         None => ("-".to_owned(), "none"),
-        Some(Admitted::Owner) => ("-".to_owned(), "owner"),
-        Some(Admitted::Open) => ("-".to_owned(), "open"),
-        Some(Admitted::By(grant)) => (grant.id().to_string(), grant.role().name()),
+        Some(Principal::Owner) => ("-".to_owned(), "owner"),
+        Some(Principal::Open) => ("-".to_owned(), "open"),
+        Some(Principal::By(grant)) => (grant.id().to_string(), grant.role().name()),
     };
     tracing::info!(
         target: "audit",
@@ -113,7 +113,7 @@ fn write(
         proxy = source.client.proxy().map(tracing::field::display),
         operation,
         collection = id.map(|id| id.collection().name()),
-        key = id.map(EntityId::shown_key),
+        key = id.map(EntityId::display_key),
         outcome,
         "{outcome}",
     );

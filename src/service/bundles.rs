@@ -8,13 +8,13 @@ use grapevine_model::{Cut, Role};
 use grapevine_store::bundle::{BundleError, BundleHeader, Export, Importer};
 use tokio::{sync::SemaphorePermit, task::spawn_blocking};
 
-use super::{Caller, Service, ServiceError, audit::Audited};
+use super::{Caller, Service, ServiceError, audit::AuditEntry};
 
 /// The permission to import a bundle. Until it is dropped, other imports are refused.
 pub struct BundleImport<'a> {
     service: &'a Service,
-    audited: Audited,
-    _turn: SemaphorePermit<'a>,
+    audited: AuditEntry,
+    _permit: SemaphorePermit<'a>,
 }
 
 impl Service {
@@ -43,7 +43,7 @@ impl Service {
         caller: &Caller,
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
         caller.require(Role::Admin)?;
-        let Ok(turn) = self.backups.clone().try_acquire_owned() else {
+        let Ok(permit) = self.backups.clone().try_acquire_owned() else {
             let detail = "another backup is being made; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
@@ -52,7 +52,7 @@ impl Service {
         let pieces = pieces.map_err(ServiceError::from);
         audited.end(&pieces);
         Ok(pieces?.map(move |piece| {
-            let _until_the_end = &turn;
+            let _until_the_end = &permit;
             Ok(piece?)
         }))
     }
@@ -61,26 +61,28 @@ impl Service {
     pub fn bundle_token(&self, caller: &Caller) -> Result<BundleToken, ServiceError> {
         caller.require(Role::Read)?;
         caller.require_everything()?;
-        Ok(BundleToken { token: self.held() })
+        Ok(BundleToken {
+            token: self.current_token(),
+        })
     }
 
     /// Begins an import, before the bundle is received.
     pub fn begin_bundle_import(&self, caller: &Caller) -> Result<BundleImport<'_>, ServiceError> {
         caller.require(Role::Admin)?;
         drop(self.begin_writing()?);
-        let Ok(turn) = self.bundle_imports.try_acquire() else {
+        let Ok(permit) = self.bundle_imports.try_acquire() else {
             let detail = "another bundle is being imported; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
         Ok(BundleImport {
             service: self,
             audited: caller.begin(Role::Admin, "bundle import"),
-            _turn: turn,
+            _permit: permit,
         })
     }
 
     /// Returns the token of everything that this node holds.
-    fn held(&self) -> String {
+    fn current_token(&self) -> String {
         self.store.snapshot().state().cut().to_text()
     }
 
@@ -119,7 +121,7 @@ impl BundleImport<'_> {
             partitions: imported.partitions,
             entities: imported.entities,
             changes: imported.changes,
-            token: service.held(),
+            token: service.current_token(),
         })
     }
 }

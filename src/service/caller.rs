@@ -7,12 +7,12 @@ use grapevine_model::{Collection, EntityId, Limit, Role};
 use grapevine_util::clock::WallClock;
 
 use super::{RequestSource, ServiceError, audit};
-use crate::access::{Admitted, Guard};
+use crate::access::{Guard, Principal};
 
 /// A client that was admitted, with its rights. Every operation of the service checks them.
 #[derive(Clone)]
 pub struct Caller {
-    pub(super) admitted: Admitted,
+    pub(super) principal: Principal,
     pub(super) source: RequestSource,
     pub(super) guard: Arc<Guard>,
     pub(super) clock: Arc<dyn WallClock>,
@@ -28,28 +28,28 @@ pub struct AccessEnded;
 impl Caller {
     /// Returns how the client was admitted.
     #[must_use]
-    pub const fn admitted(&self) -> &Admitted {
-        &self.admitted
+    pub const fn principal(&self) -> &Principal {
+        &self.principal
     }
 
     /// Returns an error if the client would not be admitted any more.
     pub fn check_valid(&self) -> Result<(), AccessEnded> {
         let now_ms = self.clock.unix_ms();
-        let is_valid = self.guard.still_admits(&self.admitted, now_ms);
+        let is_valid = self.guard.still_admits(&self.principal, now_ms);
         is_valid.then_some(()).ok_or(AccessEnded)
     }
 
     /// Refuses a client whose token does not have `role` or a higher one.
     pub fn require(&self, role: Role) -> Result<(), ServiceError> {
-        match &self.admitted {
-            Admitted::By(grant) if grant.role() < role => {
+        match &self.principal {
+            Principal::By(grant) if grant.role() < role => {
                 let own = grant.role();
                 let detail = format!(
                     "this request needs a token with the role {role}; the role of this token is {own}"
                 );
                 Err(self.refuse(None, detail))
             }
-            Admitted::By(_) | Admitted::Open | Admitted::Owner => Ok(()),
+            Principal::By(_) | Principal::Open | Principal::Owner => Ok(()),
         }
     }
 
@@ -92,7 +92,7 @@ impl Caller {
     /// Returns true if the token is one for public web pages, which everybody may know.
     #[must_use]
     pub fn is_public(&self) -> bool {
-        matches!(&self.admitted, Admitted::By(grant) if grant.role() == Role::Add)
+        matches!(&self.principal, Principal::By(grant) if grant.role() == Role::Add)
     }
 
     /// Refuses to show the state of the cluster to a token for public web pages.
@@ -104,23 +104,23 @@ impl Caller {
         Ok(())
     }
 
-    /// Narrows a list of `collection` to the keys that the token allows. `asked` is the prefix that the client asks
+    /// Narrows a list of `collection` to the keys that the token allows. `requested` is the prefix that the client asks
     /// for. Returns the prefix to list, or `None` if the token allows none of these keys.
     pub fn narrow(
         &self,
         collection: Collection,
-        asked: &str,
+        requested: &str,
     ) -> Result<Option<String>, ServiceError> {
         let Some(limit) = self.limit() else {
-            return Ok(Some(asked.to_owned()));
+            return Ok(Some(requested.to_owned()));
         };
         if limit.collection != collection || limit.is_exact {
             return Err(self.outside(limit, None));
         }
         let allowed = limit.prefix.as_str();
-        Ok(if asked.starts_with(allowed) {
-            Some(asked.to_owned())
-        } else if allowed.starts_with(asked) {
+        Ok(if requested.starts_with(allowed) {
+            Some(requested.to_owned())
+        } else if allowed.starts_with(requested) {
             Some(allowed.to_owned())
         } else {
             None
@@ -130,9 +130,9 @@ impl Caller {
     /// Returns the part of the data that the token is limited to.
     #[must_use]
     pub fn limit(&self) -> Option<&Limit> {
-        match &self.admitted {
-            Admitted::By(grant) => grant.limit(),
-            Admitted::Open | Admitted::Owner => None,
+        match &self.principal {
+            Principal::By(grant) => grant.limit(),
+            Principal::Open | Principal::Owner => None,
         }
     }
 
@@ -140,9 +140,9 @@ impl Caller {
     /// apart.
     #[must_use]
     pub fn writer(&self) -> [u8; 2] {
-        match &self.admitted {
-            Admitted::By(grant) => grant.id().digest(),
-            Admitted::Open | Admitted::Owner => [0; 2],
+        match &self.principal {
+            Principal::By(grant) => grant.id().digest(),
+            Principal::Open | Principal::Owner => [0; 2],
         }
     }
 
@@ -160,7 +160,7 @@ impl Caller {
 
     /// Returns the error for a request that the token does not allow. The audit log has an entry for each.
     pub(super) fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
-        audit::refused(self.audit, &self.source, Some(&self.admitted), id);
+        audit::refused(self.audit, &self.source, Some(&self.principal), id);
         ServiceError::Forbidden(detail)
     }
 }

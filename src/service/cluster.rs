@@ -71,7 +71,7 @@ impl Service {
         let _writing = self.begin_writing()?;
         let id = EntityId::new(Collection::Members, replica.to_string());
         let id = id.map_err(ServiceError::internal)?;
-        let audited = caller.begin(Role::Admin, "members forget").of(&id);
+        let audited = caller.begin(Role::Admin, "members forget").with_entity(&id);
         let forgotten = self.cluster.forget(replica).await;
         let forgotten = forgotten.map_err(|error| match error {
             ForgetError::Unknown => ServiceError::NotFound(error.to_string()),
@@ -209,7 +209,7 @@ fn refused(peer: cluster::RefusedStatus) -> RefusedPeer {
     }
 }
 
-fn garbage_collection(collection: cluster::Collection) -> GarbageCollection {
+fn garbage_collection(collection: cluster::GcStatus) -> GarbageCollection {
     let blocked_by = collection.blocked_by.into_iter().map(|blocker| Blocker {
         name: blocker.name,
         replica: blocker.replica.to_string(),

@@ -20,10 +20,10 @@ pub(super) fn authorize(caller: &Caller, id: &EntityId, fence: &Fence) -> Result
 
 /// Refuses a write to `entity` if it belongs to another lease, or to a later holder.
 pub(super) fn check(fence: Option<&Fence>, entity: &Entity) -> Result<(), ServiceError> {
-    let Some(held) = entity.fence().filter(|held| Some(*held) != fence) else {
+    let Some(current) = entity.fence().filter(|current| Some(*current) != fence) else {
         return Ok(());
     };
-    let Fence { token, lease } = held;
+    let Fence { token, lease } = current;
     let detail = match fence {
         Some(fence) if fence.lease == *lease && fence.token > *token => return Ok(()),
         Some(fence) if fence.lease == *lease => {

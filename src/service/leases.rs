@@ -6,10 +6,10 @@ use std::{sync::Arc, time::Duration};
 
 use grapevine_api::{AcquireBody, Lease, LeaseState, Voter, Voters, VotersBody};
 use grapevine_crdt::{MAX_LEASE_BYTES, Timestamp};
-use grapevine_lease::{HeldLease, LeaseError, Leasing, Token, Wanted};
+use grapevine_lease::{AcquireRequest, HeldLease, LeaseError, Leasing, Token};
 use grapevine_model::{Role, rfc3339};
 
-use super::{Caller, Page, PageRequest, Service, ServiceError, live::feed::Place};
+use super::{Caller, Page, PageRequest, Service, ServiceError, live::feed::ListenerPermit};
 
 /// The longest name of a lease or a holder, in bytes.
 const MAX_NAME_BYTES: usize = MAX_LEASE_BYTES;
@@ -28,7 +28,7 @@ pub struct LeaseListener {
     /// Whether the client has the state of the lease, and the token of the holder in it.
     has_begun: bool,
     seen: Option<Token>,
-    _place: Place,
+    _permit: ListenerPermit,
 }
 
 /// What a [`LeaseListener`] gets next.
@@ -49,37 +49,40 @@ impl Service {
         &self,
         caller: &Caller,
         name: String,
-        asked: AcquireBody,
+        body: AcquireBody,
         request: u128,
     ) -> Result<Lease, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
-        check_text("holder", &asked.holder)
+        check_text("holder", &body.holder)
             .map_err(|detail| ServiceError::invalid("holder", detail))?;
-        if !TTL_S.contains(&asked.ttl) {
-            let (least, most) = (TTL_S.start(), TTL_S.end());
-            let detail = format!("ttl must be a whole number of seconds from {least} to {most}");
+        if !TTL_S.contains(&body.ttl) {
+            let (min, max) = (TTL_S.start(), TTL_S.end());
+            let detail = format!("ttl must be a whole number of seconds from {min} to {max}");
             return Err(ServiceError::invalid("ttl", detail));
         }
-        let wait = Duration::from_secs(asked.wait);
+        let wait = Duration::from_secs(body.wait);
         if wait > MAX_LEASE_WAIT {
             let detail = "wait must be a whole number of seconds, at most 60";
             return Err(ServiceError::invalid("wait", detail));
         }
         let audited = caller.begin(Role::Write, "leases acquire");
-        let wanted = Wanted {
+        let lease_request = AcquireRequest {
             name,
-            holder: asked.holder,
-            ttl_ms: asked.ttl * 1_000,
+            holder: body.holder,
+            ttl_ms: body.ttl * 1_000,
             request,
         };
-        let acquired = self.unless_closing(self.leasing()?.acquire(wanted, wait));
+        let acquired = self.unless_closing(self.leasing()?.acquire(lease_request, wait));
         let mut acquired = acquired.await;
         if let Err(ended) = caller.check_valid()
-            && let Ok(Ok(held)) = std::mem::replace(&mut acquired, Err(ended.into()))
+            && let Ok(Ok(active)) = std::mem::replace(&mut acquired, Err(ended.into()))
         {
-            let _ends_anyway = self.leasing()?.release(held.name, held.lease.token).await;
+            let _ends_anyway = self
+                .leasing()?
+                .release(active.name, active.lease.token)
+                .await;
         }
-        let acquired = acquired.and_then(|held| self.lease(held));
+        let acquired = acquired.and_then(|active| self.lease(active));
         audited.end(&acquired);
         acquired
     }
@@ -118,32 +121,34 @@ impl Service {
         name: String,
     ) -> Result<Option<Lease>, ServiceError> {
         check_lease(caller, Role::Read, &name)?;
-        let held = self.leasing()?.get(name).await;
-        let held = held.map_err(|error| self.lease_error(error))?;
-        Ok(held.map(|held| self.shown(held)))
+        let active = self.leasing()?.get(name).await;
+        let active = active.map_err(|error| self.lease_error(error))?;
+        Ok(active.map(|active| self.lease_to_api(active)))
     }
 
     /// Lists the leases, in the order of their names.
     pub async fn leases(
         &self,
         caller: &Caller,
-        asked: PageRequest,
+        request: PageRequest,
         render: impl Fn(&Lease) -> Result<Vec<u8>, ServiceError>,
     ) -> Result<Page, ServiceError> {
         caller.check_sees_cluster()?;
         caller.require_everything()?;
-        let after = asked.after.unwrap_or_default();
-        let most = u32::try_from(asked.limit).unwrap_or(u32::MAX);
-        let held = self
+        let after = request.after.unwrap_or_default();
+        let max = u32::try_from(request.limit).unwrap_or(u32::MAX);
+        let leases = self
             .leasing()?
-            .list(asked.prefix, after, most.saturating_add(1))
+            .list(request.prefix, after, max.saturating_add(1))
             .await;
-        let mut held = held.map_err(|error| self.lease_error(error))?;
-        let has_more = held.len() > asked.limit;
-        held.truncate(asked.limit);
-        let next = held.last().filter(|_| has_more);
+        let mut leases = leases.map_err(|error| self.lease_error(error))?;
+        let has_more = leases.len() > request.limit;
+        leases.truncate(request.limit);
+        let next = leases.last().filter(|_| has_more);
         let next = next.map(|last| last.name.clone());
-        let items = held.into_iter().map(|held| render(&self.shown(held)));
+        let items = leases
+            .into_iter()
+            .map(|active| render(&self.lease_to_api(active)));
         Ok(Page {
             items: items.collect::<Result<_, _>>()?,
             next,
@@ -159,7 +164,7 @@ impl Service {
         check_lease(&caller, Role::Read, &name)?;
         self.leasing()?;
         Ok(LeaseListener {
-            _place: self.feed.place(&caller)?,
+            _permit: self.feed.try_acquire(&caller)?,
             service: self,
             caller,
             name,
@@ -191,11 +196,11 @@ impl Service {
     pub async fn set_voters(
         &self,
         caller: &Caller,
-        asked: &VotersBody,
+        body: &VotersBody,
     ) -> Result<Voters, ServiceError> {
         caller.require(Role::Admin)?;
         let audited = caller.begin(Role::Admin, "voters put");
-        let set = self.leasing()?.set_voters(&asked.voters, asked.anew).await;
+        let set = self.leasing()?.set_voters(&body.voters, body.anew).await;
         let set = set.map_err(|error| self.lease_error(error));
         audited.end(&set);
         set?;
@@ -208,19 +213,19 @@ impl Service {
         leasing.ok_or_else(|| ServiceError::Unavailable(detail.to_owned()))
     }
 
-    fn lease(&self, held: Result<HeldLease, LeaseError>) -> Result<Lease, ServiceError> {
-        match held {
-            Ok(held) => Ok(self.shown(held)),
+    fn lease(&self, active: Result<HeldLease, LeaseError>) -> Result<Lease, ServiceError> {
+        match active {
+            Ok(active) => Ok(self.lease_to_api(active)),
             Err(error) => Err(self.lease_error(error)),
         }
     }
 
-    fn shown(&self, held: HeldLease) -> Lease {
+    fn lease_to_api(&self, active: HeldLease) -> Lease {
         let HeldLease {
             name,
             lease,
             left_ms,
-        } = held;
+        } = active;
         let time = |ms: u64| rfc3339(Timestamp::from_unix_ms(ms));
         Lease {
             name,
@@ -236,9 +241,9 @@ impl Service {
     fn lease_error(&self, error: LeaseError) -> ServiceError {
         let detail = error.to_string();
         match error {
-            LeaseError::NotHeld(held) => ServiceError::LeaseNotHeld {
+            LeaseError::NotHeld(active) => ServiceError::LeaseNotHeld {
                 detail,
-                lease: held.map(|held| Box::new(self.shown(*held))),
+                lease: active.map(|active| Box::new(self.lease_to_api(*active))),
             },
             LeaseError::NoMajority { missing, .. } => ServiceError::NoMajority { detail, missing },
             LeaseError::NoVoters | LeaseError::Full | LeaseError::Voters(_) => {
@@ -265,15 +270,15 @@ impl LeaseListener {
         };
         let observed = leasing.observe(self.name.clone(), self.seen, wait);
         match self.service.unless_closing(observed).await {
-            Ok(Ok(held)) if self.caller.check_valid().is_ok() => {
-                let token = held.as_ref().map(|held| held.lease.token);
+            Ok(Ok(active)) if self.caller.check_valid().is_ok() => {
+                let token = active.as_ref().map(|active| active.lease.token);
                 if self.has_begun && self.seen == token {
                     return LeaseEvent::Heartbeat;
                 }
                 (self.has_begun, self.seen) = (true, token);
                 LeaseEvent::Changed(LeaseState {
                     name: self.name.clone(),
-                    lease: held.map(|held| self.service.shown(held)),
+                    lease: active.map(|active| self.service.lease_to_api(active)),
                 })
             }
             Ok(_) | Err(_) => LeaseEvent::End,

@@ -55,7 +55,7 @@ pub(super) fn map_entry(key: &str, entity: &Entity, now_ms: u64) -> Option<MapEn
         expires_at: map
             .expires_ms
             .map(|ms| rfc3339(Timestamp::from_unix_ms(ms))),
-        version: EntityVersion::of(entity).to_text(),
+        version: EntityVersion::from_entity(entity).to_text(),
     })
 }
 

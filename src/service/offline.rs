@@ -11,7 +11,7 @@ use std::{
 use grapevine_api::{MergeResult, MergeResults};
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Rank, Timestamp};
-use grapevine_model::{EntityVersion, Fate, OfflineEdit, PartitionId, Role, rfc3339};
+use grapevine_model::{EditOutcome, EntityVersion, OfflineEdit, PartitionId, Role, rfc3339};
 use grapevine_store::Snapshot;
 use serde_json::Value;
 
@@ -54,24 +54,29 @@ impl Service {
         // forgotten too.
         let forgotten = Rank::at(self.checkpoints.horizon()?.time);
         let good_for_ms = self.checkpoints.good_for_ms();
-        let (mut places, mut writes, mut own) = (Vec::new(), Vec::new(), BTreeMap::new());
-        for (place, edit) in edits {
-            let (id, wanted) = (edit.target.clone(), edit.made_at(ahead_ms, now_ms));
-            if Rank::at(wanted) <= forgotten
-                || now_ms.saturating_sub(wanted.unix_ms()) > good_for_ms
+        let (mut indices, mut writes, mut own) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for (index, edit) in edits {
+            let (id, requested_time) = (edit.target.clone(), edit.adjusted_time(ahead_ms, now_ms));
+            if Rank::at(requested_time) <= forgotten
+                || now_ms.saturating_sub(requested_time.unix_ms()) > good_for_ms
             {
-                caller.begin(Role::Write, "merge").of(&id).end_with(false);
-                set_status(&mut results[place], Fate::TooOld);
+                caller
+                    .begin(Role::Write, "merge")
+                    .with_entity(&id)
+                    .end_with(false);
+                set_status(&mut results[index], EditOutcome::TooOld);
                 continue;
             }
             let command = Command::Offline(Box::new(OfflineCommand {
                 edit,
-                wanted,
+                requested_time,
                 forgotten,
-                until: Timestamp::from_unix_ms(wanted.unix_ms() + good_for_ms + MAX_AGE_ERROR_MS),
+                until: Timestamp::from_unix_ms(
+                    requested_time.unix_ms() + good_for_ms + MAX_AGE_ERROR_MS,
+                ),
                 own: Arc::clone(own.entry(id.clone()).or_default()),
             }));
-            places.push(place);
+            indices.push(index);
             writes.push(Ok(Write {
                 id,
                 command,
@@ -79,23 +84,26 @@ impl Service {
             }));
         }
 
-        let (mut places, mut all_written, mut later_bytes) =
-            (places.into_iter(), Writes::default(), 0);
+        let (mut indices, mut all_written, mut later_bytes) =
+            (indices.into_iter(), Writes::default(), 0);
         while !writes.is_empty() {
-            let made = self.commit(caller, writes).await?;
-            writes = made.rest;
-            for (outcome, place) in made.replies.into_iter().zip(places.by_ref()) {
+            let result = self.commit(caller, writes).await?;
+            writes = result.rest;
+            for (outcome, index) in result.replies.into_iter().zip(indices.by_ref()) {
                 match outcome {
                     Ok((reply, written)) => {
                         for one in written {
                             all_written.add(one);
                         }
-                        set_reply(&mut results[place], reply, &mut later_bytes);
+                        set_reply(&mut results[index], reply, &mut later_bytes);
                     }
                     Err(
                         error @ (ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. }),
                     ) => {
-                        set_status(&mut results[place], Fate::Rejected(error.to_string()));
+                        set_status(
+                            &mut results[index],
+                            EditOutcome::Rejected(error.to_string()),
+                        );
                     }
                     Err(error) => return Err(error),
                 }
@@ -109,27 +117,27 @@ impl Service {
     }
 }
 
-/// Returns a result for each edit, and the edits that `caller` may make, with their places. The results of these have no
+/// Returns a result for each edit, and the edits that `caller` may make, with their indices. The results of these have no
 /// status yet.
 fn read_edits(caller: &Caller, given: &[Value]) -> (Vec<MergeResult>, Vec<(usize, OfflineEdit)>) {
     let mut results = vec![MergeResult::default(); given.len()];
     let (mut edits, mut ids) = (Vec::new(), BTreeSet::new());
-    for (place, (json, result)) in given.iter().zip(&mut results).enumerate() {
+    for (index, (json, result)) in given.iter().zip(&mut results).enumerate() {
         let refused = match OfflineEdit::from_json(json, SCHEMA) {
             Ok(edit) if caller.check(&edit.target).is_err() => {
                 "the token does not allow this edit".to_owned()
             }
             Ok(edit) if ids.insert(edit.id) => {
                 result.id = edit.id.to_string().into();
-                result.key = Some(edit.target.shown_key().to_owned());
-                edits.push((place, edit));
+                result.key = Some(edit.target.display_key().to_owned());
+                edits.push((index, edit));
                 continue;
             }
             Ok(_) => "another edit of this request has the same id".to_owned(),
             Err(why) => why,
         };
         result.id = json.get("id").cloned().unwrap_or_default();
-        set_status(result, Fate::Rejected(refused));
+        set_status(result, EditOutcome::Rejected(refused));
     }
     (results, edits)
 }
@@ -147,25 +155,25 @@ fn lacking(edits: &[(usize, OfflineEdit)], snapshot: &Snapshot) -> u64 {
 fn set_reply(result: &mut MergeResult, reply: Reply, later_bytes: &mut usize) {
     let has_space = *later_bytes < MAX_LATER_BYTES;
     *later_bytes += reply.bytes();
-    if let Reply::Merged { fate, version } = reply {
-        if !fate.later().is_empty() {
-            result.later = has_space.then(|| fate.later().to_vec());
+    if let Reply::Merged { outcome, version } = reply {
+        if !outcome.later().is_empty() {
+            result.later = has_space.then(|| outcome.later().to_vec());
             result.leaves_out_later = (!has_space).then_some(true);
         }
         result.version = (version != EntityVersion::default()).then(|| version.to_text());
-        set_status(result, fate);
+        set_status(result, outcome);
     }
 }
 
-/// Sets the status that the API has for `fate`.
-fn set_status(result: &mut MergeResult, fate: Fate) {
-    let status = match fate {
-        Fate::Applied(_) => "applied",
-        Fate::Lost(_) => "lost",
-        Fate::AlreadyThere => "already_there",
-        Fate::Gone => "gone",
-        Fate::TooOld => "too_old",
-        Fate::Rejected(why) => {
+/// Sets the status that the API has for `outcome`.
+fn set_status(result: &mut MergeResult, outcome: EditOutcome) {
+    let status = match outcome {
+        EditOutcome::Applied(_) => "applied",
+        EditOutcome::Lost(_) => "lost",
+        EditOutcome::AlreadyThere => "already_there",
+        EditOutcome::Gone => "gone",
+        EditOutcome::TooOld => "too_old",
+        EditOutcome::Rejected(why) => {
             result.why = Some(why);
             "rejected"
         }

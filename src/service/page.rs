@@ -69,11 +69,11 @@ impl PageBuilder {
         }
     }
 
-    /// Adds the item at `place` if the page is not full. `render` returns its bytes, or `None` if it is hidden. Breaks
+    /// Adds the item at `cursor` if the page is not full. `render` returns its bytes, or `None` if it is hidden. Breaks
     /// when the page is complete.
     pub fn take(
         &mut self,
-        place: &str,
+        cursor: &str,
         render: impl FnOnce() -> Result<Option<Vec<u8>>, ServiceError>,
     ) -> ControlFlow<()> {
         if self.scanned == MAX_SCANNED_PER_PAGE || self.read_bytes >= MAX_READ_BYTES_PER_PAGE {
@@ -97,7 +97,7 @@ impl PageBuilder {
                 self.items.push(item);
             }
         }
-        self.last = Some(place.to_owned());
+        self.last = Some(cursor.to_owned());
         ControlFlow::Continue(())
     }
 

@@ -15,14 +15,14 @@ pub struct Tag(String);
 
 impl Tag {
     /// The tag of a value, computed from its JSON.
-    pub fn of(value: &impl Serialize) -> Result<Self, ServiceError> {
+    pub fn from_json(value: &impl Serialize) -> Result<Self, ServiceError> {
         let bytes = serde_json::to_vec(value).map_err(ServiceError::internal)?;
-        Ok(Self::of_bytes(&bytes))
+        Ok(Self::from_content(&bytes))
     }
 
     /// The tag of the JSON `bytes`.
     #[must_use]
-    pub fn of_bytes(bytes: &[u8]) -> Self {
+    pub fn from_content(bytes: &[u8]) -> Self {
         Self(blake3::hash(bytes).to_hex()[..TAG_HEX_CHARS].to_owned())
     }
 

@@ -17,22 +17,22 @@ use tokio::{
 
 use super::{Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session};
 
-/// Long reads run a few at a time. One processor stays free for writes, peers and short requests, however many lists
+/// Long reads run a few at a time. One core stays free for writes, peers and short requests, however many lists
 /// are requested at once.
 static LONG_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
     Arc::new(Semaphore::new(processors.saturating_sub(1).max(1)))
 });
 
-/// Runs `read`, which may block, when it is its turn, and returns its result.
+/// Runs `read`, which may block, once it has a permit, and returns its result.
 pub async fn long_read<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let turn = Arc::clone(&LONG_READS).acquire_owned().await;
-    let turn = turn.map_err(ServiceError::internal)?;
+    let permit = Arc::clone(&LONG_READS).acquire_owned().await;
+    let permit = permit.map_err(ServiceError::internal)?;
     let read = spawn_blocking(move || {
         let read = read();
-        drop(turn);
+        drop(permit);
         read
     });
     read.await.map_err(ServiceError::internal)?
@@ -75,7 +75,7 @@ impl Service {
     ) -> Result<Counter, ServiceError> {
         let deadline = Instant::now() + wait;
         let mut commits = self.store.changes();
-        let Some(place) = self.counting.take(caller) else {
+        let Some(permit) = self.counting.try_acquire(caller) else {
             let detail = "too many requests wait for counters of this node; try again";
             return Err(ServiceError::Overloaded(detail.to_owned()));
         };
@@ -86,7 +86,7 @@ impl Service {
                 return Ok(counter);
             }
             let changed = timeout_at(deadline, async {
-                place.pause().await;
+                permit.pause().await;
                 commits.changed().await
             });
             let changed = self.unless_closing(changed).await?;

@@ -21,7 +21,7 @@ impl RequestSource {
     pub const fn local() -> Self {
         Self {
             client: ClientAddress::new(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0), None),
-            id: RequestId::Made(0),
+            id: RequestId::Generated(0),
         }
     }
 }
@@ -32,14 +32,14 @@ pub enum RequestId {
     /// The client sent it.
     Given(Arc<str>),
     /// This node made it. It is turned into text only when needed.
-    Made(u64),
+    Generated(u64),
 }
 
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Given(text) => f.write_str(text),
-            Self::Made(number) => write!(f, "{number:016x}"),
+            Self::Generated(number) => write!(f, "{number:016x}"),
         }
     }
 }

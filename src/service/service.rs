@@ -21,11 +21,11 @@ use tokio::sync::{RwLock, RwLockReadGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Caller, Checkpoints, Feed, Remembering, RequestSource, ServiceError,
-    address_book::import::MAX_IMPORTS, audit, commands::SharedCommits, places::Places,
-    session::Waiting,
+    Caller, Checkpoints, Feed, RequestSource, ServiceError, TombstoneRetention,
+    address_book::import::MAX_IMPORTS, audit, commands::SharedCommits,
+    fair_semaphore::FairSemaphore, session::SessionWaiters,
 };
-use crate::access::{Admitted, Grants, Guard, Refusal};
+use crate::access::{Grants, Guard, Principal, Refusal};
 
 /// The maximum number of reads that wait for counters at once.
 const MAX_WAITING_FOR_COUNTERS: usize = 2_048;
@@ -113,7 +113,7 @@ pub struct Service {
     /// How long a request waits for the writes that its session token names.
     pub(crate) token_wait: Duration,
     /// The requests that wait for writes from other nodes.
-    pub(super) waiting: Waiting,
+    pub(super) waiting: SessionWaiters,
     /// Commits the writes of clients without a session. It starts with the first of them.
     pub(super) shared_commits: OnceLock<SharedCommits>,
     /// The clock for the ids of messages that are posted on this node.
@@ -121,7 +121,7 @@ pub struct Service {
     /// Sends changes to the clients that listen.
     pub(crate) feed: Feed,
     /// Limits the reads that wait for a counter to reach a value.
-    pub(super) counting: Places,
+    pub(super) counting: FairSemaphore,
     /// Limits the imports of contacts that run at once.
     pub(super) imports: Arc<Semaphore>,
     /// Allows one import of a bundle at a time.
@@ -141,13 +141,17 @@ impl Service {
     pub fn new(store: Store, cluster: Arc<dyn ClusterView>, options: ServiceOptions) -> Self {
         let clock = options.clock;
         let checkpoints = options.checkpoints.unwrap_or_else(|| {
-            let remembering = Remembering::default();
-            Arc::new(Checkpoints::new(store.clone(), clock.clone(), remembering))
+            let tombstone_retention = TombstoneRetention::default();
+            Arc::new(Checkpoints::new(
+                store.clone(),
+                clock.clone(),
+                tombstone_retention,
+            ))
         });
         let guard = Guard::new(store.clone(), options.is_open);
         let (grants, guard) = match options.peers {
             Some(peers) => {
-                let grants = Grants::of_node(store.clone(), peers.clone());
+                let grants = Grants::for_node(store.clone(), peers.clone());
                 (grants, guard.with_secrets(peers))
             }
             None => (Grants::new(store.clone()), guard),
@@ -166,11 +170,11 @@ impl Service {
             sort_locale: options.sort_locale,
             retention: options.retention,
             token_wait: options.token_wait,
-            waiting: Waiting::default(),
+            waiting: SessionWaiters::default(),
             shared_commits: OnceLock::new(),
             message_times: Mutex::default(),
             feed: Feed::new(options.max_listeners, options.heartbeat),
-            counting: Places::new(MAX_WAITING_FOR_COUNTERS),
+            counting: FairSemaphore::new(MAX_WAITING_FOR_COUNTERS),
             imports: Arc::new(Semaphore::new(MAX_IMPORTS)),
             bundle_imports: Semaphore::new(1),
             backups: Arc::new(Semaphore::new(1)),
@@ -206,34 +210,34 @@ impl Service {
     /// Admits the program that embeds the node. It owns the files, so it needs no access token.
     #[must_use]
     pub fn admit_owner(&self) -> Caller {
-        self.caller(Ok(Admitted::Owner), RequestSource::local())
+        self.caller(Ok(Principal::Owner), RequestSource::local())
             .expect("only a refusal is an error")
     }
 
     /// Admits a client with the token `token`, or with none.
     pub fn admit(&self, token: Option<&str>, source: RequestSource) -> Result<Caller, Refusal> {
         let now_ms = self.clock.unix_ms();
-        let admitted = self.guard.admit(token, source.client.ip(), now_ms);
-        self.caller(admitted, source)
+        let principal = self.guard.admit(token, source.client.ip(), now_ms);
+        self.caller(principal, source)
     }
 
     /// Admits a client that opens a live stream with a ticket.
     pub fn admit_ticket(&self, ticket: &str, source: RequestSource) -> Result<Caller, Refusal> {
         let now_ms = self.clock.unix_ms();
-        let admitted = self.guard.admit_ticket(ticket, source.client.ip(), now_ms);
-        self.caller(admitted, source)
+        let principal = self.guard.admit_ticket(ticket, source.client.ip(), now_ms);
+        self.caller(principal, source)
     }
 
     fn caller(
         &self,
-        admitted: Result<Admitted, Refusal>,
+        principal: Result<Principal, Refusal>,
         source: RequestSource,
     ) -> Result<Caller, Refusal> {
-        if let Err(Refusal::BadToken | Refusal::Expired) = admitted {
+        if let Err(Refusal::BadToken | Refusal::Expired) = principal {
             audit::refused(self.audit, &source, None, None);
         }
         Ok(Caller {
-            admitted: admitted?,
+            principal: principal?,
             source,
             guard: self.guard.clone(),
             clock: self.clock.clone(),

@@ -20,7 +20,7 @@ use grapevine_model::{Moment, PartitionId, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::sleep_until;
 
-use super::{Caller, Service, ServiceError, Writes, places::Places};
+use super::{Caller, Service, ServiceError, Writes, fair_semaphore::FairSemaphore};
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";
@@ -30,31 +30,34 @@ const MAX_CHARS_LACKING: usize = 440;
 /// The maximum number of requests that may wait at once for writes of their sessions.
 const MAX_WAITING_REQUESTS: usize = 512;
 /// The time between two questions to the peers while requests wait.
-const ASK_PERIOD: Duration = Duration::from_millis(50);
+const SYNC_REQUEST_PERIOD: Duration = Duration::from_millis(50);
 
 /// The requests that wait for writes from other nodes.
 #[derive(Debug)]
-pub(super) struct Waiting {
-    places: Places,
-    asked: Mutex<Option<Instant>>,
+pub(super) struct SessionWaiters {
+    permits: FairSemaphore,
+    last_request: Mutex<Option<Instant>>,
 }
 
-impl Default for Waiting {
+impl Default for SessionWaiters {
     fn default() -> Self {
         Self {
-            places: Places::new(MAX_WAITING_REQUESTS),
-            asked: Mutex::default(),
+            permits: FairSemaphore::new(MAX_WAITING_REQUESTS),
+            last_request: Mutex::default(),
         }
     }
 }
 
-impl Waiting {
+impl SessionWaiters {
     /// Asks the peers for new writes, once for all waiting requests.
-    fn ask(&self, cluster: &dyn ClusterView) {
-        let mut asked = self.asked.lock().expect("no holder of the lock panics");
-        if asked.is_none_or(|asked| asked.elapsed() >= ASK_PERIOD) {
-            *asked = Some(Instant::now());
-            cluster.ask_peers();
+    fn request_sync(&self, cluster: &dyn ClusterView) {
+        let mut last_request = self
+            .last_request
+            .lock()
+            .expect("no holder of the lock panics");
+        if last_request.is_none_or(|last_request| last_request.elapsed() >= SYNC_REQUEST_PERIOD) {
+            *last_request = Some(Instant::now());
+            cluster.probe_peers();
         }
     }
 }
@@ -88,7 +91,7 @@ impl Service {
         if lacking(&self.store.snapshot()) == 0 {
             return Ok(());
         }
-        let Some(place) = self.waiting.places.take(caller) else {
+        let Some(permit) = self.waiting.permits.try_acquire(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
             return Err(behind(detail.to_owned()));
         };
@@ -106,11 +109,11 @@ impl Service {
                     "{missing} writes of this session have not reached this node yet; try again, or ask another node"
                 )));
             }
-            self.waiting.ask(&*self.cluster);
+            self.waiting.request_sync(&*self.cluster);
             tokio::select! {
-                Ok(()) = commits.changed() => place.pause().await,
+                Ok(()) = commits.changed() => permit.pause().await,
                 () = self.closing.cancelled() => return Err(ServiceError::closing()),
-                () = sleep_until(deadline.min(now + ASK_PERIOD)) => {}
+                () = sleep_until(deadline.min(now + SYNC_REQUEST_PERIOD)) => {}
             }
         }
     }
@@ -125,8 +128,8 @@ impl Service {
             return Ok(());
         };
         self.wait_until(caller, |snapshot| {
-            let held = snapshot.state();
-            let writes = token.lacking(|partition| &held.partition(partition).vector);
+            let state = snapshot.state();
+            let writes = token.lacking(|partition| &state.partition(partition).vector);
             writes.saturating_add(self.lacking_moments(token, snapshot))
         })
         .await
@@ -143,9 +146,9 @@ impl Service {
             && !partitions.is_empty()
         {
             self.wait_until(caller, |snapshot| {
-                let held = snapshot.state();
+                let state = snapshot.state();
                 let lacking =
-                    |partition| token.lacking_in(partition, &held.partition(partition).vector);
+                    |partition| token.lacking_in(partition, &state.partition(partition).vector);
                 let writes = partitions.iter().copied().map(lacking);
                 let writes = writes.fold(0, u64::saturating_add);
                 writes.saturating_add(self.lacking_moments(token, snapshot))
@@ -173,10 +176,10 @@ impl Service {
             return Ok(());
         };
         self.wait_until(caller, |snapshot| {
-            let held = snapshot.state();
+            let state = snapshot.state();
             let mut left = token.clone();
-            left.forget(|partition| &held.partition(partition).vector);
-            let lacking = token.lacking(|partition| &held.partition(partition).vector);
+            left.forget(|partition| &state.partition(partition).vector);
+            let lacking = token.lacking(|partition| &state.partition(partition).vector);
             let is_short = left.to_text().len() <= MAX_CHARS_LACKING;
             if is_short { 0 } else { lacking }
         })

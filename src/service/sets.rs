@@ -7,7 +7,7 @@ use grapevine_model::{
     Collection, EntityId,
     set::{Member, SetKey},
 };
-use grapevine_store::{HeldRow, Range, Rows, StoreError, group_size, list_groups, list_within};
+use grapevine_store::{EntityRow, Range, Rows, StoreError, group_size, list_groups, list_within};
 
 use super::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
@@ -46,7 +46,7 @@ impl Reader {
         }
         long_read(move || {
             let mut page = PageBuilder::new(request.limit);
-            let mut take = |id: EntityId, row: HeldRow<'_>| {
+            let mut take = |id: EntityId, row: EntityRow<'_>| {
                 page.take(id.key(), || {
                     if row.is_hidden() {
                         return Ok(None);
@@ -95,7 +95,7 @@ fn list_members(
     rows: &impl Rows,
     set: &SetKey,
     after: Option<&str>,
-    visit: &mut dyn FnMut(EntityId, HeldRow<'_>) -> ControlFlow<()>,
+    visit: &mut dyn FnMut(EntityId, EntityRow<'_>) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
     let prefix = set.prefix();
     let range = Range {

@@ -5,7 +5,7 @@ use grapevine_crdt::Timestamp;
 use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role, rfc3339};
 
 use super::{Caller, Page, PageRequest, Service, ServiceError};
-use crate::access::{Admitted, GrantError};
+use crate::access::{GrantError, Principal};
 
 /// The longest lifetime of a token, in seconds: a hundred years.
 const MAX_EXPIRES_IN_S: u64 = 3_153_600_000;
@@ -57,7 +57,7 @@ impl Service {
     /// Creates a ticket, with which the client opens live streams for a short time.
     pub fn create_ticket(&self, caller: &Caller) -> Result<Ticket, ServiceError> {
         caller.require(Role::Read)?;
-        let (ticket, expires_ms) = self.guard.ticket(&caller.admitted, self.clock.unix_ms());
+        let (ticket, expires_ms) = self.guard.ticket(&caller.principal, self.clock.unix_ms());
         Ok(Ticket {
             ticket,
             expires_at: rfc3339(Timestamp::from_unix_ms(expires_ms)),
@@ -69,7 +69,7 @@ impl Service {
         caller.require(Role::Admin)?;
         let _writing = self.begin_writing()?;
         let audited = caller.begin(Role::Admin, "tokens revoke");
-        let audited = audited.of(&id.entity_id());
+        let audited = audited.with_entity(&id.entity_id());
         let revoked = match self.grants.revoke(id).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(absent()),
@@ -83,9 +83,9 @@ impl Service {
 impl Caller {
     /// Returns the access token of the client. It says what the client may do.
     pub fn token(&self) -> Result<TokenInfo, ServiceError> {
-        match &self.admitted {
-            Admitted::By(grant) => Ok(info(grant)),
-            Admitted::Open | Admitted::Owner => {
+        match &self.principal {
+            Principal::By(grant) => Ok(info(grant)),
+            Principal::Open | Principal::Owner => {
                 let detail = "this request has no token, and needs none";
                 Err(ServiceError::NotFound(detail.to_owned()))
             }
@@ -98,12 +98,12 @@ async fn created(
     creating: impl Future<Output = Result<(Grant, Bearer), GrantError>>,
 ) -> Result<NewToken, ServiceError> {
     let mut audited = caller.begin(Role::Admin, "tokens create");
-    let made = creating.await.map_err(ServiceError::from);
-    if let Ok((grant, _)) = &made {
-        audited = audited.of(&grant.id().entity_id());
+    let result = creating.await.map_err(ServiceError::from);
+    if let Ok((grant, _)) = &result {
+        audited = audited.with_entity(&grant.id().entity_id());
     }
-    audited.end(&made);
-    let (grant, bearer) = made?;
+    audited.end(&result);
+    let (grant, bearer) = result?;
     Ok(NewToken {
         info: info(&grant),
         token: bearer.to_text(),
@@ -120,7 +120,7 @@ fn grant_draft(draft: TokenDraft, now_ms: u64) -> Result<GrantDraft, ServiceErro
         ServiceError::invalid("role", format!("role must be one of: {names}"))
     })?;
     let collection = draft.collection.map(|name| {
-        Collection::of_users(&name).ok_or_else(|| {
+        Collection::from_user_name(&name).ok_or_else(|| {
             let names = Collection::names_of_users();
             ServiceError::invalid("collection", format!("collection must be one of: {names}"))
         })

@@ -5,11 +5,11 @@ use std::ops::ControlFlow;
 use grapevine_api::{Message, MessageOrder, TopicSettings};
 use grapevine_crdt::{Entity, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, MessageDraft, MessageId, PartitionId, PostedUnder, Retention, Topic,
+    Collection, EntityId, MessageDraft, MessageId, PartitionId, PostRecord, Retention, Topic,
     TopicEntity, read_topic_key,
 };
 use grapevine_store::{
-    HeldRow, Range, Snapshot, StoreError, list_groups, list_within, list_within_back,
+    EntityRow, Range, Snapshot, StoreError, list_groups, list_within, list_within_back,
 };
 
 use super::{
@@ -24,7 +24,7 @@ impl Reader {
     /// Returns a message.
     pub fn message(&self, topic: &Topic, id: MessageId) -> Result<Message, ServiceError> {
         let draft = MessageDraft::read(&self.entity(&topic.message_id(&id))?);
-        Ok(draft.ok_or_else(no_message)?.shown(topic, id))
+        Ok(draft.ok_or_else(no_message)?.to_api(topic, id))
     }
 
     /// Lists the messages of a topic: all, or those from the time `since` on.
@@ -43,7 +43,7 @@ impl Reader {
             let detail = "the cursor belongs to another topic; use the `next` of the last page";
             return Err(ServiceError::malformed("cursor", detail));
         }
-        let [first, end] = IDS.map(|place| format!("{prefix}{place}"));
+        let [first, end] = IDS.map(|bound| format!("{prefix}{bound}"));
         let since = since.map(|time| topic.message_id(&MessageId::first_at(time)));
         let since = since.map_or(first, |id| id.key().to_owned());
         let (exclusive, from, to) = match (order, after) {
@@ -60,7 +60,7 @@ impl Reader {
                 exclusive,
                 to: &to,
             };
-            let mut take = |id: EntityId, row: HeldRow<'_>| {
+            let mut take = |id: EntityId, row: EntityRow<'_>| {
                 page.take(id.key(), || {
                     if row.is_hidden() {
                         return Ok(None);
@@ -80,7 +80,7 @@ impl Reader {
 
     /// Returns how many messages a topic keeps, and for how long.
     pub fn topic(&self, topic: &Topic) -> Result<TopicSettings, ServiceError> {
-        Ok(Retention::read(&self.entity(&topic.settings_id())?).shown(topic))
+        Ok(Retention::read(&self.entity(&topic.settings_id())?).to_api(topic))
     }
 
     /// Lists the topics. The number of messages that are read for a page is limited, hidden ones included.
@@ -126,12 +126,12 @@ pub(super) fn listed_message(
     };
     if let Some(request) = draft.request {
         let record = snapshot.entity(&topic.request_id(&request))?;
-        let record = record.as_ref().and_then(PostedUnder::read);
+        let record = record.as_ref().and_then(PostRecord::read);
         if record.is_some_and(|record| record.id != id) {
             return Ok(None);
         }
     }
-    Ok(Some(draft.shown(&topic, id)))
+    Ok(Some(draft.to_api(&topic, id)))
 }
 
 /// Returns true if anything in a topic is visible. Also returns true if finding out would take too long.

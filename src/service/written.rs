@@ -6,18 +6,18 @@ use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq};
 use grapevine_model::{EntityId, PartitionId};
 use grapevine_store::Edit;
 
-/// The same as [`Written`], added up for many writes. The memory is bounded, however many writes there are.
+/// The same as [`WriteReceipt`], added up for many writes. The memory is bounded, however many writes there are.
 #[derive(Debug, Default)]
 pub struct Writes {
     /// The writes themselves.
     own: BTreeMap<(ReplicaId, PartitionId), Seq>,
     /// The older writes that are part of the results.
-    kept: BTreeMap<(ReplicaId, PartitionId), Seq>,
+    retained: BTreeMap<(ReplicaId, PartitionId), Seq>,
 }
 
 impl Writes {
     /// Adds one write.
-    pub fn add(&mut self, written: Written) {
+    pub fn add(&mut self, written: WriteReceipt) {
         let raise = |highest: &mut BTreeMap<_, Seq>, dot: Dot| {
             let seq: &mut Seq = highest.entry((dot.replica, written.partition)).or_default();
             *seq = dot.seq.max(*seq);
@@ -25,8 +25,8 @@ impl Writes {
         if let Some(own) = written.own {
             raise(&mut self.own, own);
         }
-        for dot in written.kept {
-            raise(&mut self.kept, dot);
+        for dot in written.retained {
+            raise(&mut self.retained, dot);
         }
     }
 }
@@ -34,29 +34,29 @@ impl Writes {
 impl Writes {
     /// Returns all dots, each with its partition.
     pub(crate) fn into_dots(self) -> impl Iterator<Item = (PartitionId, Dot)> {
-        let highest = self.own.into_iter().chain(self.kept);
+        let highest = self.own.into_iter().chain(self.retained);
         highest.map(|((replica, partition), seq)| (partition, Dot::new(replica, seq)))
     }
 }
 
 /// The writes that a node must hold to show one write of a client.
 #[derive(Clone, Debug)]
-pub struct Written {
+pub struct WriteReceipt {
     partition: PartitionId,
     /// The write itself. `None` if nothing had to be written.
     own: Option<Dot>,
     /// Older writes that are part of the result.
-    kept: Vec<Dot>,
+    retained: Vec<Dot>,
 }
 
-impl Written {
+impl WriteReceipt {
     /// Returns what a node must hold to show `entity` as it is.
     #[must_use]
     pub fn nothing(id: &EntityId, entity: &Entity) -> Self {
         Self {
             partition: id.partition(),
             own: None,
-            kept: entity.dots().into_iter().collect(),
+            retained: entity.dots().into_iter().collect(),
         }
     }
 
@@ -64,8 +64,8 @@ impl Written {
     /// nothing because the entity already has the wanted value, the result also depends on the older writes
     /// that it kept.
     #[must_use]
-    pub fn of(id: &EntityId, edit: &Edit<'_>, cells: &[FieldCell]) -> Self {
-        let kept = if id.collection().rules().has_fields || cells.is_empty() {
+    pub fn new(id: &EntityId, edit: &Edit<'_>, cells: &[FieldCell]) -> Self {
+        let retained = if id.collection().rules().has_fields || cells.is_empty() {
             edit.entity.dots().into_iter().collect()
         } else {
             Vec::new()
@@ -73,7 +73,7 @@ impl Written {
         Self {
             partition: id.partition(),
             own: (!cells.is_empty()).then_some(edit.dot),
-            kept,
+            retained,
         }
     }
 }

@@ -86,7 +86,7 @@ pub enum StoreError {
         expected: u64,
         /// The number of the next group that can be read.
         found: u64,
-        /// The place in the file where the missing group should be.
+        /// The position in the file where the missing group should be.
         offset: usize,
     },
     /// The header of the write-ahead log cannot be read.
@@ -203,12 +203,12 @@ impl Fault {
     }
 
     /// Returns the error for writes whose commit failed.
-    pub(super) fn of_commit(&self) -> StoreError {
+    pub(super) fn to_commit_error(&self) -> StoreError {
         self.to_error(StoreError::Commit)
     }
 
     /// Returns the error for writes that arrive while the failure lasts.
-    pub(super) fn lasting(&self) -> StoreError {
+    pub(super) fn to_failed_error(&self) -> StoreError {
         self.to_error(StoreError::Failed)
     }
 
@@ -240,6 +240,6 @@ impl From<&StoreError> for Fault {
 
 impl std::fmt::Display for Fault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.lasting().fmt(f)
+        self.to_failed_error().fmt(f)
     }
 }

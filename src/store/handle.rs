@@ -17,13 +17,13 @@ use super::{
     files::{
         disk::{Disk, FileSystem},
         flusher::Flusher,
-        recovery::{DATA, Files, Opener, Recovered, WAL},
+        recovery::{DATA, Files, Opener, RecoveredState, WAL},
     },
-    upkeep::{alarm::Alarm, watched_clock::WatchedClock},
+    maintenance::{alarm::Alarm, watched_clock::WatchedClock},
     writing::{
         batch::Batch,
         publication::Publication,
-        queued_write::{GiveUpIncarnation, Incarnation, PeerOperation, QueuedWrite},
+        queued_write::{EndIncarnation, Incarnation, PeerOperation, QueuedWrite},
         writer::{OpenStorage, Storage, Writer},
         writer_thread::{Job, WriterThread},
     },
@@ -101,14 +101,14 @@ impl Store {
             alarm: alarm.clone(),
         };
         let mut files = opener.open()?;
-        opener.compact_if_asked(&mut files)?;
-        let Recovered { held, base } = opener.recover(&mut files)?;
+        opener.compact_if_configured(&mut files)?;
+        let RecoveredState { live, base } = opener.recover(&mut files)?;
         let Files { wal, data } = files;
         let identity = Identity {
             store_id: data.store_id()?,
             boots: data.count_boot()?,
         };
-        let publication = Arc::new(Publication::new(held, limits));
+        let publication = Arc::new(Publication::new(live, limits));
         let flusher = Flusher::start(publication.clone(), data, base, alarm)?;
         let (closed, is_closed) = watch::channel(false);
         let clock = Arc::new(WatchedClock::new(clock));
@@ -173,8 +173,8 @@ impl Store {
     /// Returns the number of writes in the writer's queue, and the length of the queue.
     #[must_use]
     pub fn queue(&self) -> (usize, usize) {
-        let most = self.inner.queue.max_capacity();
-        (most - self.inner.queue.capacity(), most)
+        let capacity = self.inner.queue.max_capacity();
+        (capacity - self.inner.queue.capacity(), capacity)
     }
 
     /// Returns the sizes of the write-ahead log and of `data.redb` in bytes; 0 for a missing file.
@@ -222,27 +222,31 @@ impl Store {
     }
 
     /// Makes several local writes that share one group commit, and waits until it is durable. Either all of
-    /// them become durable, or none does. `make` runs on the writer's thread and makes them one after
-    /// another. Each write sees the earlier ones. The value that `make` returns goes to the caller.
+    /// them become durable, or none does. `build` runs on the writer's thread and makes them one after
+    /// another. Each write sees the earlier ones. The value that `build` returns goes to the caller.
     ///
     /// As with [`Self::write`], the writes happen even if the future is dropped.
-    pub async fn write_batch<T, F>(&self, make: F) -> Result<T, StoreError>
+    pub async fn write_batch<T, F>(&self, build: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
     {
-        self.write_batch_on(CommitThread::Writer, make).await
+        self.write_batch_on(CommitThread::Writer, build).await
     }
 
     /// Like [`Self::write_batch`], on the given thread.
-    pub async fn write_batch_on<T, F>(&self, thread: CommitThread, make: F) -> Result<T, StoreError>
+    pub async fn write_batch_on<T, F>(
+        &self,
+        thread: CommitThread,
+        build: F,
+    ) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
     {
-        let (reply, answer) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         let spans = WriteSpans::begin();
-        let batch: Box<dyn QueuedWrite> = Box::new(Batch::new(make, reply, spans.clone()));
+        let batch: Box<dyn QueuedWrite> = Box::new(Batch::new(build, reply, spans.clone()));
         let committed =
             if thread == CommitThread::Caller && self.queue().0 == 0 && !self.has_ended() {
                 self.inner.writer.try_commit(batch)
@@ -252,15 +256,15 @@ impl Store {
         if let Err(batch) = committed {
             self.enqueue_local(batch).await?;
         }
-        let value = answer.await.map_err(|_gone| StoreError::Closed)??;
+        let value = receiver.await.map_err(|_gone| StoreError::Closed)??;
         spans.durable();
         Ok(value)
     }
 
-    /// Puts a local write into the writer's queue, and waits for a place for a limited time.
+    /// Puts a local write into the writer's queue, and waits for a slot for a limited time.
     async fn enqueue_local(&self, write: Box<dyn QueuedWrite>) -> Result<(), StoreError> {
-        let place = match self.inner.queue.try_reserve() {
-            Ok(place) => place,
+        let permit = match self.inner.queue.try_reserve() {
+            Ok(permit) => permit,
             Err(mpsc::error::TrySendError::Closed(())) => return Err(StoreError::Closed),
             Err(mpsc::error::TrySendError::Full(())) => {
                 timeout(self.inner.queue_wait, self.inner.queue.reserve())
@@ -269,12 +273,12 @@ impl Store {
                     .map_err(|_closed| StoreError::Closed)?
             }
         };
-        place.send(Job::QueuedWrite(write));
+        permit.send(Job::QueuedWrite(write));
         Ok(())
     }
 
     /// Puts an operation of a peer into the writer's queue, in the order of the calls. It waits only for a
-    /// place in the queue. The receiver gets the result when the operation is durable. `announced` is the
+    /// slot in the queue. The receiver gets the result when the operation is durable. `announced` is the
     /// clock of the sender.
     pub async fn enqueue(
         &self,
@@ -294,14 +298,14 @@ impl Store {
         let _full = self
             .inner
             .queue
-            .try_send(Job::QueuedWrite(Box::new(GiveUpIncarnation)));
+            .try_send(Job::QueuedWrite(Box::new(EndIncarnation)));
     }
 
     /// Checks whether the time of day has jumped against the monotonic clock, as it does after the machine
     /// was restored to a snapshot. If so, the next write begins a new incarnation. Every write checks it too.
     /// Call this often, so that a slow drift does not look like a jump.
     pub fn watch_clock(&self) {
-        self.inner.clock.look();
+        self.inner.clock.sample();
     }
 
     /// Returns a channel with the local writes of all later commits. At most `capacity` commits wait in it,

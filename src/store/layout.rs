@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
-use grapevine_model::{Collection, EntityId, PartitionId, Spread, short_hash};
+use grapevine_model::{Collection, EntityId, PartitionId, Partitioning, short_hash};
 use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
@@ -32,7 +32,7 @@ pub(super) fn collection_key(partition: PartitionId, collection: Collection, key
 
 /// Returns the key of the size of the group that an entity belongs to, if the collection counts its groups.
 pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Bytes> {
-    let Spread::Groups {
+    let Partitioning::Groups {
         separator,
         are_counted: true,
     } = id.collection().rules().spread
@@ -149,8 +149,8 @@ pub(super) fn history_time(row: &[u8]) -> Timestamp {
 
 pub(super) fn with_history_time(row: &[u8], time: Timestamp) -> Bytes {
     let mut row = row.to_vec();
-    if let Some(place) = row.get_mut(1..=TIME_BYTES) {
-        place.copy_from_slice(&time.as_u64().to_be_bytes());
+    if let Some(slot) = row.get_mut(1..=TIME_BYTES) {
+        slot.copy_from_slice(&time.as_u64().to_be_bytes());
     }
     row.into()
 }
@@ -256,8 +256,8 @@ pub(super) fn stored_hash(row: &[u8]) -> u128 {
 /// Returns the row with another hash; unchanged if the row is too short.
 pub(super) fn with_hash(row: &[u8], hash: u128) -> Bytes {
     let mut row = row.to_vec();
-    if let Some(place) = row.get_mut(1..=HASH_BYTES) {
-        place.copy_from_slice(&hash.to_be_bytes());
+    if let Some(slot) = row.get_mut(1..=HASH_BYTES) {
+        slot.copy_from_slice(&hash.to_be_bytes());
     }
     row.into()
 }

@@ -1,6 +1,6 @@
 //! The store holds the data of a node. A crash loses no acknowledged write.
 //!
-//! The *kernel* (`kernel`, `layout`, `reading`, `upkeep::check`, `upkeep::clock_watch`) is pure. It computes what a
+//! The *kernel* (`kernel`, `layout`, `reading`, `maintenance::check`, `maintenance::clock_watch`) is pure. It computes what a
 //! write changes in rows, log, vectors and digests, over anything that implements [`Rows`]. The shell around it
 //! stores the rows in redb (`files`), commits groups of writes (`writing`) and publishes snapshots
 //! (`writing::publication`, the only place that does). The simulation runs the same kernel over rows in memory.
@@ -18,30 +18,34 @@ mod files;
 mod handle;
 mod kernel;
 mod layout;
+mod maintenance;
 mod options;
 mod reading;
 mod rows;
 mod snapshot;
 mod state;
 mod stats;
-mod upkeep;
 mod writing;
 
 pub use error::{StoreError, is_no_space};
-pub(crate) use files::disk::make_directory;
+pub(crate) use files::disk::create_directory;
 pub use files::recovery::STORE_FILES;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{CommitThread, Store, WriteError};
 pub use kernel::{
-    Changes, Collected, Edit, Group, HistoryLimits, MAX_ENTITY_BYTES, MAX_MERGED_BYTES, WriteBatch,
+    Changes, CommitGroup, Edit, GcStats, HistoryLimits, MAX_ENTITY_BYTES, MAX_MERGED_BYTES,
+    WriteBatch,
 };
 pub use layout::{entity_hash, read_entity};
+pub use maintenance::check::{Finding, ScrubPage, check_partition, check_search, scrub};
+pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch, LEAPS_COUNTED_FOR_MS, MAX_LEAPS};
+pub use maintenance::offline::{ClockRepair, CompactionStats, compact, repair_clock, verify};
 pub use options::{Identity, StoreOptions};
-pub use reading::census::{CensusPage, Held, count_held};
-pub use reading::changes::{ChangesPage, ChangesPlace, read_changes};
+pub use reading::census::{CensusPage, EntityCounts, count_entities};
+pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
 pub use reading::delta::{DeltaBudget, read_delta, read_sound_delta};
 pub use reading::groups::{
-    HeldRow, Range, group_size, list_groups, list_within, list_within_back, size_of_group,
+    EntityRow, Range, group_size, list_groups, list_within, list_within_back, size_of_group,
 };
 pub use reading::history::read_history;
 pub use reading::index::indexed;
@@ -51,9 +55,6 @@ pub use rows::{MemoryRows, RowChange, Rows, Table, Visit};
 pub use snapshot::Snapshot;
 pub use state::State;
 pub use stats::{StoreHistograms, StoreStats};
-pub use upkeep::check::{Finding, Scrubbed, check_partition, check_search, scrub};
-pub use upkeep::clock_watch::{CLOCK_LEAP_MS, ClockWatch, LEAPS_COUNTED_FOR_MS, MAX_LEAPS};
-pub use upkeep::offline::{ClockRepair, Compacted, compact, repair_clock, verify};
 pub use writing::batch::BatchWriter;
 pub use writing::commit::Commit;
 

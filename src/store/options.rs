@@ -24,7 +24,7 @@ pub struct StoreOptions {
     pub batch_bytes: usize,
     /// The length of the writer's queue. At least 1. Default 4,096.
     pub queue_length: usize,
-    /// How long a local write waits for a place in the writer's queue before it is refused, in milliseconds.
+    /// How long a local write waits for a slot in the writer's queue before it is refused, in milliseconds.
     /// Writes of peers wait without a limit, which slows the peers down. Default 1,000.
     pub queue_wait_ms: u64,
     /// The time without a commit after which a smaller batch is written to `data.redb`, in milliseconds.

@@ -101,7 +101,7 @@ pub(super) enum Order {
 
 impl Order {
     /// Compares two keys in this order.
-    pub(super) fn of<T: Ord + ?Sized>(self, left: &T, right: &T) -> Ordering {
+    pub(super) fn compare<T: Ord + ?Sized>(self, left: &T, right: &T) -> Ordering {
         match self {
             Self::Ascending => left.cmp(right),
             Self::Descending => right.cmp(left),
@@ -117,7 +117,7 @@ impl Order {
     }
 }
 
-/// Returns the places of the sorted `rows` whose keys are between two bounds.
+/// Returns the positions of the sorted `rows` whose keys are between two bounds.
 pub(super) fn between<'k, R>(
     rows: &[R],
     key: impl Fn(&R) -> &'k [u8],

@@ -24,7 +24,7 @@ use super::{
     },
     list_conflicting, list_entities, read_delta, read_entity, read_history, read_sound_delta,
     rows::Order,
-    writing::publication::Frozen,
+    writing::publication::FrozenGeneration,
 };
 
 /// Everything that the node stores at one moment. Reads of a snapshot never wait for writes.
@@ -38,7 +38,7 @@ pub struct Snapshot {
     /// The last group that changed data of users.
     pub(super) changed: u64,
     pub(super) active: Arc<Generation>,
-    pub(super) frozen: Option<Arc<Frozen>>,
+    pub(super) frozen: Option<Arc<FrozenGeneration>>,
     pub(super) data: Arc<DataView>,
     pub(super) state: State,
 }
@@ -163,7 +163,7 @@ impl Snapshot {
             .frozen
             .iter()
             .flat_map(|frozen| frozen.rows.range(table, bounds, order, self.group));
-        let mut memtable = Layered {
+        let mut memtable = MergedScan {
             order,
             over: active.peekable(),
             under: frozen.peekable(),
@@ -176,7 +176,7 @@ impl Snapshot {
                 (None, None) => return Ok(()),
                 (None, Some(_)) => true,
                 (Some(_), None) => false,
-                (Some((key, _)), Some(row)) => order.of(row.key, key.as_ref()).is_lt(),
+                (Some((key, _)), Some(row)) => order.compare(row.key, key.as_ref()).is_lt(),
             };
             if below_first {
                 if let Some(row) = &below {
@@ -206,7 +206,7 @@ impl Snapshot {
     }
 
     /// Looks up the newest version of a row in the memtable.
-    fn look_up(&self, table: Table, key: &[u8]) -> Lookup {
+    fn lookup(&self, table: Table, key: &[u8]) -> Lookup {
         match (self.active.get(table, key, self.group), &self.frozen) {
             (Lookup::Absent, Some(frozen)) => frozen.rows.get(table, key, self.group),
             (found, _) => found,
@@ -216,7 +216,7 @@ impl Snapshot {
 
 impl Rows for Snapshot {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match self.look_up(table, key) {
+        match self.lookup(table, key) {
             Lookup::Row(value) => Ok(Some(value)),
             Lookup::Deleted => Ok(None),
             Lookup::Absent => self.data.get(table, key),
@@ -250,16 +250,16 @@ impl Rows for Snapshot {
 
 /// Merges two sequences of rows in the same order. Of two rows with the same key it returns the one from
 /// `over`. Rows are read only when they are needed.
-struct Layered<A: Iterator<Item = ScannedRow>, B: Iterator<Item = ScannedRow>> {
+struct MergedScan<A: Iterator<Item = ScannedRow>, B: Iterator<Item = ScannedRow>> {
     order: Order,
     over: Peekable<A>,
     under: Peekable<B>,
 }
 
-impl<A: Iterator<Item = ScannedRow>, B: Iterator<Item = ScannedRow>> Layered<A, B> {
+impl<A: Iterator<Item = ScannedRow>, B: Iterator<Item = ScannedRow>> MergedScan<A, B> {
     fn next(&mut self) -> Option<ScannedRow> {
         let order = match (self.over.peek(), self.under.peek()) {
-            (Some((over, _)), Some((under, _))) => self.order.of(over, under),
+            (Some((over, _)), Some((under, _))) => self.order.compare(over, under),
             (Some(_), None) => Ordering::Less,
             (None, Some(_) | None) => Ordering::Greater,
         };

@@ -58,7 +58,7 @@ impl State {
     /// Returns the version vectors of all partitions.
     #[must_use]
     pub fn cut(&self) -> Cut {
-        Cut::of(self.partitions().map(|(id, state)| (id, &state.vector)))
+        Cut::from_vectors(self.partitions().map(|(id, state)| (id, &state.vector)))
     }
 
     /// Returns the hash over the summaries of all partitions.
@@ -86,7 +86,7 @@ impl State {
     }
 
     /// Sets the clock's high-water mark back. Only for a closed store that was written under a wrong clock.
-    pub(super) const fn put_clock_back(&mut self, time: Timestamp) {
+    pub(super) const fn rewind_clock(&mut self, time: Timestamp) {
         self.clock = time;
     }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
-use super::kernel::Collected;
+use super::kernel::GcStats;
 
 /// Counters since the store was opened. They are not read as one consistent set.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Counters {
         counter.fetch_add(by, Ordering::Relaxed);
     }
 
-    pub(super) fn collected(&self, more: Collected) {
+    pub(super) fn collected(&self, more: GcStats) {
         Self::add(&self.tombstones_collected, more.tombstones);
         Self::add(&self.removals_collected, more.removals);
         Self::add(&self.values_collected, more.values);
@@ -47,7 +47,7 @@ impl Counters {
             waits_for_space: read(&self.waits_for_space),
             recoveries: read(&self.recoveries),
             clashes: read(&self.clashes),
-            collected: Collected {
+            collected: GcStats {
                 tombstones: read(&self.tombstones_collected),
                 removals: read(&self.removals_collected),
                 values: read(&self.values_collected),
@@ -78,7 +78,7 @@ pub struct StoreStats {
     /// bug, a damaged file, or two processes that wrote under one replica id.
     pub clashes: u64,
     /// The deleted data that was garbage-collected.
-    pub collected: Collected,
+    pub collected: GcStats,
 }
 
 /// Histograms since the store was opened. Cheap to clone; all clones share their data.

@@ -7,6 +7,6 @@ pub mod engine;
 mod messages;
 
 pub use messages::{
-    LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PROTOCOL_VERSION,
-    PeerInfo, Terms, ToldDelta, ToldFrontier, ToldState,
+    CompactDelta, CompactFrontier, CompactState, LARGE_FRAME_BYTES, MAX_FRAME_BYTES,
+    MAX_LARGE_FRAMES_BYTES, Message, PROTOCOL_VERSION, PeerInfo, Terms,
 };

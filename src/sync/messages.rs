@@ -16,14 +16,14 @@ use uuid::Uuid;
 /// The version of this protocol. Peers with another version are refused.
 pub const PROTOCOL_VERSION: u16 = 6;
 
-/// The most bytes of a frame after its length: 112 MiB. Every entity must fit into one frame, because an
+/// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one frame, because an
 /// entity is never split. Its size is limited by [`MAX_MERGED_BYTES`](grapevine_store::MAX_MERGED_BYTES).
 pub const MAX_FRAME_BYTES: usize = 112 * 1024 * 1024;
 
 /// Frames longer than this, 1 MiB, share [`MAX_LARGE_FRAMES_BYTES`] while they are received.
 pub const LARGE_FRAME_BYTES: usize = 1024 * 1024;
 
-/// The most bytes of large frames that a node receives at once: two frames of the greatest length.
+/// Maximum number of bytes of large frames that a node receives at once: two frames of the greatest length.
 pub const MAX_LARGE_FRAMES_BYTES: usize = 2 * MAX_FRAME_BYTES;
 
 /// How a node introduces itself.
@@ -49,21 +49,21 @@ pub struct PeerInfo {
     pub clock: Timestamp,
 }
 
-/// What the asking node already knows, so that the answer can be short.
+/// What the requester already knows, so that the response can be short.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// The hash of its GC frontier of the partition.
     pub frontier: u128,
     /// True if it holds the vector of an earlier page of the same transfer.
     pub seen: bool,
-    /// True if it could not decode an answer. The next answer then encodes its vector relative to the vector
+    /// True if it could not decode a response. The next response then encodes its vector relative to the vector
     /// in the request, and contains the whole GC frontier.
     pub whole: bool,
 }
 
 /// The sender's GC frontier ([`Frontier`](grapevine_model::Frontier)), with a compact vector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ToldFrontier {
+pub struct CompactFrontier {
     /// Covers the writes whose cells were collected, and those before them.
     pub vector: CompactVector,
     /// The greatest timestamp among the collected cells.
@@ -72,7 +72,7 @@ pub struct ToldFrontier {
 
 /// A page of a delta ([`DeltaPage`](grapevine_model::DeltaPage)), with compact vectors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ToldDelta {
+pub struct CompactDelta {
     /// The entities, each with every cell that the base does not cover.
     pub entities: Vec<EntityCells>,
     /// The vector of the snapshot from which the page was read.
@@ -82,18 +82,18 @@ pub struct ToldDelta {
     /// Where the next page starts; `None` on the last page.
     pub next: Option<Cursor>,
     /// The sender's GC frontier of the partition; only on the last page.
-    pub frontier: Option<ToldFrontier>,
+    pub frontier: Option<CompactFrontier>,
 }
 
 /// A page of the whole state of a partition ([`StatePage`](grapevine_model::StatePage)), with compact vectors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ToldState {
+pub struct CompactState {
     /// Ordered by their keys in the store.
     pub entities: Vec<EntityState>,
     /// The vector of the snapshot from which the page was read.
     pub vector: CompactVector,
     /// The sender's GC frontier of the partition.
-    pub frontier: ToldFrontier,
+    pub frontier: CompactFrontier,
     /// The last entity of this page, after which the next one starts; `None` on the last page.
     pub next: Option<EntityId>,
 }
@@ -124,7 +124,7 @@ pub enum Message {
     /// Asks for a page of the cells that `base` does not cover. Answered by [`Self::Delta`], [`Self::Behind`]
     /// or [`Self::Unknown`]. It also reports the sender's `vector`.
     Pull {
-        /// The sender's id for this pull. The answers repeat it.
+        /// The sender's id for this pull. The responses repeat it.
         pull: u64,
         /// The number of pages requested before in this pull.
         page: u32,
@@ -145,7 +145,7 @@ pub enum Message {
         base: CompactVector,
         /// The position in the log after which the page starts.
         cursor: Option<Cursor>,
-        /// What the sender knows already, so that the answer can be short.
+        /// What the sender knows already, so that the response can be short.
         terms: Terms,
     },
     /// A page of a delta.
@@ -161,7 +161,7 @@ pub enum Message {
         /// True if the sender holds cells of the partition that its vector does not cover.
         unclaimed: bool,
         /// The page.
-        delta: ToldDelta,
+        delta: CompactDelta,
     },
     /// The vector in the request does not cover the sender's GC frontier. A delta is not enough then, because
     /// it does not show what was garbage-collected.
@@ -175,22 +175,22 @@ pub enum Message {
         /// The sender's own vector.
         vector: CompactVector,
         /// The sender's GC frontier.
-        frontier: ToldFrontier,
+        frontier: CompactFrontier,
     },
     /// Asks for a page of the whole state of the partition. Answered by [`Self::State`] or [`Self::Unknown`].
     RejoinPull {
-        /// The sender's id for this transfer. The answers repeat it.
+        /// The sender's id for this transfer. The responses repeat it.
         pull: u64,
         /// The number of pages requested before in this transfer.
         page: u32,
         /// The partition.
         partition: PartitionId,
-        /// The sender's own vector. For the writes that it covers, the answer has only the dots, not the
+        /// The sender's own vector. For the writes that it covers, the response has only the dots, not the
         /// cells.
         vector: CompactVector,
         /// The entity after which the page starts.
         cursor: Option<EntityId>,
-        /// What the sender knows already, so that the answer can be short.
+        /// What the sender knows already, so that the response can be short.
         terms: Terms,
     },
     /// The sender knows no vector with the hash in the request. The request must be repeated, relative to
@@ -218,12 +218,12 @@ pub enum Message {
         /// The sender's clock. No timestamp in the page is greater.
         clock: Timestamp,
         /// The page.
-        state: ToldState,
+        state: CompactState,
     },
     /// Asks for a page of the visible entities of the partition and their hashes. Answered by
     /// [`Self::Listing`].
     List {
-        /// The sender's id for this repair. The answers repeat it.
+        /// The sender's id for this repair. The responses repeat it.
         pull: u64,
         /// The number of requests sent before in this repair.
         page: u32,
@@ -245,7 +245,7 @@ pub enum Message {
     },
     /// Asks for all cells of some entities. Answered by [`Self::Cells`].
     Fetch {
-        /// The sender's id for this repair. The answers repeat it.
+        /// The sender's id for this repair. The responses repeat it.
         pull: u64,
         /// The number of requests sent before in this repair.
         page: u32,
@@ -266,7 +266,7 @@ pub enum Message {
         clock: Timestamp,
         /// The number of requested entities that this message answers, from the first one on. Entities that
         /// the sender does not have are included in this number.
-        answered: u32,
+        handled: u32,
         /// The entities, with all their cells, in order.
         entities: Vec<EntityCells>,
     },

@@ -3,7 +3,7 @@
 
 mod bad_tokens;
 mod first_token;
-mod harm;
+mod isolation;
 mod limits;
 mod pages;
 mod public;

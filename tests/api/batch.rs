@@ -3,16 +3,16 @@
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::{MAX_BODY_BYTES, TestServer},
 };
 
 async fn batch(server: &TestServer, writes: &Value) -> Vec<Value> {
-    let answer = server
+    let response = server
         .json("POST", "/v1/batch", &json!({ "writes": writes }))
         .await;
-    let answer = expect(answer, 200).await;
-    answer["results"].as_array().expect("results").clone()
+    let response = expect(response, 200).await;
+    response["results"].as_array().expect("results").clone()
 }
 
 fn statuses(results: &[Value]) -> Vec<u64> {
@@ -121,8 +121,8 @@ async fn a_counter_remembers_one_key_of_each_batch() {
         let key = format!("batch {}", number.min(3));
         let request = server.request("POST", "/v1/batch");
         let request = request.header("idempotency-key", key).json(&writes);
-        let answer = expect(send(request).await, 200).await;
-        let results = answer["results"].as_array().expect("results");
+        let response = expect(send(request).await, 200).await;
+        let results = response["results"].as_array().expect("results");
         assert_eq!(results.len(), 1_000);
         for (value, result) in (1_000 * number.min(3) - 999..).zip(results) {
             assert_eq!(result["value"], json!({"name": "visits", "value": value}));
@@ -214,10 +214,10 @@ async fn the_session_token_of_a_batch_covers_all_its_writes() {
     let writes: Vec<Value> = (0..50)
         .map(|number| json!({"collection": "kv", "op": "put", "key": number.to_string(), "text": "x"}))
         .collect();
-    let answer = server
+    let response = server
         .json("POST", "/v1/batch", &json!({ "writes": writes }))
         .await;
-    let token = answer.headers()["grapevine-token"].clone();
+    let token = response.headers()["grapevine-token"].clone();
     let other = TestServer::start().await;
     let read = other
         .request("GET", "/v1/kv/49")
@@ -226,7 +226,7 @@ async fn the_session_token_of_a_batch_covers_all_its_writes() {
 }
 
 #[tokio::test]
-async fn the_answer_to_a_small_batch_has_a_bounded_size() {
+async fn the_response_to_a_small_batch_has_a_bounded_size() {
     let server = TestServer::start().await;
     let note = "x".repeat(60_000);
     let contact = json!({"name": "Ada", "note": note});
@@ -240,7 +240,7 @@ async fn the_answer_to_a_small_batch_has_a_bounded_size() {
 }
 
 #[tokio::test]
-async fn the_answer_to_small_offline_edits_has_a_bounded_size() {
+async fn the_response_to_small_offline_edits_has_a_bounded_size() {
     let server = TestServer::start().await;
     let contact = json!({ "name": "Ada", "note": "n".repeat(60_000) });
     let put = server.json("PUT", "/v1/contacts/ada", &contact).await;
@@ -255,9 +255,9 @@ async fn the_answer_to_small_offline_edits_has_a_bounded_size() {
         })
         .collect();
     let body = json!({ "now": 0, "edits": edits });
-    let answer = send(server.request("POST", "/v1/merge").json(&body)).await;
-    assert_eq!(answer.status(), 200);
-    let text = answer.text().await.expect("the answer is complete");
+    let response = send(server.request("POST", "/v1/merge").json(&body)).await;
+    assert_eq!(response.status(), 200);
+    let text = response.text().await.expect("the response is complete");
     assert!(text.len() < 9 * 1_024 * 1_024, "{} bytes", text.len());
     let results: Value = serde_json::from_str(&text).expect("the text is JSON");
     let results = results["results"].as_array().expect("a list");

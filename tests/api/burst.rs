@@ -17,7 +17,7 @@ use grapevine_util::clock::SystemClock;
 use tokio::task::JoinSet;
 
 use crate::support::{
-    answers::{NO_CONTENT, expect_problem, send},
+    responses::{NO_CONTENT, expect_problem, send},
     server::TestServer,
     wait::DEADLINE,
 };
@@ -26,14 +26,14 @@ const WRITERS: usize = 2_000;
 const QUEUE: usize = 256;
 /// Blocks the thread that writes to the disk until the returned sender is dropped.
 async fn stall(store: &Store) -> mpsc::Sender<()> {
-    let (release, held) = mpsc::channel::<()>();
+    let (release, stored) = mpsc::channel::<()>();
     let (entered, has_entered) = tokio::sync::oneshot::channel();
     let id = EntityId::new(Collection::Kv, "stall").expect("a valid key");
     let store = store.clone();
     tokio::spawn(async move {
         let write = store.write(id, move |_| {
             let _waits = entered.send(());
-            let _released = held.recv();
+            let _released = stored.recv();
             Ok::<_, Infallible>((Vec::new(), ()))
         });
         write.await.expect("the blocked edit writes nothing");
@@ -57,13 +57,13 @@ async fn a_burst_on_a_slow_disk_is_refused_in_time_and_loses_no_acknowledged_wri
         let request = server.request("PUT", &format!("/v1/kv/{key}"));
         let refused = refused.clone();
         writers.spawn(async move {
-            let answer = send(request.body(vec![7; 1_024])).await;
-            if answer.status() == NO_CONTENT {
+            let response = send(request.body(vec![7; 1_024])).await;
+            if response.status() == NO_CONTENT {
                 return Some(key);
             }
-            let retry_after = answer.headers().get("retry-after").cloned();
+            let retry_after = response.headers().get("retry-after").cloned();
             assert!(retry_after.is_some(), "the refusal has a Retry-After");
-            let problem = expect_problem(answer, 503, None).await;
+            let problem = expect_problem(response, 503, None).await;
             assert_eq!(problem["type"], "urn:problem-type:grapevine:overloaded");
             refused.fetch_add(1, Ordering::Relaxed);
             None
@@ -86,8 +86,8 @@ async fn a_burst_on_a_slow_disk_is_refused_in_time_and_loses_no_acknowledged_wri
     let again = Store::open(options, Arc::new(SystemClock)).expect("the store was closed");
     for key in acknowledged {
         let id = EntityId::new(Collection::Kv, key).expect("a valid key");
-        let held = again.snapshot().entity(&id).expect("the store can be read");
-        assert!(held.is_some(), "{id} was acknowledged");
+        let stored = again.snapshot().entity(&id).expect("the store can be read");
+        assert!(stored.is_some(), "{id} was acknowledged");
     }
     again.close().await;
 }

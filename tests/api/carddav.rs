@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::{
     access::world::World,
     support::{
-        answers::{body, etag, expect, send},
+        responses::{body, etag, expect, send},
         server::TestServer,
     },
 };
@@ -29,11 +29,11 @@ struct Program<'a>(&'a TestServer);
 
 impl Program<'_> {
     /// Sends a request that is answered with the status of several resources.
-    async fn ask(&self, method: &str, path: &str, depth: &str, xml: &str) -> String {
+    async fn request(&self, method: &str, path: &str, depth: &str, xml: &str) -> String {
         let request = self.0.request(method, path).header("Depth", depth);
-        let answer = send(request.body(xml.to_owned())).await;
-        let status = answer.status();
-        let text = answer.text().await.expect("the answer is text");
+        let response = send(request.body(xml.to_owned())).await;
+        let status = response.status();
+        let text = response.text().await.expect("the response is text");
         assert_eq!(status, StatusCode::MULTI_STATUS, "{text}");
         text
     }
@@ -47,10 +47,10 @@ impl Program<'_> {
     }
 
     async fn get(&self, name: &str) -> (String, String) {
-        let answer = self.0.get(&format!("{BOOK}{name}")).await;
-        assert_eq!(answer.status(), StatusCode::OK);
-        let tag = etag(&answer);
-        (tag, answer.text().await.expect("a card is text"))
+        let response = self.0.get(&format!("{BOOK}{name}")).await;
+        assert_eq!(response.status(), StatusCode::OK);
+        let tag = etag(&response);
+        (tag, response.text().await.expect("a card is text"))
     }
 
     /// Returns the changes since `token`, and the next token.
@@ -59,7 +59,7 @@ impl Program<'_> {
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?><A:sync-collection xmlns:A=\"DAV:\"><A:sync-token>{token}</A:sync-token>\
              <A:sync-level>1</A:sync-level>{more}<A:prop><A:getetag/></A:prop></A:sync-collection>"
         );
-        let text = self.ask("REPORT", BOOK, "1", &xml).await;
+        let text = self.request("REPORT", BOOK, "1", &xml).await;
         let token = between(&text, "<sync-token>", "</sync-token>");
         (text, token)
     }
@@ -71,8 +71,8 @@ fn between(text: &str, start: &str, end: &str) -> String {
     found.to_owned()
 }
 
-async fn status(answer: impl Future<Output = Response>) -> u16 {
-    answer.await.status().as_u16()
+async fn status(response: impl Future<Output = Response>) -> u16 {
+    response.await.status().as_u16()
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn an_iphone_finds_the_address_book_and_reads_it() {
                <A:current-user-principal/>\n    <A:principal-URL/>\n    <A:resourcetype/>\n  </A:prop>\n</A:propfind>\n";
     // The client follows the redirection.
     let found = phone
-        .ask("PROPFIND", "/.well-known/carddav", "0", who)
+        .request("PROPFIND", "/.well-known/carddav", "0", who)
         .await;
     let principal = between(&found, "<current-user-principal><href>", "</href>");
     let options = send(server.request("OPTIONS", &principal)).await;
@@ -93,13 +93,13 @@ async fn an_iphone_finds_the_address_book_and_reads_it() {
     let home = "<A:propfind xmlns:A=\"DAV:\"><A:prop><B:addressbook-home-set xmlns:B=\"urn:ietf:params:xml:ns:carddav\"/>\
                 <B:directory-gateway xmlns:B=\"urn:ietf:params:xml:ns:carddav\"/><A:displayname/>\
                 <C:email-address-set xmlns:C=\"http://calendarserver.org/ns/\"/><A:principal-collection-set/></A:prop></A:propfind>";
-    let found = phone.ask("PROPFIND", &principal, "0", home).await;
+    let found = phone.request("PROPFIND", &principal, "0", home).await;
     let home = between(&found, "<C:addressbook-home-set><href>", "</href>");
     assert!(found.contains("<S:email-address-set/>"), "{found}");
     let books = "<A:propfind xmlns:A=\"DAV:\"><A:prop><A:add-member/><D:bulk-requests xmlns:D=\"http://me.com/_namespace/\"/>\
                  <A:current-user-privilege-set/><A:displayname/><A:owner/><A:resourcetype/><A:supported-report-set/>\
                  <A:sync-token/><C:getctag xmlns:C=\"http://calendarserver.org/ns/\"/></A:prop></A:propfind>";
-    let found = phone.ask("PROPFIND", &home, "1", books).await;
+    let found = phone.request("PROPFIND", &home, "1", books).await;
     assert!(
         found.contains("<href>/dav/contacts/</href>") && found.contains("<C:addressbook/>"),
         "{found}"
@@ -121,7 +121,7 @@ async fn an_iphone_finds_the_address_book_and_reads_it() {
          <A:prop xmlns:A=\"DAV:\">\n<A:getetag/>\n<B:address-data/>\n</A:prop>\n<A:href xmlns:A=\"DAV:\">{BOOK}{name}</A:href>\n\
          <A:href xmlns:A=\"DAV:\">{BOOK}gone.vcf</A:href></B:addressbook-multiget>\n"
     );
-    let got = phone.ask("REPORT", BOOK, "1", &get).await;
+    let got = phone.request("REPORT", BOOK, "1", &get).await;
     assert!(
         got.contains("TEL;type=CELL;type=VOICE;type=pref:+1 555\n"),
         "{got}"
@@ -193,20 +193,20 @@ async fn thunderbird_synchronizes_by_the_tag_of_the_address_book() {
     let program = Program(&server);
     let list = "<propfind xmlns=\"DAV:\" xmlns:d=\"DAV:\" xmlns:cs=\"http://calendarserver.org/ns/\" \
                 xmlns:card=\"urn:ietf:params:xml:ns:carddav\">\n<prop>\n<resourcetype/>\n<getetag/>\n<cs:getctag/>\n</prop>\n</propfind>";
-    let before = program.ask("PROPFIND", BOOK, "1", list).await;
+    let before = program.request("PROPFIND", BOOK, "1", list).await;
     let sent = card("t1", "Tom", "NICKNAME:tom\r\nTEL:1\r\n");
     // It sends no precondition, but returns the properties that it does not know.
     assert_eq!(program.put("t1.vcf", ("Accept", "*/*"), &sent).await, 201);
-    let after = program.ask("PROPFIND", BOOK, "1", list).await;
+    let after = program.request("PROPFIND", BOOK, "1", list).await;
     let tag = |text: &str| between(text, "<S:getctag>", "</S:getctag>");
     assert_ne!(tag(&before), tag(&after));
     assert_eq!(after.matches("<getetag>").count(), 1, "{after}");
-    let (_, shown) = program.get("t1.vcf").await;
+    let (_, fetched) = program.get("t1.vcf").await;
     let note = json!({"note": "a note"});
     let id = body(server.get("/v1/contacts").await).await["items"][0]["id"].clone();
     let path = format!("/v1/contacts/{}", id.as_str().expect("a text"));
     expect(server.json("PATCH", &path, &note).await, 200).await;
-    let edited = shown
+    let edited = fetched
         .replace("TEL:1\r\n", "")
         .replace("NICKNAME:tom", "NICKNAME:tommy");
     assert_eq!(program.put("t1.vcf", ("Accept", "*/*"), &edited).await, 204);
@@ -243,11 +243,11 @@ async fn a_query_finds_cards_and_a_card_is_served_in_both_versions() {
              {limit}</C:addressbook-query>"
         )
     };
-    let found = program.ask("REPORT", BOOK, "1", &query("")).await;
+    let found = program.request("REPORT", BOOK, "1", &query("")).await;
     assert_eq!(found.matches("VERSION:4.0\n").count(), 2, "{found}");
     assert!(found.contains("BDAY:18151210\n"), "{found}");
     let limit = "<C:limit><C:nresults>1</C:nresults></C:limit>";
-    let found = program.ask("REPORT", BOOK, "1", &query(limit)).await;
+    let found = program.request("REPORT", BOOK, "1", &query(limit)).await;
     assert!(
         found.matches("<propstat>").count() == 1 && found.contains("507"),
         "{found}"
@@ -269,7 +269,7 @@ async fn harmful_and_wrong_requests_get_a_clear_refusal() {
     );
     let entities = "<!DOCTYPE a [<!ENTITY b \"bb\"><!ENTITY c \"&b;&b;\">]><propfind xmlns=\"DAV:\"><prop>&c;</prop></propfind>";
     let all = "<propfind xmlns=\"DAV:\"><allprop/></propfind>";
-    for (method, depth, xml, expected, said) in [
+    for (method, depth, xml, expected, fragment) in [
         ("REPORT", "1", multiget.as_str(), 400, "fewer cards"),
         ("PROPFIND", "1", entities, 400, "document types"),
         ("PROPFIND", "1", "<propfind", 400, "not XML"),
@@ -284,11 +284,11 @@ async fn harmful_and_wrong_requests_get_a_clear_refusal() {
         ("MKCOL", "0", "", 405, ""),
     ] {
         let request = server.request(method, BOOK).header("Depth", depth);
-        let answer = send(request.body(xml.to_owned())).await;
-        let status = answer.status().as_u16();
-        let text = answer.text().await.expect("the answer is text");
+        let response = send(request.body(xml.to_owned())).await;
+        let status = response.status().as_u16();
+        let text = response.text().await.expect("the response is text");
         assert!(
-            status == expected && text.contains(said),
+            status == expected && text.contains(fragment),
             "{method} {status} {text}"
         );
     }
@@ -314,14 +314,14 @@ async fn harmful_and_wrong_requests_get_a_clear_refusal() {
 
 #[tokio::test]
 async fn an_access_token_is_the_password_and_its_rights_apply() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
     let read = world.limited(&admin, "read", "contacts", "").await;
     let write = world.limited(&admin, "write", "contacts", "").await;
     let other = world.limited(&admin, "write", "kv", "").await;
-    let ask = async |password: &str, method: &str, path: &str| {
+    let call = async |password: &str, method: &str, path: &str| {
         let login = BASE64_STANDARD.encode(format!("ada@example.org:{password}"));
-        let request = world.ask(0, "", method, path).header("Depth", "0");
+        let request = world.request(0, "", method, path).header("Depth", "0");
         let request = request.header("Authorization", format!("Basic {login}"));
         let sent = if method == "PUT" {
             card("a", "Ada", "")
@@ -330,7 +330,7 @@ async fn an_access_token_is_the_password_and_its_rights_apply() {
         };
         send(request.body(sent)).await
     };
-    let challenge = send(world.ask(0, "", "PROPFIND", BOOK)).await;
+    let challenge = send(world.request(0, "", "PROPFIND", BOOK)).await;
     assert_eq!(challenge.status(), StatusCode::UNAUTHORIZED);
     let scheme = challenge.headers()["www-authenticate"]
         .to_str()
@@ -352,16 +352,16 @@ async fn an_access_token_is_the_password_and_its_rights_apply() {
         } else {
             "/dav/contacts/a.vcf"
         };
-        let answer = ask(password, method, path).await;
-        let actual = answer.status().as_u16();
+        let response = call(password, method, path).await;
+        let actual = response.status().as_u16();
         assert_eq!(
             actual,
             expected,
             "{method} {}",
-            answer.text().await.expect("text")
+            response.text().await.expect("text")
         );
     }
-    let privileges = ask(&read, "PROPFIND", BOOK)
+    let privileges = call(&read, "PROPFIND", BOOK)
         .await
         .text()
         .await
@@ -372,18 +372,18 @@ async fn an_access_token_is_the_password_and_its_rights_apply() {
     );
     // Elsewhere a password is no token, because a browser would send it by itself.
     assert_eq!(
-        ask(&write, "GET", "/v1/contacts").await.status(),
+        call(&write, "GET", "/v1/contacts").await.status(),
         StatusCode::UNAUTHORIZED
     );
     for _ in 0..30 {
-        ask("guess", "PROPFIND", BOOK).await;
+        call("guess", "PROPFIND", BOOK).await;
     }
     assert_eq!(
-        ask("guess", "PROPFIND", BOOK).await.status(),
+        call("guess", "PROPFIND", BOOK).await.status(),
         StatusCode::TOO_MANY_REQUESTS
     );
     assert_eq!(
-        ask(&read, "PROPFIND", BOOK).await.status(),
+        call(&read, "PROPFIND", BOOK).await.status(),
         StatusCode::MULTI_STATUS
     );
     world.close().await;
@@ -398,11 +398,13 @@ async fn the_address_book_can_be_renamed() {
             "<propertyupdate xmlns=\"DAV:\"><{change}><prop><displayname>Crew &amp; Co</displayname></prop></{change}></propertyupdate>"
         )
     };
-    let asked = "<propfind xmlns=\"DAV:\"><prop><displayname/></prop></propfind>";
+    let propfind = "<propfind xmlns=\"DAV:\"><prop><displayname/></prop></propfind>";
     for (change, name) in [("set", "Crew &amp; Co"), ("remove", "Contacts")] {
-        let changed = program.ask("PROPPATCH", BOOK, "0", &rename(change)).await;
+        let changed = program
+            .request("PROPPATCH", BOOK, "0", &rename(change))
+            .await;
         assert!(changed.contains("200 OK"), "{changed}");
-        let found = program.ask("PROPFIND", BOOK, "1", asked).await;
+        let found = program.request("PROPFIND", BOOK, "1", propfind).await;
         assert!(
             found.contains(&format!("<displayname>{name}</displayname>")),
             "{found}"
@@ -417,7 +419,7 @@ async fn the_address_book_can_be_renamed() {
         "<propertyupdate xmlns=\"DAV:\"><set><prop><resourcetype/></prop></set></propertyupdate>";
     assert!(
         program
-            .ask("PROPPATCH", BOOK, "0", fixed)
+            .request("PROPPATCH", BOOK, "0", fixed)
             .await
             .contains("403 Forbidden")
     );
@@ -432,7 +434,7 @@ async fn a_repeated_property_is_answered_once_and_too_many_are_refused() {
         format!("<propfind xmlns=\"DAV:\"><prop>{names}</prop></propfind>")
     };
     let found = Program(&server)
-        .ask("PROPFIND", BOOK, "0", &asking(100))
+        .request("PROPFIND", BOOK, "0", &asking(100))
         .await;
     assert_eq!(found.matches("<displayname>").count(), 1, "{found}");
     let request = server.request("PROPFIND", BOOK).header("Depth", "0");

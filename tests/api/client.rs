@@ -1,5 +1,5 @@
 //! Tests of the client library: it uses other nodes when one is down, never writes something twice after a
-//! lost answer, and reports correctly whether a write may have happened.
+//! lost response, and reports correctly whether a write may have happened.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use grapevine_client::{Client, ClientError, ClientOptions, Condition, ContactBod
 use serde_json::json;
 
 use crate::support::{
-    nodes::{Mute, nobody, node, url},
+    nodes::{UnresponsiveServer, nobody, node, url},
     proxy::TearingProxy,
 };
 
@@ -61,10 +61,10 @@ async fn an_unanswered_request_is_repeated_only_if_it_is_idempotent() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let node = node(directory.path(), "one", &[]).await;
     for silent in [false, true] {
-        let mute = Mute::start(silent).await;
+        let mute = UnresponsiveServer::start(silent).await;
         let fresh = || {
             options(&[mute.url.clone(), url(&node)])
-                .answer_timeout(Duration::from_millis(500))
+                .response_timeout(Duration::from_millis(500))
                 .connect()
                 .expect("the client has a node")
         };
@@ -115,22 +115,22 @@ async fn a_retry_after_a_lost_answer_takes_effect_once() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let node = node(directory.path(), "one", &[]).await;
     let direct = client(&[url(&node)]);
-    // The first attempt reaches the node, but its answer is lost.
+    // The first attempt reaches the node, but its response is lost.
     let client_with_a_lost_answer = async || {
         let proxy = TearingProxy::start(node.http_addr().to_string(), vec![1]).await;
         let client = client(&[format!("http://{}", proxy.address()), url(&node)]);
         (proxy, client)
     };
     let (_proxy, client) = client_with_a_lost_answer().await;
-    let made = client.contacts().create(&named("Ada")).await;
-    let made = made.expect("the client retries the request");
+    let created = client.contacts().create(&named("Ada")).await;
+    let created = created.expect("the client retries the request");
     let all = direct
         .contacts()
         .list()
         .take(10)
         .await
         .expect("the node returns a list");
-    assert_eq!(all, std::slice::from_ref(&made));
+    assert_eq!(all, std::slice::from_ref(&created));
 
     let (_proxy, client) = client_with_a_lost_answer().await;
     let counted = client.counters().increment_once("sold", 5, "order-1").await;
@@ -156,10 +156,10 @@ async fn a_retry_after_a_lost_answer_takes_effect_once() {
     let (_proxy, client) = client_with_a_lost_answer().await;
     client
         .contacts()
-        .delete(&made.id)
+        .delete(&created.id)
         .await
         .expect("the first attempt deleted it");
-    let error = direct.contacts().delete(&made.id).await;
+    let error = direct.contacts().delete(&created.id).await;
     assert!(error.expect_err("the contact is deleted").is_not_found());
 }
 
@@ -221,13 +221,13 @@ async fn problems_have_a_kind_and_conditions_are_checked() {
     );
 
     let contacts = client.contacts();
-    let made = contacts.put("ada", &named("Ada"), &Condition::Absent).await;
-    let made = made.expect("the contact is new");
+    let created = contacts.put("ada", &named("Ada"), &Condition::Absent).await;
+    let created = created.expect("the contact is new");
     let patch = json!({ "title": "Countess" });
-    let edited = contacts.patch("ada", &patch, &made.unchanged()).await;
+    let edited = contacts.patch("ada", &patch, &created.unchanged()).await;
     let edited = edited.expect("the contact has not changed");
     assert_eq!(edited.value.title.as_deref(), Some("Countess"));
-    let late = contacts.patch("ada", &patch, &made.unchanged()).await;
+    let late = contacts.patch("ada", &patch, &created.unchanged()).await;
     let late = late.expect_err("the contact has changed");
     assert!(late.is(ProblemKind::PreconditionFailed), "{late}");
 }

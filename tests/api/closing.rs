@@ -8,7 +8,7 @@ use grapevine_model::{Collection, EntityId, SessionToken};
 use crate::{
     sessions::HEADER,
     support::{
-        answers::{expect_problem, send},
+        responses::{expect_problem, send},
         server::TestServer,
     },
 };
@@ -30,13 +30,13 @@ async fn a_node_that_stops_sends_waiting_clients_to_another_node() {
         .request("DELETE", "/v1/contacts/ada")
         .header(HEADER, &token);
     let waiting = [counter, read, write].map(|request| tokio::spawn(send(request)));
-    server.is_asked(waiting.len()).await;
+    server.wait_for_requests(waiting.len()).await;
     let began = Instant::now();
     server.begin_stop();
-    for answer in waiting {
-        let answer = answer.await.expect("the task does not panic");
-        assert_eq!(answer.headers()["connection"], "close");
-        let problem = expect_problem(answer, 503, None).await;
+    for response in waiting {
+        let response = response.await.expect("the task does not panic");
+        assert_eq!(response.headers()["connection"], "close");
+        let problem = expect_problem(response, 503, None).await;
         assert_eq!(problem["type"], "urn:problem-type:grapevine:unavailable");
     }
     server.stop().await;

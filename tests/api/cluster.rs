@@ -1,13 +1,11 @@
 use std::time::Duration;
 
-use grapevine_cluster::{
-    Alarms, BlockedWhy, Blocker, Collection, Divergence, Health, MemberStatus,
-};
+use grapevine_cluster::{Alarms, BlockReason, Blocker, Divergence, GcStatus, Health, MemberStatus};
 use grapevine_crdt::ReplicaId;
 use serde_json::json;
 
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -25,7 +23,7 @@ fn member(name: &str, agrees: bool) -> MemberStatus {
     }
 }
 
-fn tell(server: &TestServer, members: Vec<MemberStatus>) {
+fn set_members(server: &TestServer, members: Vec<MemberStatus>) {
     *server
         .cluster
         .members
@@ -36,7 +34,7 @@ fn tell(server: &TestServer, members: Vec<MemberStatus>) {
 #[tokio::test]
 async fn the_cluster_has_the_promised_shape() {
     let server = TestServer::start().await;
-    tell(&server, vec![member("alpha", true), member("beta", false)]);
+    set_members(&server, vec![member("alpha", true), member("beta", false)]);
     let cluster = expect(server.get("/v1/cluster").await, 200).await;
     assert_eq!(cluster["node"]["name"], "alpha");
     assert_eq!(cluster["node"]["uptime_ms"], 1_500);
@@ -53,10 +51,10 @@ async fn the_cluster_has_the_promised_shape() {
 #[tokio::test]
 async fn convergence_names_the_members_that_do_not_agree() {
     let server = TestServer::start().await;
-    tell(&server, vec![member("alpha", true)]);
+    set_members(&server, vec![member("alpha", true)]);
     let agreed = expect(server.get("/v1/cluster/convergence").await, 200).await;
     assert_eq!(agreed, json!({"converged": true}));
-    tell(&server, vec![member("alpha", true), member("beta", false)]);
+    set_members(&server, vec![member("alpha", true), member("beta", false)]);
     let problem = server.get("/v1/cluster/convergence?wait=500ms").await;
     let problem = expect_problem(problem, 504, None).await;
     assert_eq!(problem["disagreeing"][0]["name"], "beta");
@@ -99,7 +97,7 @@ async fn the_cluster_status_names_who_blocks_garbage_collection_and_what_differs
         .health
         .lock()
         .expect("no holder of the lock panics") = Health {
-        collection: Collection {
+        collection: GcStatus {
             partitions_collected: 3,
             garbage: 12,
             remembered: 34,
@@ -107,7 +105,7 @@ async fn the_cluster_status_names_who_blocks_garbage_collection_and_what_differs
             blocked_by: vec![Blocker {
                 name: "beta".to_owned(),
                 replica,
-                why: BlockedWhy::Silent,
+                why: BlockReason::Silent,
                 lasted: Duration::from_secs(60),
             }],
         },
@@ -141,14 +139,14 @@ async fn the_cluster_status_names_who_blocks_garbage_collection_and_what_differs
 #[tokio::test]
 async fn an_absent_member_can_be_removed_and_a_live_one_cannot() {
     let server = TestServer::start().await;
-    tell(&server, vec![member("beta", true)]);
+    set_members(&server, vec![member("beta", true)]);
     let path = "/v1/cluster/members/07070707-0707-0707-0707-070707070707";
     expect_problem(server.delete(path).await, 409, None).await;
     let dead = MemberStatus {
         alive: false,
         ..member("beta", false)
     };
-    tell(&server, vec![dead]);
+    set_members(&server, vec![dead]);
     expect(server.delete(path).await, 204).await;
     expect_problem(server.delete(path).await, 404, None).await;
     let nobody = server.delete("/v1/cluster/members/beta").await;

@@ -16,11 +16,11 @@ mod reports;
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{NO_CONTENT, body, etag, expect, expect_problem, send},
+    responses::{NO_CONTENT, body, etag, expect, expect_problem, send},
     server::TestServer,
 };
 
-async fn make(server: &TestServer, contact: &Value) -> Value {
+async fn create(server: &TestServer, contact: &Value) -> Value {
     expect(server.json("POST", "/v1/contacts", contact).await, 201).await
 }
 
@@ -31,7 +31,7 @@ fn path(contact: &Value) -> String {
 #[tokio::test]
 async fn a_contact_has_the_documented_shape_and_location() {
     let server = TestServer::start().await;
-    let wanted = json!({
+    let draft = json!({
         "name": "Ada Lovelace",
         "name_parts": {"family": "Lovelace", "given": "Ada"},
         "phones": [{"label": "home", "number": "+44 20 1"}, {"number": "+44 20 2"}],
@@ -41,16 +41,16 @@ async fn a_contact_has_the_documented_shape_and_location() {
         "organization": "Analytical Engines", "title": "Countess", "birthday": "1815-12-10",
         "address": "12 St James's Square\nLondon", "note": "é", "groups": ["poets", "maths", "maths"],
     });
-    let response = server.json("POST", "/v1/contacts", &wanted).await;
+    let response = server.json("POST", "/v1/contacts", &draft).await;
     assert_eq!(response.headers()["content-type"], "application/json");
     let location = response.headers()["location"]
         .to_str()
         .expect("ASCII")
         .to_owned();
     let tag = etag(&response);
-    let made = expect(response, 201).await;
-    assert_eq!(location, path(&made));
-    let keys: Vec<&String> = made.as_object().expect("an object").keys().collect();
+    let created = expect(response, 201).await;
+    assert_eq!(location, path(&created));
+    let keys: Vec<&String> = created.as_object().expect("an object").keys().collect();
     for key in [
         "id",
         "name",
@@ -72,33 +72,33 @@ async fn a_contact_has_the_documented_shape_and_location() {
     ] {
         assert!(keys.contains(&&key.to_owned()), "{key}");
     }
-    assert_eq!(made["phones"][0]["number"], "+44 20 1");
-    assert_eq!(made["phones"][1]["label"], Value::Null);
-    assert_eq!(made["urls"][0]["url"], "https://ada.example.org/");
-    assert_eq!(made["addresses"][0]["locality"], "London");
-    assert_eq!(made["addresses"][0]["country"], Value::Null);
-    assert_eq!(made["groups"], json!(["maths", "poets"]));
-    assert_eq!(made["revived"], false);
-    assert_eq!(made["conflicts"], 0);
-    assert_eq!(made["created_at"], made["updated_at"]);
-    let time = made["created_at"].as_str().expect("a time");
+    assert_eq!(created["phones"][0]["number"], "+44 20 1");
+    assert_eq!(created["phones"][1]["label"], Value::Null);
+    assert_eq!(created["urls"][0]["url"], "https://ada.example.org/");
+    assert_eq!(created["addresses"][0]["locality"], "London");
+    assert_eq!(created["addresses"][0]["country"], Value::Null);
+    assert_eq!(created["groups"], json!(["maths", "poets"]));
+    assert_eq!(created["revived"], false);
+    assert_eq!(created["conflicts"], 0);
+    assert_eq!(created["created_at"], created["updated_at"]);
+    let time = created["created_at"].as_str().expect("a time");
     assert!(time.len() == 24 && time.ends_with('Z'), "{time}");
     let read = server.get(&location).await;
     assert_eq!(etag(&read), tag);
-    assert_eq!(expect(read, 200).await, made);
+    assert_eq!(expect(read, 200).await, created);
 }
 
 #[tokio::test]
 async fn putting_back_what_was_read_writes_nothing() {
     let server = TestServer::start().await;
-    let made = make(
+    let created = create(
         &server,
         &json!({"name": "Ada", "phones": [{"number": "1"}]}),
     )
     .await;
     let root = server.store.snapshot().state().root();
-    let again = server.json("PUT", &path(&made), &made).await;
-    assert_eq!(expect(again, 200).await, made);
+    let again = server.json("PUT", &path(&created), &created).await;
+    assert_eq!(expect(again, 200).await, created);
     assert_eq!(server.store.snapshot().state().root(), root);
 }
 
@@ -108,17 +108,17 @@ async fn put_creates_a_missing_contact_and_replaces_an_existing_one() {
     let at = "/v1/contacts/ada";
     let first =
         json!({"name": "Ada", "title": "Countess", "phones": [{"number": "1"}, {"number": "2"}]});
-    let made = expect(server.json("PUT", at, &first).await, 201).await;
-    assert_eq!(made["id"], "ada");
+    let created = expect(server.json("PUT", at, &first).await, 201).await;
+    assert_eq!(created["id"], "ada");
     let second = json!({"name": "Ada", "phones": [{"number": "2"}, {"number": "3"}]});
     let replaced = expect(server.json("PUT", at, &second).await, 200).await;
     assert_eq!(replaced["title"], Value::Null);
     assert_eq!(
-        replaced["phones"][0], made["phones"][1],
+        replaced["phones"][0], created["phones"][1],
         "an unchanged phone keeps its id"
     );
     assert_eq!(replaced["phones"][1]["number"], "3");
-    assert_eq!(replaced["created_at"], made["created_at"]);
+    assert_eq!(replaced["created_at"], created["created_at"]);
 }
 
 #[tokio::test]
@@ -126,14 +126,14 @@ async fn a_uuid_names_the_same_contact_in_upper_and_lower_case() {
     let server = TestServer::start().await;
     let upper = "/v1/contacts/9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84";
     let lower = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
-    let made = expect(
+    let created = expect(
         server.json("PUT", upper, &json!({"name": "Ada"})).await,
         201,
     )
     .await;
-    assert_eq!(made["id"], lower);
+    assert_eq!(created["id"], lower);
     let read = server.get(&format!("/v1/contacts/{lower}")).await;
-    assert_eq!(expect(read, 200).await, made);
+    assert_eq!(expect(read, 200).await, created);
 }
 
 #[tokio::test]
@@ -171,12 +171,12 @@ async fn a_missing_contact_is_not_found() {
 #[tokio::test]
 async fn a_merge_patch_changes_only_what_it_names() {
     let server = TestServer::start().await;
-    let made = make(
+    let created = create(
         &server,
         &json!({"name": "Ada", "title": "Countess", "note": "n", "phones": [{"number": "1"}, {"number": "2"}]}),
     )
     .await;
-    let at = path(&made);
+    let at = path(&created);
     let patch = json!({"title": null, "organization": "AE", "note": "m"});
     let request = server
         .request("PATCH", &at)
@@ -186,12 +186,12 @@ async fn a_merge_patch_changes_only_what_it_names() {
     assert_eq!(patched["title"], Value::Null);
     assert_eq!(patched["organization"], "AE");
     assert_eq!(patched["note"], "m");
-    assert_eq!(patched["phones"], made["phones"]);
+    assert_eq!(patched["phones"], created["phones"]);
     // An array is replaced as a whole. An element that is already there keeps its id.
     let phones = json!({"phones": [{"number": "2"}]});
     let patched = expect(server.json("PATCH", &at, &phones).await, 200).await;
-    assert_eq!(patched["phones"], json!([made["phones"][1]]));
-    let id = &made["phones"][1]["id"];
+    assert_eq!(patched["phones"], json!([created["phones"][1]]));
+    let id = &created["phones"][1]["id"];
     let phones = json!({"phones": [{"id": id, "label": "home", "number": "22", "e164": null}]});
     let patched = expect(server.json("PATCH", &at, &phones).await, 200).await;
     assert_eq!(patched["phones"], phones["phones"]);
@@ -309,7 +309,7 @@ async fn invalid_contacts_are_refused_and_the_field_is_named() {
         let response = server.json("POST", "/v1/contacts", &contact).await;
         expect_problem(response, 422, Some(field)).await;
     }
-    let made = make(&server, &json!({"name": "Ada"})).await;
+    let created = create(&server, &json!({"name": "Ada"})).await;
     for (patch, field) in [
         (json!({"name": null}), "name"),
         (json!({"nmae": "B"}), "nmae"),
@@ -317,10 +317,13 @@ async fn invalid_contacts_are_refused_and_the_field_is_named() {
         (json!({"phones": [{"label": "x"}]}), "phones[0].number"),
         (json!([]), "body"),
     ] {
-        let response = server.json("PATCH", &path(&made), &patch).await;
+        let response = server.json("PATCH", &path(&created), &patch).await;
         expect_problem(response, 422, Some(field)).await;
     }
-    assert_eq!(expect(server.get(&path(&made)).await, 200).await, made);
+    assert_eq!(
+        expect(server.get(&path(&created)).await, 200).await,
+        created
+    );
 }
 
 #[tokio::test]
@@ -348,9 +351,9 @@ async fn conditions_guard_reads_and_writes() {
         Some("If-Match"),
     )
     .await;
-    let made = put("Ada", "if-none-match", "*".to_owned()).await;
-    let tag = etag(&made);
-    expect(made, 201).await;
+    let created = put("Ada", "if-none-match", "*".to_owned()).await;
+    let tag = etag(&created);
+    expect(created, 201).await;
     expect_problem(
         put("Eve", "if-none-match", "*".to_owned()).await,
         412,
@@ -382,8 +385,8 @@ async fn conditions_guard_reads_and_writes() {
 async fn of_many_conditional_writers_one_wins() {
     let server = TestServer::start().await;
     let at = "/v1/contacts/ada";
-    let made = server.json("PUT", at, &json!({"name": "Ada"})).await;
-    let tag = etag(&made);
+    let created = server.json("PUT", at, &json!({"name": "Ada"})).await;
+    let tag = etag(&created);
     let writers = (0..16).map(|n| {
         let request = server.request("PUT", at).header("if-match", &tag);
         let request = request.json(&json!({"name": format!("Ada {n}")}));
@@ -428,9 +431,9 @@ async fn a_retried_post_makes_one_contact_on_any_node() {
 async fn a_name_in_parts_is_one_value_and_is_found_by_its_words() {
     let server = TestServer::start().await;
     let parts = json!({"prefix": "Lady", "given": "Ada", "family": "Lovelace"});
-    let made = make(&server, &json!({"name_parts": parts})).await;
-    assert_eq!(made["name"], "Lady Ada Lovelace");
-    let at = path(&made);
+    let created = create(&server, &json!({"name_parts": parts})).await;
+    assert_eq!(created["name"], "Lady Ada Lovelace");
+    let at = path(&created);
     let patch = json!({"name": "Ada", "name_parts": {"prefix": null, "additional": "Augusta"}});
     let patched = expect(server.json("PATCH", &at, &patch).await, 200).await;
     assert_eq!(
@@ -441,7 +444,7 @@ async fn a_name_in_parts_is_one_value_and_is_found_by_its_words() {
         )
     );
     let found = expect(server.get("/v1/contacts?q=augus").await, 200).await;
-    assert_eq!(found["items"][0]["id"], made["id"]);
+    assert_eq!(found["items"][0]["id"], created["id"]);
     let gone = json!({"name_parts": null});
     let patched = expect(server.json("PATCH", &at, &gone).await, 200).await;
     assert_eq!(

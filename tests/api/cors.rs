@@ -1,7 +1,7 @@
-//! Requests from web pages: an allowed origin may read the answers, others may not.
+//! Requests from web pages: an allowed origin may read the responses, others may not.
 
 use crate::support::{
-    answers::{expect, send},
+    responses::{expect, send},
     server::TestServer,
 };
 
@@ -36,12 +36,12 @@ async fn a_page_of_an_allowed_origin_counts_a_visit_with_one_request() {
 #[tokio::test]
 async fn a_preflight_request_is_answered() {
     let server = TestServer::start().await;
-    let ask = async |origin: &str| {
+    let call = async |origin: &str| {
         let request = server.request("OPTIONS", "/v1/kv/a");
         let request = request.header("Origin", origin);
         send(request.header("Access-Control-Request-Method", "PUT")).await
     };
-    let allowed = ask(ALLOWED).await;
+    let allowed = call(ALLOWED).await;
     assert_eq!(allowed.status().as_u16(), 204);
     assert_eq!(allowed.headers()["access-control-allow-origin"], ALLOWED);
     let methods = allowed.headers()["access-control-allow-methods"]
@@ -52,7 +52,7 @@ async fn a_preflight_request_is_answered() {
         .to_str()
         .expect("ASCII");
     assert!(headers.contains("Idempotency-Key"), "{headers}");
-    let refused = ask(OTHER).await;
+    let refused = call(OTHER).await;
     assert!(
         !refused
             .headers()

@@ -8,7 +8,7 @@ use grapevine_model::{Collection, Direction, EntityId, counter};
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{NO_CONTENT, etag, expect, expect_problem, send},
+    responses::{NO_CONTENT, etag, expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -89,8 +89,8 @@ async fn invalid_counts_are_refused() {
 async fn an_overflow_is_refused_and_changes_nothing() {
     let server = TestServer::start().await;
     let at = "/v1/counters/big/increment";
-    let most = json!({"by": u64::MAX});
-    assert_eq!(count(&server, at, &most).await["value"], u64::MAX);
+    let max = json!({"by": u64::MAX});
+    assert_eq!(count(&server, at, &max).await["value"], u64::MAX);
     expect_problem(
         server.json("POST", at, &json!({"by": 1})).await,
         409,
@@ -103,7 +103,7 @@ async fn an_overflow_is_refused_and_changes_nothing() {
     );
     // Each direction has a slot of 64 bits, so the value can need more than 64.
     let down = "/v1/counters/low/decrement";
-    let least = server.json("POST", down, &most).await;
+    let least = server.json("POST", down, &max).await;
     let text = least.text().await.expect("text");
     assert_eq!(text, "{\"name\":\"low\",\"value\":-18446744073709551615}");
 }
@@ -179,7 +179,7 @@ async fn a_count_that_is_retried_with_its_key_counts_once() {
 }
 
 #[tokio::test]
-async fn a_writer_without_places_for_keys_is_refused_and_still_counts_without_keys() {
+async fn a_writer_without_slots_for_keys_is_refused_and_still_counts_without_keys() {
     let server = TestServer::start().await;
     let share = MAX_REQUESTS / 2;
     let up = "/v1/counters/full/increment";
@@ -214,7 +214,7 @@ async fn a_writer_without_places_for_keys_is_refused_and_still_counts_without_ke
     assert_eq!(plain["value"], share + 1);
 }
 
-async fn tell(server: &TestServer, writer: &str, value: u64) -> Value {
+async fn report_count(server: &TestServer, writer: &str, value: u64) -> Value {
     let at = format!("/v1/counters/t/tallies/{writer}");
     expect(
         server.json("PUT", &at, &json!({ "value": value })).await,
@@ -226,13 +226,13 @@ async fn tell(server: &TestServer, writer: &str, value: u64) -> Value {
 #[tokio::test]
 async fn an_external_count_only_rises_and_is_kept_by_a_reset() {
     let server = TestServer::start().await;
-    let first = tell(&server, "kiosk", 7).await;
+    let first = report_count(&server, "kiosk", 7).await;
     assert_eq!(first, json!({"writer": "kiosk", "value": 7, "counted": 7}));
     // The same count again, and a late one, change nothing.
-    assert_eq!(tell(&server, "kiosk", 7).await, first);
-    assert_eq!(tell(&server, "kiosk", 3).await, first);
-    tell(&server, "a%2Fb", 0).await;
-    tell(&server, "phone", 2).await;
+    assert_eq!(report_count(&server, "kiosk", 7).await, first);
+    assert_eq!(report_count(&server, "kiosk", 3).await, first);
+    report_count(&server, "a%2Fb", 0).await;
+    report_count(&server, "phone", 2).await;
     let listed = expect(server.get("/v1/counters/t/tallies").await, 200).await;
     let writers: Vec<&Value> = listed["items"]
         .as_array()
@@ -247,15 +247,15 @@ async fn an_external_count_only_rises_and_is_kept_by_a_reset() {
     count(&server, "/v1/counters/t/reset", &json!({})).await;
     let kiosk = expect(server.get("/v1/counters/t/tallies/kiosk").await, 200).await;
     assert_eq!(kiosk, json!({"writer": "kiosk", "value": 7, "counted": 0}));
-    let more = tell(&server, "kiosk", 10).await;
+    let more = report_count(&server, "kiosk", 10).await;
     assert_eq!(more, json!({"writer": "kiosk", "value": 10, "counted": 3}));
     assert_eq!(
         expect(server.get("/v1/counters/t").await, 200).await["value"],
         3
     );
-    let most = json!({"value": u64::MAX});
+    let max = json!({"value": u64::MAX});
     let beyond = server
-        .json("PUT", "/v1/counters/t/tallies/more", &most)
+        .json("PUT", "/v1/counters/t/tallies/more", &max)
         .await;
     expect_problem(beyond, 409, Some("value")).await;
 }
@@ -264,7 +264,7 @@ async fn an_external_count_only_rises_and_is_kept_by_a_reset() {
 async fn external_counts_are_listed_in_pages() {
     let server = TestServer::start().await;
     for number in 0..5 {
-        tell(&server, &format!("w{number}"), number).await;
+        report_count(&server, &format!("w{number}"), number).await;
     }
     let mut path = "/v1/counters/t/tallies?limit=2".to_owned();
     let mut seen = Vec::new();
@@ -302,9 +302,9 @@ async fn invalid_external_counts_are_refused() {
     let long = format!("/v1/counters/t/tallies/{}", "x".repeat(129));
     let refused = server.json("PUT", &long, &json!({"value": 1})).await;
     expect_problem(refused, 400, Some("writer")).await;
-    tell(&server, "kiosk", 1).await;
+    report_count(&server, "kiosk", 1).await;
     let stale = etag(&server.get(at).await);
-    tell(&server, "kiosk", 2).await;
+    report_count(&server, "kiosk", 2).await;
     let guarded = server
         .request("PUT", at)
         .header("if-match", &stale)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::support::{
-    answers::{NO_CONTENT, etag, expect, expect_problem, send},
+    responses::{NO_CONTENT, etag, expect, expect_problem, send},
     server::TestServer,
 };
 

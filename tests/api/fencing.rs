@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use crate::{
     access::world::World,
     support::{
-        answers::{body, etag, expect, expect_problem, send},
         nodes::url,
         redis::RedisClient,
+        responses::{body, etag, expect, expect_problem, send},
         server::TestServer,
     },
 };
@@ -45,10 +45,10 @@ async fn no_redis_command_writes(world: &World) {
         "EXPIRE job 9",
         "SET job 8",
     ] {
-        let answer = redis.ask(command).await;
+        let reply = redis.request(command).await;
         assert!(
-            answer.starts_with('-') && answer.contains("report"),
-            "{command}: {answer}"
+            reply.starts_with('-') && reply.contains("report"),
+            "{command}: {reply}"
         );
     }
 }
@@ -56,13 +56,13 @@ async fn no_redis_command_writes(world: &World) {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_holder_of_a_lease_writes_to_its_keys() {
     let world = World::set(|config| config.redis = Some(FREE)).await;
-    let ask = |method: &str, path: &str| world.ask(0, "", method, path);
+    let call = |method: &str, path: &str| world.request(0, "", method, path);
     for (path, value) in [("/v1/kv/state", "7"), ("/v1/kv/short?ttl=100", "7")] {
-        let put = under("report", 7, ask("PUT", path)).body(value);
+        let put = under("report", 7, call("PUT", path)).body(value);
         expect(send(put).await, 204).await;
     }
     let fields = json!({"page": 1});
-    let put = under("report", 7, ask("PUT", "/v1/maps/job")).json(&fields);
+    let put = under("report", 7, call("PUT", "/v1/maps/job")).json(&fields);
     expect(send(put).await, 201).await;
 
     let by = json!({"by": 1});
@@ -78,8 +78,8 @@ async fn only_the_holder_of_a_lease_writes_to_its_keys() {
         ("DELETE", "/v1/maps/job/fields/page", &Value::Null),
     ] {
         let request = || match body {
-            Value::Null => ask(method, path),
-            body => ask(method, path).json(body),
+            Value::Null => call(method, path),
+            body => call(method, path).json(body),
         };
         let refused = expect_problem(send(request()).await, 409, None).await;
         let detail = refused["detail"].as_str().expect("a problem has a detail");
@@ -105,41 +105,41 @@ async fn only_the_holder_of_a_lease_writes_to_its_keys() {
             .map(|result| result["status"].clone())
             .collect::<Vec<_>>()
     };
-    assert_eq!(batch(ask("POST", "/v1/batch")).await, [409, 204]);
+    assert_eq!(batch(call("POST", "/v1/batch")).await, [409, 204]);
     let edits = json!({"now": 0, "edits": [
         {"id": "01990000-0000-7000-8000-000000000000", "at": 0, "collection": "kv", "key": "state", "op": "put", "text": "8"},
         {"id": "01990000-0000-7000-8000-000000000001", "at": 0, "collection": "maps", "key": "job", "op": "patch", "patch": {"page": 8}},
     ]});
-    let merged = body(send(ask("POST", "/v1/merge").json(&edits)).await).await;
+    let merged = body(send(call("POST", "/v1/merge").json(&edits)).await).await;
     for result in merged["results"].as_array().expect("a list") {
         assert_eq!(result["status"], "rejected", "{merged}");
     }
     no_redis_command_writes(&world).await;
-    let shown = send(ask("GET", "/v1/kv/state")).await;
-    assert_eq!(shown.text().await.expect("a text"), "7");
-    assert_eq!(body(send(ask("GET", "/v1/maps/job")).await).await, fields);
+    let response = send(call("GET", "/v1/kv/state")).await;
+    assert_eq!(response.text().await.expect("a text"), "7");
+    assert_eq!(body(send(call("GET", "/v1/maps/job")).await).await, fields);
 
     // The holder and its successor can do all of it.
     for token in [7, 9] {
-        let added = under("report", token, ask("POST", "/v1/kv/state")).json(&by);
+        let added = under("report", token, call("POST", "/v1/kv/state")).json(&by);
         let added = send(added).await;
         let tag = etag(&added);
         assert_eq!(body(added).await["value"], if token == 7 { 8 } else { 9 });
-        assert_eq!(etag(&send(ask("GET", "/v1/kv/state")).await), tag);
+        assert_eq!(etag(&send(call("GET", "/v1/kv/state")).await), tag);
         let patch =
-            under("report", token, ask("PATCH", "/v1/maps/job")).json(&json!({"by": token}));
+            under("report", token, call("PATCH", "/v1/maps/job")).json(&json!({"by": token}));
         assert_eq!(
             expect(send(patch).await, 200).await,
             json!({"page": 1, "by": token})
         );
     }
     assert_eq!(
-        batch(under("report", 9, ask("POST", "/v1/batch"))).await,
+        batch(under("report", 9, call("POST", "/v1/batch"))).await,
         [204, 204]
     );
     for path in ["/v1/kv/state", "/v1/maps/job"] {
-        expect(send(under("report", 9, ask("DELETE", path))).await, 204).await;
-        let late = under("report", 7, ask("PUT", path)).json(&fields);
+        expect(send(under("report", 9, call("DELETE", path))).await, 204).await;
+        let late = under("report", 7, call("PUT", path)).json(&fields);
         assert_eq!(
             send(late).await.status().as_u16(),
             409,
@@ -189,7 +189,7 @@ async fn put(client: &Client, value: &'static str) -> Result<(), ClientError> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_client_of_a_leader_writes_under_its_lease() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let node = url(&world.nodes[0]);
     let client = ClientOptions::default()
         .node(&node)

@@ -23,14 +23,14 @@ async fn raw(node: &Node, bytes: &[u8]) -> String {
         .expect("the node listens");
     // The node may close the connection before it has read everything.
     let _reset = stream.write_all(bytes).await;
-    let mut answer = Vec::new();
-    let _reset = timeout(DEADLINE, stream.read_to_end(&mut answer))
+    let mut response = Vec::new();
+    let _reset = timeout(DEADLINE, stream.read_to_end(&mut response))
         .await
         .expect("the connection is closed in time");
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
-fn answers(text: &str) -> usize {
+fn response_count(text: &str) -> usize {
     text.matches("HTTP/1.1 ").count()
 }
 
@@ -67,11 +67,11 @@ async fn a_request_with_an_ambiguous_length_smuggles_nothing() {
     for head in heads {
         let request =
             format!("PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\n{head}\r\n0\r\n\r\n{SMUGGLED}");
-        let answer = raw(&node, request.as_bytes()).await;
-        assert!(answers(&answer) <= 1, "{head:?}: {answer}");
+        let response = raw(&node, request.as_bytes()).await;
+        assert!(response_count(&response) <= 1, "{head:?}: {response}");
         let client = NodeClient::new(nodes::url(&node));
         let smuggled = client.get_kv("smuggled").await.expect("the node answers");
-        assert_eq!(smuggled, None, "{head:?}: {answer}");
+        assert_eq!(smuggled, None, "{head:?}: {response}");
     }
 }
 
@@ -96,12 +96,12 @@ async fn an_invalid_chunk_ends_the_connection() {
             .await
             .expect("the node reads the connection");
         stream.shutdown().await.expect("the connection is open");
-        let mut answer = Vec::new();
-        let _reset = timeout(DEADLINE, stream.read_to_end(&mut answer))
+        let mut response = Vec::new();
+        let _reset = timeout(DEADLINE, stream.read_to_end(&mut response))
             .await
             .expect("the connection is closed in time");
-        let answer = String::from_utf8_lossy(&answer);
-        assert!(answers(&answer) <= 1, "{chunks:?}: {answer}");
+        let response = String::from_utf8_lossy(&response);
+        assert!(response_count(&response) <= 1, "{chunks:?}: {response}");
         let client = NodeClient::new(nodes::url(&node));
         assert_eq!(
             client.get_kv("smuggled").await.expect("the node answers"),
@@ -118,12 +118,15 @@ async fn a_compressed_body_is_refused() {
         let request = format!(
             "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Encoding: {coding}\r\nContent-Length: 4\r\n\r\nabcd"
         );
-        let answer = raw(&node, request.as_bytes()).await;
-        assert!(answer.starts_with("HTTP/1.1 415 "), "{coding}: {answer}");
-        assert!(answer.contains("accept-encoding: identity"), "{answer}");
+        let response = raw(&node, request.as_bytes()).await;
         assert!(
-            answer.contains("\"field\":\"Content-Encoding\""),
-            "{answer}"
+            response.starts_with("HTTP/1.1 415 "),
+            "{coding}: {response}"
+        );
+        assert!(response.contains("accept-encoding: identity"), "{response}");
+        assert!(
+            response.contains("\"field\":\"Content-Encoding\""),
+            "{response}"
         );
     }
     let plain = "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Encoding: identity\r\nContent-Length: 4\r\n\r\nabcd";
@@ -142,12 +145,12 @@ async fn too_many_or_too_large_headers_are_refused() {
     let name = format!("{}: y\r\n", "x".repeat(64 * 1_024));
     for flood in [many, long, name] {
         let request = format!("GET /ping HTTP/1.1\r\nHost: localhost\r\n{flood}\r\n");
-        let answer = raw(&node, request.as_bytes()).await;
+        let response = raw(&node, request.as_bytes()).await;
         assert!(
-            answer.is_empty() || answer.starts_with("HTTP/1.1 431 "),
-            "{answer}"
+            response.is_empty() || response.starts_with("HTTP/1.1 431 "),
+            "{response}"
         );
-        assert!(!answer.contains("pong"));
+        assert!(!response.contains("pong"));
     }
     // Headers that never end are not kept either.
     let mut stream = TcpStream::connect(node.http_addr())
@@ -185,12 +188,12 @@ async fn pipelined_requests_are_answered_in_order() {
     };
     let mut requests = (0..200).map(both).collect::<Vec<_>>().concat();
     requests.push_str("GET /ping HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    let answer = raw(&node, requests.as_bytes()).await;
-    assert_eq!(answers(&answer), 401);
-    let bodies: Vec<&str> = answer
+    let response = raw(&node, requests.as_bytes()).await;
+    assert_eq!(response_count(&response), 401);
+    let bodies: Vec<&str> = response
         .split("HTTP/1.1 200 OK\r\n")
         .skip(1)
-        .filter_map(|answer| answer.split("\r\n\r\n").nth(1))
+        .filter_map(|response| response.split("\r\n\r\n").nth(1))
         .map(|body| body.split("HTTP/1.1").next().unwrap_or_default())
         .collect();
     for (number, body) in bodies[..200].iter().enumerate() {

@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use crate::support::{
-    answers::{NO_CONTENT, etag, expect, expect_problem, send},
+    responses::{NO_CONTENT, etag, expect, expect_problem, send},
     server::{MAX_BODY_BYTES, TestServer},
 };
 
@@ -103,19 +103,19 @@ async fn invalid_keys_are_refused() {
 #[tokio::test]
 async fn a_body_at_the_size_limit_is_accepted_and_a_larger_one_is_refused() {
     let server = TestServer::start().await;
-    let most = send(
+    let largest = send(
         server
             .request("PUT", "/v1/kv/a")
             .body(vec![7; MAX_BODY_BYTES]),
     )
     .await;
-    assert_eq!(most.status(), NO_CONTENT);
+    assert_eq!(largest.status(), NO_CONTENT);
     for bytes in [MAX_BODY_BYTES + 1, 20 * MAX_BODY_BYTES] {
         let above = send(server.request("PUT", "/v1/kv/a").body(vec![8; bytes])).await;
         expect_problem(above, 413, Some("body")).await;
     }
-    let held = server.get("/v1/kv/a").await.bytes().await.expect("bytes");
-    assert_eq!(held, vec![7; MAX_BODY_BYTES]);
+    let stored = server.get("/v1/kv/a").await.bytes().await.expect("bytes");
+    assert_eq!(stored, vec![7; MAX_BODY_BYTES]);
 }
 
 #[tokio::test]

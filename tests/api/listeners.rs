@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::{
     access::world::{World, token_of},
     support::{
-        answers::{expect, send},
+        responses::{expect, send},
         server::TestServer,
         wait::{DEADLINE, eventually},
     },
@@ -92,12 +92,13 @@ async fn a_listener_among_thousands_gets_exactly_the_changes_since_it_began() {
 async fn a_listener_gets_nothing_that_is_written_after_its_token_was_revoked() {
     let world = World::set(|_| {}).await;
     let admin = world.first().await;
-    let made = world.token(&admin, json!({"role": "read"})).await;
-    let mut stream = send(world.ask(0, &token_of(&made), "GET", "/v1/topics/news/stream")).await;
+    let created = world.token(&admin, json!({"role": "read"})).await;
+    let mut stream =
+        send(world.request(0, &token_of(&created), "GET", "/v1/topics/news/stream")).await;
     assert_eq!(stream.status(), 200);
-    let path = format!("/v1/tokens/{}", made["id"].as_str().expect("an id"));
+    let path = format!("/v1/tokens/{}", created["id"].as_str().expect("an id"));
     assert_eq!(world.status(&admin, "DELETE", &path).await, 204);
-    let post = world.ask(0, &admin, "POST", "/v1/topics/news/messages");
+    let post = world.request(0, &admin, "POST", "/v1/topics/news/messages");
     expect(
         send(post.json(&json!({"author": "ann", "body": "private"}))).await,
         201,

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -24,14 +24,14 @@ async fn pages(server: &TestServer, path: &str, limit: usize) -> Vec<Vec<Value>>
 #[tokio::test]
 async fn pages_are_complete_ordered_and_full() {
     let server = TestServer::start().await;
-    let mut wanted = Vec::new();
+    let mut expected = Vec::new();
     for n in 0..25 {
         let key = format!("k{n:02}");
         send(server.request("PUT", &format!("/v1/kv/{key}")).body("x")).await;
         if n % 5 == 4 {
             server.delete(&format!("/v1/kv/{key}")).await;
         } else {
-            wanted.push(key);
+            expected.push(key);
         }
     }
     for limit in [1, 3, 10, 20, 21] {
@@ -44,7 +44,7 @@ async fn pages_are_complete_ordered_and_full() {
             .iter()
             .map(|item| item["key"].as_str().expect("a valid key").to_owned())
             .collect();
-        assert_eq!(keys, wanted);
+        assert_eq!(keys, expected);
     }
 }
 

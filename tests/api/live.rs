@@ -14,8 +14,8 @@ use tokio::{
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::support::{
-    answers::{NO_CONTENT, expect, expect_problem, send},
     events::Events,
+    responses::{NO_CONTENT, expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -229,16 +229,19 @@ async fn listeners_above_the_limit_are_refused() {
 async fn browser(server: &TestServer) -> Response {
     loop {
         let request = server.request("GET", "/v1/watch");
-        let mut answer = send(request.header("accept", "text/event-stream")).await;
-        assert_eq!(answer.status().as_u16(), 200);
-        assert_eq!(answer.headers()["content-type"], "text/event-stream");
-        let first = answer.chunk().await.expect("the stream has a first event");
+        let mut response = send(request.header("accept", "text/event-stream")).await;
+        assert_eq!(response.status().as_u16(), 200);
+        assert_eq!(response.headers()["content-type"], "text/event-stream");
+        let first = response
+            .chunk()
+            .await
+            .expect("the stream has a first event");
         let first = first.expect("the stream has a first event");
         if !first.starts_with(b"retry: ") {
-            return answer;
+            return response;
         }
         assert_eq!(
-            answer
+            response
                 .chunk()
                 .await
                 .expect("the stream ends without an error"),
@@ -249,13 +252,17 @@ async fn browser(server: &TestServer) -> Response {
 
 #[tokio::test]
 async fn browsers_that_vanished_can_reconnect_before_the_next_heartbeat() {
-    const PLACES: usize = 4;
-    let server =
-        TestServer::start_set(|_| {}, |_| {}, |options| options.max_listeners = PLACES).await;
+    const MAX_LISTENERS: usize = 4;
+    let server = TestServer::start_set(
+        |_| {},
+        |_| {},
+        |options| options.max_listeners = MAX_LISTENERS,
+    )
+    .await;
     let began = Instant::now();
     for _ in 0..2 {
         let mut gone = Vec::new();
-        for _ in 0..PLACES {
+        for _ in 0..MAX_LISTENERS {
             let mut socket = TcpStream::connect(server.http.address)
                 .await
                 .expect("the node listens");
@@ -265,17 +272,17 @@ async fn browsers_that_vanished_can_reconnect_before_the_next_heartbeat() {
                 .await
                 .expect("the request is sent");
             let mut head = [0; 15];
-            socket.read_exact(&mut head).await.expect("an answer");
+            socket.read_exact(&mut head).await.expect("a response");
             assert_eq!(&head, b"HTTP/1.1 200 OK");
             gone.push(socket);
         }
         drop(gone);
         let mut back = Vec::new();
-        for _ in 0..PLACES {
+        for _ in 0..MAX_LISTENERS {
             back.push(browser(&server).await);
         }
         drop(back);
-        // All places are free again.
+        // All permits are free again.
         while server.get("/v1/watch").await.status().as_u16() != 200 {
             tokio::task::yield_now().await;
         }
@@ -300,7 +307,7 @@ async fn a_listener_that_reads_too_slowly_does_not_hold_up_the_others() {
     .await
     .expect("the request is sent");
     let mut head = [0; 15];
-    slow.read_exact(&mut head).await.expect("an answer");
+    slow.read_exact(&mut head).await.expect("a response");
     assert_eq!(&head, b"HTTP/1.1 200 OK");
     // Send more than the node queues for a listener, and more than the buffers of the connection take.
     let text = "x".repeat(60_000);
@@ -387,7 +394,7 @@ async fn a_web_socket_with_an_unfinished_frame_is_closed() {
         .await
         .expect("the request is sent");
     let mut head = [0; 12];
-    socket.read_exact(&mut head).await.expect("an answer");
+    socket.read_exact(&mut head).await.expect("a response");
     assert_eq!(&head, b"HTTP/1.1 101");
     // The header of a masked binary frame with a length of 15 MiB.
     let mut frame = vec![0x82, 0xff, 0, 0, 0, 0, 0, 0xf0, 0, 0, 0, 0, 0, 0];

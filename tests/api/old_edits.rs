@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use grapevine_contacts::SCHEMA;
 use grapevine_service::{
-    Checkpoints, Remembering, RequestSource, Service, ServiceOptions, Session,
+    Checkpoints, RequestSource, Service, ServiceOptions, Session, TombstoneRetention,
 };
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::{SystemClock, WallClock as _};
@@ -18,9 +18,9 @@ async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
     let clock = Arc::new(SystemClock);
     let store = Store::open(StoreOptions::new(directory.path(), SCHEMA), clock.clone());
     let store = store.expect("the directory is not in use");
-    let no_space = Remembering {
+    let no_space = TombstoneRetention {
         max_bytes: 0,
-        ..Remembering::default()
+        ..TombstoneRetention::default()
     };
     let checkpoints = Arc::new(Checkpoints::new(store.clone(), clock, no_space));
     let options = ServiceOptions {

@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::TestServer,
     wait::DEADLINE,
 };
@@ -42,7 +42,7 @@ async fn unknown_paths_and_wrong_methods_get_a_problem() {
             .headers()
             .get("allow")
             .cloned()
-            .expect("the answer has the header Allow");
+            .expect("the response has the header Allow");
         expect_problem(response, 405, None).await;
         let allow = allow.to_str().expect("ASCII").to_owned();
         assert!(allow.contains(allowed), "{method} {path}: {allow}");
@@ -98,7 +98,7 @@ async fn bodies_that_are_not_json_are_refused() {
     .await;
 }
 
-/// Sends `request` and reads until the server closes the connection or has sent its whole answer.
+/// Sends `request` and reads until the server closes the connection or has sent its whole response.
 async fn raw(server: &TestServer, request: &[u8]) -> String {
     let mut stream = TcpStream::connect(server.http.address)
         .await
@@ -107,11 +107,11 @@ async fn raw(server: &TestServer, request: &[u8]) -> String {
         .write_all(request)
         .await
         .expect("the node reads the connection");
-    let mut answer = Vec::new();
-    let _closed = timeout(DEADLINE, stream.read_to_end(&mut answer))
+    let mut response = Vec::new();
+    let _closed = timeout(DEADLINE, stream.read_to_end(&mut response))
         .await
         .expect("the connection is closed in time");
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
@@ -124,9 +124,9 @@ async fn a_chunked_body_above_the_limit_is_refused() {
         request.extend_from_slice(b"\r\n");
     }
     request.extend_from_slice(b"0\r\n\r\n");
-    let answer = raw(&server, &request).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-    assert!(answer.contains("application/problem+json"), "{answer}");
+    let response = raw(&server, &request).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+    assert!(response.contains("application/problem+json"), "{response}");
 }
 
 #[tokio::test]
@@ -141,10 +141,10 @@ async fn garbage_on_a_connection_ends_only_that_connection() {
         b"GET\r\n\r\n",
         long.as_bytes(),
     ] {
-        let answer = raw(&server, garbage).await;
+        let response = raw(&server, garbage).await;
         assert!(
-            answer.is_empty() || answer.starts_with("HTTP/1.1 4"),
-            "{answer}"
+            response.is_empty() || response.starts_with("HTTP/1.1 4"),
+            "{response}"
         );
     }
     expect(server.get("/healthz").await, 200).await;
@@ -163,19 +163,19 @@ async fn a_request_that_takes_too_long_is_answered() {
         .write_all(head)
         .await
         .expect("the node reads the connection");
-    let mut answer = Vec::new();
-    let _closed = timeout(DEADLINE, stream.read_to_end(&mut answer))
+    let mut response = Vec::new();
+    let _closed = timeout(DEADLINE, stream.read_to_end(&mut response))
         .await
         .expect("the node answers");
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
+    let response = String::from_utf8_lossy(&response).into_owned();
+    assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
     assert!(
-        answer.contains("urn:problem-type:grapevine:timeout"),
-        "{answer}"
+        response.contains("urn:problem-type:grapevine:timeout"),
+        "{response}"
     );
     assert!(
-        answer.to_ascii_lowercase().contains("retry-after: 1"),
-        "{answer}"
+        response.to_ascii_lowercase().contains("retry-after: 1"),
+        "{response}"
     );
 }
 
@@ -187,7 +187,7 @@ async fn a_shutdown_answers_accepted_requests_and_accepts_no_more() {
         .expect("the server listens");
     let half = b"PUT /v1/kv/slow HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\n1";
     accepted.write_all(half).await.expect("the server reads");
-    server.is_asked(1).await;
+    server.wait_for_requests(1).await;
     server.begin_stop();
     let refused = async {
         while TcpStream::connect(server.http.address).await.is_ok() {
@@ -198,19 +198,19 @@ async fn a_shutdown_answers_accepted_requests_and_accepts_no_more() {
         .await
         .expect("the listener closes");
     accepted.write_all(b"2").await.expect("the server reads");
-    let mut answer = String::new();
-    timeout(DEADLINE, accepted.read_to_string(&mut answer))
+    let mut response = String::new();
+    timeout(DEADLINE, accepted.read_to_string(&mut response))
         .await
         .expect("the node answers")
-        .expect("the answer can be read");
-    assert!(answer.starts_with("HTTP/1.1 204 "), "{answer}");
+        .expect("the response can be read");
+    assert!(response.starts_with("HTTP/1.1 204 "), "{response}");
     timeout(DEADLINE, server.stop())
         .await
         .expect("it ends in time");
 }
 
-/// Sends `request` unchanged, closes the sending side, and reads the answer to its end.
-async fn answer_to_half_closed(server: &TestServer, request: &str) -> String {
+/// Sends `request` unchanged, closes the sending side, and reads the response to its end.
+async fn response_to_half_closed(server: &TestServer, request: &str) -> String {
     let mut stream = TcpStream::connect(server.http.address)
         .await
         .expect("the server listens");
@@ -219,30 +219,33 @@ async fn answer_to_half_closed(server: &TestServer, request: &str) -> String {
         .await
         .expect("the server reads");
     stream.shutdown().await.expect("the connection is open");
-    let mut answer = String::new();
+    let mut response = String::new();
     stream
-        .read_to_string(&mut answer)
+        .read_to_string(&mut response)
         .await
         .expect("the server answers");
-    answer
+    response
 }
 
 #[tokio::test]
-async fn a_client_that_closes_its_sending_side_gets_its_answer() {
+async fn a_client_that_closes_its_sending_side_gets_its_response() {
     let server = TestServer::start().await;
     let request =
         "POST /v1/counters/half/increment HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n";
-    let answer = answer_to_half_closed(&server, request).await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(answer.contains(r#"{"name":"half","value":1}"#), "{answer}");
+    let response = response_to_half_closed(&server, request).await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert!(
+        response.contains(r#"{"name":"half","value":1}"#),
+        "{response}"
+    );
 }
 
 #[tokio::test]
 async fn a_giant_body_is_refused_before_it_arrives() {
     let server = TestServer::start().await;
     let request = "PUT /v1/kv/q HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: 99999999999\r\n\r\nabc";
-    let answer = answer_to_half_closed(&server, request).await;
-    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+    let response = response_to_half_closed(&server, request).await;
+    assert!(response.starts_with("HTTP/1.1 413"), "{response}");
 }
 
 #[tokio::test]
@@ -337,9 +340,9 @@ async fn connections_that_are_too_slow_or_idle_are_closed() {
     idle.write_all(request)
         .await
         .expect("the node reads the connection");
-    let mut answer = Vec::new();
-    let _closed = timeout(DEADLINE, idle.read_to_end(&mut answer))
+    let mut response = Vec::new();
+    let _closed = timeout(DEADLINE, idle.read_to_end(&mut response))
         .await
         .expect("the connection is closed in time");
-    assert!(answer.ends_with(b"pong"));
+    assert!(response.ends_with(b"pong"));
 }

@@ -1,4 +1,4 @@
-//! Redis clients: the answers are those of Redis, the data is that of the other protocols, and bad clients harm nobody.
+//! Redis clients: the replies are those of Redis, the data is that of the other protocols, and bad clients harm nobody.
 
 use std::net::SocketAddr;
 
@@ -8,9 +8,9 @@ use tokio::time::timeout;
 use crate::{
     access::world::{World, token_of},
     support::{
-        answers::{expect, send},
         nodes::{self, Site, all_equal, sees_alive},
         redis::RedisClient,
+        responses::{expect, send},
         wait::DEADLINE,
     },
 };
@@ -31,7 +31,7 @@ async fn connect(world: &World) -> RedisClient {
 }
 
 #[tokio::test]
-async fn every_answer_is_that_of_redis() {
+async fn every_reply_is_that_of_redis() {
     let world = world().await;
     let mut client = connect(&world).await;
     let recorded = include_str!("../data/redis/answers.txt");
@@ -40,12 +40,12 @@ async fn every_answer_is_that_of_redis() {
         .filter(|line| !line.is_empty() && !line.starts_with('#'));
     while let Some(command) = lines.next() {
         if let Some(command) = command.strip_prefix('!') {
-            client.ask(command).await;
+            client.request(command).await;
             continue;
         }
-        let answer = lines.next().expect("an answer follows each command");
-        let answer: String = serde_json::from_str(answer).expect("an answer is a JSON string");
-        assert_eq!(client.ask(command).await, answer, "{command}");
+        let reply = lines.next().expect("a reply follows each command");
+        let reply: String = serde_json::from_str(reply).expect("a reply is a JSON string");
+        assert_eq!(client.request(command).await, reply, "{command}");
     }
     world.close().await;
 }
@@ -54,17 +54,17 @@ async fn every_answer_is_that_of_redis() {
 async fn a_value_is_the_same_over_http() {
     let world = world().await;
     let mut client = connect(&world).await;
-    assert_eq!(client.ask("SET greeting hello").await, OK);
-    let read = send(world.ask(0, "", "GET", "/v1/kv/greeting")).await;
+    assert_eq!(client.request("SET greeting hello").await, OK);
+    let read = send(world.request(0, "", "GET", "/v1/kv/greeting")).await;
     assert_eq!(read.headers()["content-type"], "text/plain; charset=utf-8");
     assert_eq!(read.text().await.expect("a text"), "hello");
     let put = world
-        .ask(0, "", "PUT", "/v1/kv/greeting?ttl=100")
+        .request(0, "", "PUT", "/v1/kv/greeting?ttl=100")
         .body("bye");
     expect(send(put).await, 204).await;
-    assert_eq!(client.ask("GET greeting").await, "$3\r\nbye\r\n");
-    assert_eq!(client.ask("TTL greeting").await, ":100\r\n");
-    let refused = client.ask("GET \"\\xff\"").await;
+    assert_eq!(client.request("GET greeting").await, "$3\r\nbye\r\n");
+    assert_eq!(client.request("TTL greeting").await, ":100\r\n");
+    let refused = client.request("GET \"\\xff\"").await;
     assert_eq!(refused, "-ERR a key must be UTF-8\r\n");
     world.close().await;
 }
@@ -73,25 +73,25 @@ async fn a_value_is_the_same_over_http() {
 async fn a_counter_is_a_number_until_something_else_is_stored() {
     let world = world().await;
     let mut client = connect(&world).await;
-    let incremented = world.ask(0, "", "POST", "/v1/counters/visits/increment");
+    let incremented = world.request(0, "", "POST", "/v1/counters/visits/increment");
     expect(send(incremented).await, 200).await;
-    assert_eq!(client.ask("INCRBY visits 4").await, ":5\r\n");
-    assert_eq!(client.ask("DECR visits").await, ":4\r\n");
-    assert_eq!(client.ask("GET visits").await, "$1\r\n4\r\n");
-    assert_eq!(client.ask("SET visits 1 NX").await, NOTHING);
-    assert_eq!(client.ask("KEYS *").await, "*1\r\n$6\r\nvisits\r\n");
+    assert_eq!(client.request("INCRBY visits 4").await, ":5\r\n");
+    assert_eq!(client.request("DECR visits").await, ":4\r\n");
+    assert_eq!(client.request("GET visits").await, "$1\r\n4\r\n");
+    assert_eq!(client.request("SET visits 1 NX").await, NOTHING);
+    assert_eq!(client.request("KEYS *").await, "*1\r\n$6\r\nvisits\r\n");
     let counter = async || {
         expect(
-            send(world.ask(0, "", "GET", "/v1/counters/visits")).await,
+            send(world.request(0, "", "GET", "/v1/counters/visits")).await,
             200,
         )
         .await
     };
     assert_eq!(counter().await["value"], 4);
-    assert_eq!(client.ask("APPEND visits 2").await, ":2\r\n");
+    assert_eq!(client.request("APPEND visits 2").await, ":2\r\n");
     assert_eq!(counter().await["value"], 0);
-    assert_eq!(client.ask("GET visits").await, "$2\r\n42\r\n");
-    assert_eq!(client.ask("DBSIZE").await, ":1\r\n");
+    assert_eq!(client.request("GET visits").await, "$2\r\n42\r\n");
+    assert_eq!(client.request("DBSIZE").await, ":1\r\n");
     world.close().await;
 }
 
@@ -99,18 +99,18 @@ async fn a_counter_is_a_number_until_something_else_is_stored() {
 async fn a_hash_is_a_map_and_a_set_is_a_set_over_http() {
     let world = world().await;
     let mut client = connect(&world).await;
-    client.ask("HSET ada name Ada born 1815").await;
-    assert_eq!(client.ask("HINCRBY ada born 1").await, ":1816\r\n");
-    client.ask("SADD online ada grace").await;
-    let read = async |path: &str| expect(send(world.ask(0, "", "GET", path)).await, 200).await;
+    client.request("HSET ada name Ada born 1815").await;
+    assert_eq!(client.request("HINCRBY ada born 1").await, ":1816\r\n");
+    client.request("SADD online ada grace").await;
+    let read = async |path: &str| expect(send(world.request(0, "", "GET", path)).await, 200).await;
     assert_eq!(read("/v1/maps/ada").await["name"], "Ada");
     assert_eq!(read("/v1/sets/online").await["size"], 2);
     // Both exist over HTTP, and the later one here.
-    let put = world.ask(0, "", "PUT", "/v1/kv/ada").body("a text");
+    let put = world.request(0, "", "PUT", "/v1/kv/ada").body("a text");
     expect(send(put).await, 204).await;
-    assert_eq!(client.ask("TYPE ada").await, "+string\r\n");
-    assert_eq!(client.ask("DEL ada online").await, ":2\r\n");
-    expect(send(world.ask(0, "", "GET", "/v1/maps/ada")).await, 404).await;
+    assert_eq!(client.request("TYPE ada").await, "+string\r\n");
+    assert_eq!(client.request("DEL ada online").await, ":2\r\n");
+    expect(send(world.request(0, "", "GET", "/v1/maps/ada")).await, 404).await;
     assert_eq!(read("/v1/sets/online").await["size"], 0);
     world.close().await;
 }
@@ -120,14 +120,14 @@ async fn commands_that_arrive_together_share_a_commit_and_are_answered_in_order(
     const COUNT: u64 = 200;
     let world = world().await;
     let mut client = connect(&world).await;
-    assert_eq!(client.ask("SET a 0").await, OK);
+    assert_eq!(client.request("SET a 0").await, OK);
     let before = world.nodes[0].store().stats().commits;
     let commands = (0..COUNT).map(|number| format!("SET a {number:03}\r\nGET a\r\n"));
     let commands: Vec<String> = commands.collect();
     client.send(commands.concat().as_bytes()).await;
     for number in 0..COUNT {
-        assert_eq!(client.answer().await, OK);
-        assert_eq!(client.answer().await, format!("$3\r\n{number:03}\r\n"));
+        assert_eq!(client.read_reply().await, OK);
+        assert_eq!(client.read_reply().await, format!("$3\r\n{number:03}\r\n"));
     }
     let commits = world.nodes[0].store().stats().commits - before;
     assert!(commits < COUNT / 4, "{commits} commits");
@@ -139,12 +139,12 @@ async fn a_scan_goes_on_over_another_connection() {
     let world = world().await;
     let (mut client, mut other) = (connect(&world).await, connect(&world).await);
     for number in 0..25 {
-        client.ask(&format!("SET key:{number:02} x")).await;
+        client.request(&format!("SET key:{number:02} x")).await;
     }
     let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
     loop {
         let page = client
-            .ask(&format!("SCAN {cursor} MATCH key:* COUNT 10"))
+            .request(&format!("SCAN {cursor} MATCH key:* COUNT 10"))
             .await;
         let mut lines = page.split("\r\n");
         cursor = lines
@@ -162,8 +162,8 @@ async fn a_scan_goes_on_over_another_connection() {
     }
     let all: Vec<String> = (0..25).map(|number| format!("key:{number:02}")).collect();
     assert_eq!(found, all);
-    assert_eq!(client.ask("DBSIZE").await, ":25\r\n");
-    let unknown = client.ask("SCAN 7").await;
+    assert_eq!(client.request("DBSIZE").await, ":25\r\n");
+    let unknown = client.request("SCAN 7").await;
     assert!(
         unknown.starts_with("-ERR this cursor is unknown"),
         "{unknown}"
@@ -176,18 +176,18 @@ async fn what_cannot_merge_is_refused_with_the_reason() {
     let world = world().await;
     let mut client = connect(&world).await;
     for command in ["SET lock me NX EX 10", "SET lock me PX 10000 NX"] {
-        let refused = client.ask(command).await;
+        let refused = client.request(command).await;
         assert!(
             refused.starts_with("-ERR ") && refused.contains("grapevine lock"),
             "{refused}"
         );
     }
-    assert_eq!(client.ask("EXISTS lock").await, ":0\r\n");
+    assert_eq!(client.request("EXISTS lock").await, ":0\r\n");
     for command in ["WATCH a", "EVAL x 0", "SCRIPT LOAD x"] {
-        let refused = client.ask(command).await;
+        let refused = client.request(command).await;
         assert!(refused.contains("not supported"), "{refused}");
     }
-    let refused = client.ask("PUBLISH a/b x").await;
+    let refused = client.request("PUBLISH a/b x").await;
     assert!(refused.contains("without `/`"), "{refused}");
     world.close().await;
 }
@@ -196,39 +196,39 @@ async fn what_cannot_merge_is_refused_with_the_reason() {
 async fn a_client_has_the_rights_of_its_access_token() {
     let world = world().await;
     let mut early = connect(&world).await;
-    assert_eq!(early.ask("SET a 1").await, OK);
+    assert_eq!(early.request("SET a 1").await, OK);
     let admin = world.first().await;
     let no_auth = "-NOAUTH Authentication required.\r\n";
-    assert_eq!(early.ask("GET a").await, no_auth);
+    assert_eq!(early.request("GET a").await, no_auth);
     let mut client = connect(&world).await;
-    assert_eq!(client.ask("GET a").await, no_auth);
-    let hello = client.ask("HELLO 3").await;
+    assert_eq!(client.request("GET a").await, no_auth);
+    let hello = client.request("HELLO 3").await;
     assert!(hello.starts_with("-NOAUTH HELLO must be called"), "{hello}");
-    let wrong = client.ask("AUTH x").await;
+    let wrong = client.request("AUTH x").await;
     assert!(wrong.starts_with("-WRONGPASS "), "{wrong}");
-    assert_eq!(client.ask(&format!("AUTH {admin}")).await, OK);
-    assert_eq!(client.ask("GET a").await, "$1\r\n1\r\n");
+    assert_eq!(client.request(&format!("AUTH {admin}")).await, OK);
+    assert_eq!(client.request("GET a").await, "$1\r\n1\r\n");
 
     let limited = world.limited(&admin, "write", "kv", "own/").await;
-    assert_eq!(client.ask(&format!("AUTH any {limited}")).await, OK);
-    assert_eq!(client.ask("SET own/a 1").await, OK);
+    assert_eq!(client.request(&format!("AUTH any {limited}")).await, OK);
+    assert_eq!(client.request("SET own/a 1").await, OK);
     for command in ["GET a", "MGET own/a a", "DEL own/a a", "PUBLISH a x"] {
-        let refused = client.ask(command).await;
+        let refused = client.request(command).await;
         assert!(refused.starts_with("-NOPERM "), "{command}: {refused}");
     }
-    assert_eq!(client.ask("KEYS *").await, "*1\r\n$5\r\nown/a\r\n");
+    assert_eq!(client.request("KEYS *").await, "*1\r\n$5\r\nown/a\r\n");
 
     let draft = json!({"role": "read"});
     let reader = world.token(&admin, draft).await;
     let hello = format!("HELLO 3 AUTH default {}", token_of(&reader));
-    assert!(client.ask(&hello).await.starts_with('%'));
-    assert_eq!(client.ask("GET own/a").await, "$1\r\n1\r\n");
-    let refused = client.ask("SET own/a 2").await;
+    assert!(client.request(&hello).await.starts_with('%'));
+    assert_eq!(client.request("GET own/a").await, "$1\r\n1\r\n");
+    let refused = client.request("SET own/a 2").await;
     assert!(refused.starts_with("-NOPERM "), "{refused}");
     let id = reader["id"].as_str().expect("a token has an id");
-    let revoked = world.ask(0, &admin, "DELETE", &format!("/v1/tokens/{id}"));
+    let revoked = world.request(0, &admin, "DELETE", &format!("/v1/tokens/{id}"));
     expect(send(revoked).await, 204).await;
-    assert_eq!(client.ask("GET own/a").await, no_auth);
+    assert_eq!(client.request("GET own/a").await, no_auth);
     // A client without a token cannot make the node hold much.
     client.send(b"*1\r\n$20000\r\n").await;
     assert!(client.closed().await.contains("invalid bulk length"));
@@ -265,9 +265,9 @@ async fn a_limited_access_token_shows_and_changes_nothing_else() {
         "SADD secret-set a",
         "SADD own/set a",
     ] {
-        client.ask(command).await;
+        client.request(command).await;
     }
-    let counted = world.ask(0, "", "POST", "/v1/counters/own%2Fvisits/increment");
+    let counted = world.request(0, "", "POST", "/v1/counters/own%2Fvisits/increment");
     expect(send(counted).await, 200).await;
     let admin = world.first().await;
     for (collection, works, only_elsewhere) in [
@@ -321,34 +321,31 @@ async fn a_limited_access_token_shows_and_changes_nothing_else() {
         ),
     ] {
         let token = world.limited(&admin, "write", collection, "own/").await;
-        assert_eq!(client.ask(&format!("AUTH {token}")).await, OK);
+        assert_eq!(client.request(&format!("AUTH {token}")).await, OK);
         for command in works {
-            let answer = client.ask(command).await;
-            assert!(
-                !answer.starts_with('-'),
-                "{collection}: {command}: {answer}"
-            );
+            let reply = client.request(command).await;
+            assert!(!reply.starts_with('-'), "{collection}: {command}: {reply}");
         }
         for command in REFUSED.iter().chain(only_elsewhere) {
-            let answer = client.ask(command).await;
+            let reply = client.request(command).await;
             assert!(
-                answer.starts_with("-NOPERM "),
-                "{collection}: {command}: {answer}"
+                reply.starts_with("-NOPERM "),
+                "{collection}: {command}: {reply}"
             );
         }
         for command in ["KEYS *", "SCAN 0 COUNT 1000", "DBSIZE"] {
-            let answer = client.ask(command).await;
-            assert!(!answer.contains("secret"), "{collection}: {answer}");
+            let reply = client.request(command).await;
+            assert!(!reply.contains("secret"), "{collection}: {reply}");
         }
     }
     // As over HTTP, a token for a public page counts up and reads.
     let draft = json!({"role": "add", "collection": "counters", "key": "own/visits"});
     let token = token_of(&world.token(&admin, draft).await);
-    assert_eq!(client.ask(&format!("AUTH {token}")).await, OK);
-    assert_eq!(client.ask("INCR own/visits").await, ":2\r\n");
+    assert_eq!(client.request(&format!("AUTH {token}")).await, OK);
+    assert_eq!(client.request("INCR own/visits").await, ":2\r\n");
     for command in ["DECR own/visits", "INCRBY own/visits -1", "INCR own/a"] {
-        let answer = client.ask(command).await;
-        assert!(answer.starts_with("-NOPERM "), "{command}: {answer}");
+        let reply = client.request(command).await;
+        assert!(reply.starts_with("-NOPERM "), "{command}: {reply}");
     }
     world.close().await;
 }
@@ -358,7 +355,7 @@ async fn of_several_types_under_one_key_the_latest_stands() {
     let world = world().await;
     let mut client = connect(&world).await;
     let write = async |method: &str, path: &str, body: serde_json::Value| {
-        let written = send(world.ask(0, "", method, path).json(&body)).await;
+        let written = send(world.request(0, "", method, path).json(&body)).await;
         assert!(written.status().is_success(), "{path}: {written:?}");
     };
     let key = "*1\r\n$1\r\nk\r\n";
@@ -370,15 +367,15 @@ async fn of_several_types_under_one_key_the_latest_stands() {
     ] {
         let method = if name == "set" { "POST" } else { "PUT" };
         write(method, path, body).await;
-        assert_eq!(client.ask("TYPE k").await, format!("+{name}\r\n"));
-        assert_eq!(client.ask("KEYS *").await, key);
+        assert_eq!(client.request("TYPE k").await, format!("+{name}\r\n"));
+        assert_eq!(client.request("KEYS *").await, key);
         for other in ["string", "hash", "set"] {
-            let found = client.ask(&format!("SCAN 0 TYPE {other}")).await;
+            let found = client.request(&format!("SCAN 0 TYPE {other}")).await;
             assert_eq!(found.contains("$1\r\nk"), other == name, "{name}: {found}");
         }
     }
-    assert_eq!(client.ask("DEL k").await, ":1\r\n");
-    assert_eq!(client.ask("DBSIZE").await, ":0\r\n");
+    assert_eq!(client.request("DEL k").await, ":1\r\n");
+    assert_eq!(client.request("DBSIZE").await, ":0\r\n");
     world.close().await;
 }
 
@@ -386,29 +383,33 @@ async fn of_several_types_under_one_key_the_latest_stands() {
 async fn a_command_that_fails_changes_nothing() {
     let world = world().await;
     let mut client = connect(&world).await;
-    client.ask("SET value 1").await;
+    client.request("SET value 1").await;
     // Together, the two sets are too large for one command.
     let members: Vec<String> = (0..5_001).map(|member| member.to_string()).collect();
     for set in ["one", "two"] {
         let add = format!("SADD {set} {}", members.join(" "));
-        assert_eq!(client.ask(&add).await, ":5001\r\n");
+        assert_eq!(client.request(&add).await, ":5001\r\n");
     }
-    let refused = client.ask("DEL value one two").await;
+    let refused = client.request("DEL value one two").await;
     assert!(
         refused.starts_with("-ERR a command can delete"),
         "{refused}"
     );
-    assert_eq!(client.ask("EXISTS value one two").await, ":3\r\n");
-    assert_eq!(client.ask("SCARD one").await, ":5001\r\n");
-    assert_eq!(client.ask("DEL value one").await, ":2\r\n");
+    assert_eq!(client.request("EXISTS value one two").await, ":3\r\n");
+    assert_eq!(client.request("SCARD one").await, ":5001\r\n");
+    assert_eq!(client.request("DEL value one").await, ":2\r\n");
     // A map that the text hides is there over HTTP.
-    let map = world.ask(0, "", "PUT", "/v1/maps/text");
+    let map = world.request(0, "", "PUT", "/v1/maps/text");
     expect(send(map.json(&json!({"a": 1}))).await, 201).await;
-    let text = world.ask(0, "", "PUT", "/v1/kv/text").body("hello");
+    let text = world.request(0, "", "PUT", "/v1/kv/text").body("hello");
     expect(send(text).await, 204).await;
-    let refused = client.ask("INCR text").await;
+    let refused = client.request("INCR text").await;
     assert!(refused.starts_with("-ERR value is not"), "{refused}");
-    expect(send(world.ask(0, "", "GET", "/v1/maps/text")).await, 200).await;
+    expect(
+        send(world.request(0, "", "GET", "/v1/maps/text")).await,
+        200,
+    )
+    .await;
     world.close().await;
 }
 
@@ -416,20 +417,20 @@ async fn a_command_that_fails_changes_nothing() {
 async fn a_client_cannot_make_the_node_hold_much_for_later() {
     let world = world().await;
     let mut client = connect(&world).await;
-    assert_eq!(client.ask("MULTI").await, OK);
+    assert_eq!(client.request("MULTI").await, OK);
     // Empty arguments take memory, too.
     let command = ["*50001\r\n$4\r\nMGET\r\n", &"$0\r\n\r\n".repeat(50_000)].concat();
-    let mut answers = Vec::new();
+    let mut replies = Vec::new();
     for _ in 0..4 {
         client.send(command.as_bytes()).await;
-        answers.push(client.answer().await);
+        replies.push(client.read_reply().await);
     }
     let refused = "-ERR the transaction is too large\r\n".to_owned();
-    assert!(answers.contains(&refused), "{answers:?}");
-    assert!(client.ask("EXEC").await.starts_with("-EXECABORT "));
+    assert!(replies.contains(&refused), "{replies:?}");
+    assert!(client.request("EXEC").await.starts_with("-EXECABORT "));
     for command in ["PSUBSCRIBE", "KEYS", "SCAN 0 MATCH"] {
         let pattern = "*a".repeat(1_000);
-        let refused = client.ask(&format!("{command} {pattern}")).await;
+        let refused = client.request(&format!("{command} {pattern}")).await;
         assert!(
             refused.starts_with("-ERR a pattern must have at most"),
             "{refused}"
@@ -450,9 +451,9 @@ async fn a_web_page_cannot_send_commands() {
     client
         .send(b"GET / HTTP/1.1\r\nHost: localhost\r\nSET a 1\r\n")
         .await;
-    let answer = client.closed().await;
-    assert!(answer.starts_with("-ERR wrong number of arguments") && answer.lines().count() == 1);
-    assert_eq!(connect(&world).await.ask("GET a").await, NOTHING);
+    let reply = client.closed().await;
+    assert!(reply.starts_with("-ERR wrong number of arguments") && reply.lines().count() == 1);
+    assert_eq!(connect(&world).await.request("GET a").await, NOTHING);
     world.close().await;
 }
 
@@ -479,11 +480,11 @@ async fn clients_that_send_half_a_command_keep_nobody_out() {
         waiting.push(client);
     }
     let mut client = connect(&world).await;
-    assert_eq!(client.ask("SET b 1").await, OK);
+    assert_eq!(client.request("SET b 1").await, OK);
     let mut last = waiting.pop().expect("there are some");
     last.send(b"llo\r\n").await;
-    assert_eq!(last.answer().await, OK);
-    assert_eq!(client.ask("GET a").await, "$5\r\nhello\r\n");
+    assert_eq!(last.read_reply().await, OK);
+    assert_eq!(client.request("GET a").await, "$5\r\nhello\r\n");
     drop(waiting);
     world.close().await;
 }
@@ -501,15 +502,19 @@ async fn the_rest_of_a_command_must_arrive_in_time() {
     assert!(ended.contains("did not arrive in time"), "{ended}");
     // A transaction may take its time, unless it holds much.
     let mut small = connect(&world).await;
-    small.ask("MULTI").await;
-    small.ask("SET a 1").await;
+    small.request("MULTI").await;
+    small.request("SET a 1").await;
     let mut large = connect(&world).await;
-    large.ask("MULTI").await;
-    large.ask(&format!("SET a {}", "x".repeat(60_000))).await;
-    large.ask(&format!("SET b {}", "x".repeat(60_000))).await;
+    large.request("MULTI").await;
+    large
+        .request(&format!("SET a {}", "x".repeat(60_000)))
+        .await;
+    large
+        .request(&format!("SET b {}", "x".repeat(60_000)))
+        .await;
     let ended = large.closed().await;
     assert!(ended.contains("did not arrive in time"), "{ended}");
-    assert_eq!(small.ask("EXEC").await, "*1\r\n+OK\r\n");
+    assert_eq!(small.request("EXEC").await, "*1\r\n+OK\r\n");
     world.close().await;
 }
 
@@ -532,25 +537,25 @@ async fn a_message_reaches_the_subscribers_on_every_node() {
         connect(&ann).await,
         connect(&bob).await,
     );
-    publisher.ask("PUBLISH news old").await;
+    publisher.request("PUBLISH news old").await;
     all_equal(&[&ann, &bob]).await;
-    near.ask("SUBSCRIBE news").await;
-    far.ask("PSUBSCRIBE ne?s").await;
-    assert_eq!(publisher.ask("PUBLISH other x").await, ":0\r\n");
-    assert_eq!(publisher.ask("PUBLISH news hello").await, ":1\r\n");
+    near.request("SUBSCRIBE news").await;
+    far.request("PSUBSCRIBE ne?s").await;
+    assert_eq!(publisher.request("PUBLISH other x").await, ":0\r\n");
+    assert_eq!(publisher.request("PUBLISH news hello").await, ":1\r\n");
     let message = "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5\r\nhello\r\n";
-    assert_eq!(near.answer().await, message);
+    assert_eq!(near.read_reply().await, message);
     let message = "*4\r\n$8\r\npmessage\r\n$4\r\nne?s\r\n$4\r\nnews\r\n$5\r\nhello\r\n";
-    assert_eq!(far.answer().await, message);
-    near.ask("UNSUBSCRIBE").await;
+    assert_eq!(far.read_reply().await, message);
+    near.request("UNSUBSCRIBE").await;
     let unheard = async {
-        while publisher.ask("PUBLISH news again").await != ":0\r\n" {
+        while publisher.request("PUBLISH news again").await != ":0\r\n" {
             tokio::task::yield_now().await;
         }
     };
     let unheard = timeout(DEADLINE, unheard).await;
     unheard.expect("nobody is subscribed any more");
-    assert_eq!(near.ask("PING").await, "+PONG\r\n");
+    assert_eq!(near.request("PING").await, "+PONG\r\n");
     nodes::close(vec![ann, bob]).await;
 }
 
@@ -560,8 +565,13 @@ async fn a_token_for_public_pages_counts_only_by_one() {
     let admin = world.first().await;
     let page = world.limited(&admin, "add", "counters", "visits").await;
     let mut client = connect(&world).await;
-    assert_eq!(client.ask(&format!("AUTH {page}")).await, OK);
-    assert!(client.ask("INCRBY visits 2").await.starts_with("-NOPERM"));
-    assert_eq!(client.ask("INCR visits").await, ":1\r\n");
+    assert_eq!(client.request(&format!("AUTH {page}")).await, OK);
+    assert!(
+        client
+            .request("INCRBY visits 2")
+            .await
+            .starts_with("-NOPERM")
+    );
+    assert_eq!(client.request("INCR visits").await, ":1\r\n");
     world.close().await;
 }

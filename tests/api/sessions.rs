@@ -6,7 +6,7 @@ use reqwest::Response;
 use serde_json::json;
 
 use crate::support::{
-    answers::{etag, expect_problem, send},
+    responses::{etag, expect_problem, send},
     server::{TOKEN_WAIT, TestServer},
 };
 
@@ -86,7 +86,7 @@ async fn every_write_returns_a_session_token_that_its_node_accepts_at_once() {
             assert_eq!(send(read).await.status().as_u16(), 200, "{path}");
         }
     }
-    assert_eq!(server.cluster.peers_asked.load(Ordering::SeqCst), 0);
+    assert_eq!(server.cluster.peer_requests.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test]
@@ -103,7 +103,7 @@ async fn a_read_of_a_write_that_never_arrives_is_refused_after_the_wait() {
             assert!(began.elapsed() >= TOKEN_WAIT);
         }
     }
-    assert!(server.cluster.peers_asked.load(Ordering::SeqCst) >= READS.len());
+    assert!(server.cluster.peer_requests.load(Ordering::SeqCst) >= READS.len());
     let read = server.request("GET", "/v1/kv/a").header(HEADER, &behind);
     let problem = expect_problem(send(read).await, 503, Some("Grapevine-Token")).await;
     assert_eq!(problem["type"], "urn:problem-type:grapevine:behind");
@@ -268,7 +268,7 @@ async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing(
         assert_eq!(problem["type"], "urn:problem-type:grapevine:behind");
     }
     assert_eq!(server.store.snapshot().state().root(), before);
-    assert!(server.cluster.peers_asked.load(Ordering::SeqCst) > 0);
+    assert!(server.cluster.peer_requests.load(Ordering::SeqCst) > 0);
 }
 
 #[tokio::test]
@@ -289,5 +289,5 @@ async fn a_write_waits_only_for_its_own_partition_and_not_at_all_without_a_token
         let done = send(write).await;
         assert_ne!(done.status().as_u16(), 503, "{done:?}");
     }
-    assert_eq!(server.cluster.peers_asked.load(Ordering::SeqCst), 0);
+    assert_eq!(server.cluster.peer_requests.load(Ordering::SeqCst), 0);
 }

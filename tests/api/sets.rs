@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{NO_CONTENT, expect, expect_problem},
+    responses::{NO_CONTENT, expect, expect_problem},
     server::TestServer,
 };
 

@@ -1,5 +1,5 @@
 //! TLS: only secure versions are accepted, a new certificate needs no restart, a broken one changes nothing,
-//! silent connections keep no place, and a client trusts only the authority that it is given.
+//! silent connections hold no permit, and a client trusts only the authority that it is given.
 
 use std::{
     fs,
@@ -31,7 +31,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::support::{
     nodes,
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
     redis::RedisClient,
     wait::{DEADLINE, until},
 };
@@ -75,14 +75,14 @@ impl Authority {
 }
 
 /// A node that serves over TLS.
-struct Served {
+struct TlsNode {
     node: Node,
     cert: PathBuf,
     key: PathBuf,
     directory: TempDir,
 }
 
-impl Served {
+impl TlsNode {
     async fn by(authority: &Authority) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let (cert, key) = (
@@ -107,7 +107,7 @@ impl Served {
         format!("https://localhost:{}", self.node.http_addr().port())
     }
 
-    /// The answer to `GET /ping`, for a client that trusts only `authority` and supports `versions`.
+    /// The response to `GET /ping`, for a client that trusts only `authority` and supports `versions`.
     async fn ping(
         &self,
         authority: &Authority,
@@ -119,11 +119,11 @@ impl Served {
             .write_all(request)
             .await
             .map_err(|error| error.to_string())?;
-        let mut answer = String::new();
-        let read = timeout(DEADLINE, stream.read_to_string(&mut answer)).await;
+        let mut response = String::new();
+        let read = timeout(DEADLINE, stream.read_to_string(&mut response)).await;
         read.expect("the node answers")
             .map_err(|error| error.to_string())?;
-        Ok(answer)
+        Ok(response)
     }
 
     /// Connects with `protocol`, such as `h2`.
@@ -174,18 +174,18 @@ fn write((cert, key): &(String, String), cert_path: &Path, key_path: &Path) {
 #[tokio::test]
 async fn tls_1_2_and_1_3_are_accepted_and_nothing_older() {
     let authority = Authority::new("ours");
-    let served = Served::by(&authority).await;
+    let served = TlsNode::by(&authority).await;
     for version in [&TLS12, &TLS13] {
-        let answer = served
+        let response = served
             .ping(&authority, &[version])
             .await
             .expect("the node supports this version");
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
         assert!(
-            answer.contains("strict-transport-security: max-age="),
-            "{answer}"
+            response.contains("strict-transport-security: max-age="),
+            "{response}"
         );
-        assert!(answer.ends_with("pong"), "{answer}");
+        assert!(response.ends_with("pong"), "{response}");
     }
     // The client hello of TLS 1.1, with cipher suites that every version knows and the extensions that 1.2
     // requires.
@@ -207,24 +207,24 @@ async fn tls_1_2_and_1_3_are_accepted_and_nothing_older() {
         .write_all(&record)
         .await
         .expect("the node reads the connection");
-    let mut answer = Vec::new();
-    let read = timeout(DEADLINE, stream.read_to_end(&mut answer)).await;
+    let mut response = Vec::new();
+    let read = timeout(DEADLINE, stream.read_to_end(&mut response)).await;
     read.expect("the connection is closed in time")
         .expect("the stream ends without an error");
     // A fatal alert: protocol_version.
     assert_eq!(
-        (answer.first(), answer.last()),
+        (response.first(), response.last()),
         (Some(&0x15), Some(&70)),
-        "{answer:?}"
+        "{response:?}"
     );
-    assert_eq!(answer.get(5), Some(&2));
+    assert_eq!(response.get(5), Some(&2));
 }
 
 /// A browser opens at most six connections to a node with HTTP/1.1, which as many tabs with a live stream would use up.
 #[tokio::test]
 async fn live_streams_and_requests_share_an_http2_connection() {
     let authority = Authority::new("ours");
-    let served = Served::by(&authority).await;
+    let served = TlsNode::by(&authority).await;
     let stream = served.connect(&authority, &[&TLS13], b"h2").await;
     let stream = TokioIo::new(stream.expect("the node supports HTTP/2"));
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream)
@@ -238,20 +238,20 @@ async fn live_streams_and_requests_share_an_http2_connection() {
     };
     let mut streams = Vec::new();
     for _ in 0..20 {
-        let answer = sender.send_request(request("/v1/watch")).await;
-        let answer = answer.expect("the node answers");
-        assert_eq!(answer.status(), 200);
-        streams.push(answer);
+        let response = sender.send_request(request("/v1/watch")).await;
+        let response = response.expect("the node answers");
+        assert_eq!(response.status(), 200);
+        streams.push(response);
     }
-    let answer = sender.send_request(request("/ping")).await;
-    assert_eq!(answer.expect("the node answers").status(), 200);
+    let response = sender.send_request(request("/ping")).await;
+    assert_eq!(response.expect("the node answers").status(), 200);
     drop(streams);
 }
 
 #[tokio::test]
-async fn a_stranger_that_reads_no_answers_is_disconnected_before_others_lack_memory() {
+async fn a_stranger_that_reads_no_responses_is_disconnected_before_others_lack_memory() {
     let authority = Authority::new("ours");
-    let served = Served::by(&authority).await;
+    let served = TlsNode::by(&authority).await;
     let (mut connections, mut unread) = (tokio::task::JoinSet::new(), Vec::new());
     for _ in 0..4 {
         let stream = served.connect(&authority, &[&TLS13], b"h2").await;
@@ -265,10 +265,10 @@ async fn a_stranger_that_reads_no_answers_is_disconnected_before_others_lack_mem
         connections.spawn(connection);
         for _ in 0..99 {
             let request = hyper::Request::get("https://localhost/openapi.json").body(String::new());
-            let answer = sender
+            let response = sender
                 .send_request(request.expect("the request is valid"))
                 .await;
-            unread.push((sender.clone(), answer));
+            unread.push((sender.clone(), response));
         }
     }
     let closed = timeout(Duration::from_secs(10), connections.join_next()).await;
@@ -278,22 +278,22 @@ async fn a_stranger_that_reads_no_answers_is_disconnected_before_others_lack_mem
 #[tokio::test]
 async fn connections_without_a_handshake_do_not_keep_others_out() {
     let authority = Authority::new("ours");
-    let served = Served::by(&authority).await;
+    let served = TlsNode::by(&authority).await;
     let mut silent = Vec::new();
     for _ in 0..400 {
         let stream = TcpStream::connect(served.node.http_addr()).await;
         silent.push(stream.expect("the node listens"));
     }
     // This is well before the silent connections are closed.
-    let answer = timeout(Duration::from_secs(6), served.ping(&authority, &[&TLS13])).await;
-    let answer = answer.expect("the node answers while silent connections are open");
-    assert!(answer.expect("the node answers").ends_with("pong"));
+    let response = timeout(Duration::from_secs(6), served.ping(&authority, &[&TLS13])).await;
+    let response = response.expect("the node answers while silent connections are open");
+    assert!(response.expect("the node answers").ends_with("pong"));
 }
 
 #[tokio::test]
 async fn plain_http_on_a_tls_port_is_told_to_use_https() {
     let authority = Authority::new("ours");
-    let served = Served::by(&authority).await;
+    let served = TlsNode::by(&authority).await;
     let mut stream = TcpStream::connect(served.node.http_addr())
         .await
         .expect("the node listens");
@@ -302,34 +302,34 @@ async fn plain_http_on_a_tls_port_is_told_to_use_https() {
         .write_all(request)
         .await
         .expect("the node reads the connection");
-    let mut answer = String::new();
-    timeout(DEADLINE, stream.read_to_string(&mut answer))
+    let mut response = String::new();
+    timeout(DEADLINE, stream.read_to_string(&mut response))
         .await
         .expect("the connection is closed in time")
-        .expect("the answer is complete");
-    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
-    assert!(answer.contains("use https://"), "{answer}");
-    let answer = served
+        .expect("the response is complete");
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+    assert!(response.contains("use https://"), "{response}");
+    let response = served
         .ping(&authority, &[&TLS13])
         .await
         .expect("the node still answers over TLS");
-    assert!(answer.ends_with("pong"));
+    assert!(response.ends_with("pong"));
 }
 
 #[tokio::test]
 async fn redis_clients_use_the_same_certificate() {
     let authority = Authority::new("ours");
-    let served = Served::by(&authority).await;
+    let served = TlsNode::by(&authority).await;
     let address = served.node.redis_addr().expect("it serves Redis clients");
     let stream = connect(address, &authority, &[&TLS13], Vec::new()).await;
     let mut stream = stream.expect("the client trusts the certificate");
-    let mut answer = [0; 7];
-    let asked = stream.write_all(b"PING\r\n").await;
-    asked.expect("the node reads the connection");
-    let read = timeout(DEADLINE, stream.read_exact(&mut answer)).await;
+    let mut response = [0; 7];
+    let written = stream.write_all(b"PING\r\n").await;
+    written.expect("the node reads the connection");
+    let read = timeout(DEADLINE, stream.read_exact(&mut response)).await;
     read.expect("the node answers")
-        .expect("the answer is complete");
-    assert_eq!(&answer, b"+PONG\r\n");
+        .expect("the response is complete");
+    assert_eq!(&response, b"+PONG\r\n");
     let mut plain = RedisClient::connect(address).await;
     plain.send(b"PING\r\n").await;
     let refused = plain.closed().await;
@@ -339,7 +339,7 @@ async fn redis_clients_use_the_same_certificate() {
 #[tokio::test]
 async fn a_new_certificate_needs_no_restart_and_a_broken_one_changes_nothing() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
-    let served = Served::by(&old).await;
+    let served = TlsNode::by(&old).await;
     let versions = [&TLS13];
     served
         .ping(&old, &versions)
@@ -413,33 +413,33 @@ async fn a_node_does_not_start_with_an_unusable_certificate_or_key() {
             .arg(path(key));
         let ended = run(&mut command);
         assert_eq!(ended.status.code(), Some(1), "{cert} {key}");
-        let complaint = complaint(&ended);
-        assert!(complaint.contains(why), "{cert} {key}: {complaint}");
+        let error_message = error_message(&ended);
+        assert!(error_message.contains(why), "{cert} {key}: {error_message}");
         let secret = other.1.lines().nth(1).expect("a key has several lines");
-        assert!(!complaint.contains(secret), "{complaint}");
+        assert!(!error_message.contains(secret), "{error_message}");
     }
     let mut alone = grapevine();
     alone.args(["serve", "--name", "a", "--data", "d", "--tls-cert", "c"]);
     let ended = run(&mut alone);
-    assert_eq!(ended.status.code(), Some(2), "{}", complaint(&ended));
+    assert_eq!(ended.status.code(), Some(2), "{}", error_message(&ended));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_trusts_a_test_certificate_that_it_is_given() {
     let authority = Authority::new("ours");
-    let served = Served::by(&authority).await;
+    let served = TlsNode::by(&authority).await;
     fs::remove_file(&served.cert).expect("the file exists");
     fs::remove_file(&served.key).expect("the file exists");
     let mut new = grapevine();
     new.args(["cert", "new", "--cert"]).arg(&served.cert);
-    let made = run(new.arg("--key").arg(&served.key));
-    assert!(made.status.success(), "{}", complaint(&made));
+    let output = run(new.arg("--key").arg(&served.key));
+    assert!(output.status.success(), "{}", error_message(&output));
     until("the new certificate", async || {
         let mut ping = grapevine();
         ping.args(["ping", "--node", &served.url(), "--ca"]);
         let pinged = run(ping.arg(&served.cert));
-        let answers = pinged.status.success();
-        answers.then_some(()).ok_or_else(|| complaint(&pinged))
+        let responds = pinged.status.success();
+        responds.then_some(()).ok_or_else(|| error_message(&pinged))
     })
     .await;
 }
@@ -447,7 +447,7 @@ async fn a_client_trusts_a_test_certificate_that_it_is_given() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_trusts_only_the_authority_that_it_is_given() {
     let (ours, other) = (Authority::new("ours"), Authority::new("other"));
-    let served = Served::by(&ours).await;
+    let served = TlsNode::by(&ours).await;
     let client = |authority: Option<&Authority>| {
         let mut options = ClientOptions::default()
             .node(&served.url())
@@ -481,7 +481,7 @@ async fn a_client_trusts_only_the_authority_that_it_is_given() {
         served.directory.path().join("token"),
     );
     fs::write(&ca, ours.pem()).expect("the file can be written");
-    let ask = |arguments: &[&str]| {
+    let call = |arguments: &[&str]| {
         let mut command = grapevine();
         command
             .args(arguments)
@@ -490,16 +490,16 @@ async fn a_client_trusts_only_the_authority_that_it_is_given() {
             .arg(&ca);
         run(&mut command)
     };
-    let got = ask(&["kv", "get", "a"]);
-    assert_eq!(got.stdout, b"x", "{}", complaint(&got));
-    let made = ask(&["token", "bootstrap", "--out", &token.display().to_string()]);
-    assert!(made.status.success(), "{}", complaint(&made));
-    let refused = ask(&["kv", "get", "a"]);
+    let got = call(&["kv", "get", "a"]);
+    assert_eq!(got.stdout, b"x", "{}", error_message(&got));
+    let output = call(&["token", "bootstrap", "--out", &token.display().to_string()]);
+    assert!(output.status.success(), "{}", error_message(&output));
+    let refused = call(&["kv", "get", "a"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(
-        complaint(&refused).contains("access token is needed"),
+        error_message(&refused).contains("access token is needed"),
         "{}",
-        complaint(&refused)
+        error_message(&refused)
     );
     let mut command = grapevine();
     command.args(["token", "list", "--json", "--node", &served.url()]);
@@ -509,6 +509,11 @@ async fn a_client_trusts_only_the_authority_that_it_is_given() {
     let listed = run(&mut command);
     let listed: Value = serde_json::from_slice(&listed.stdout).expect("one line of JSON");
     assert_eq!(listed["role"], "admin");
-    let nothing = ask(&["kv", "get", "a", "--token-file", "/nowhere/token"]);
-    assert_eq!(nothing.status.code(), Some(1), "{}", complaint(&nothing));
+    let nothing = call(&["kv", "get", "a", "--token-file", "/nowhere/token"]);
+    assert_eq!(
+        nothing.status.code(),
+        Some(1),
+        "{}",
+        error_message(&nothing)
+    );
 }

@@ -4,7 +4,7 @@ use grapevine_crdt::{FieldKey, LwwMap};
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{NO_CONTENT, body, etag, expect, expect_problem, send},
+    responses::{NO_CONTENT, body, etag, expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -338,7 +338,7 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
     removed.await.expect("the removal is written");
     // Without a record both messages would be listed. With a record, only the message that it names.
     assert_eq!(bodies(&server, "/v1/topics/news/messages").await, ["one"]);
-    let other = grapevine_model::PostedUnder {
+    let other = grapevine_model::PostRecord {
         id: grapevine_model::MessageId::new(grapevine_crdt::Timestamp::from_unix_ms(1), 1),
         digest: [0; 16],
     };

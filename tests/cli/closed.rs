@@ -8,12 +8,12 @@ use redb::{Database, ReadableTable, TableDefinition};
 use crate::support::{
     client::NodeClient,
     process::{NodeProcess, Start},
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
 };
 
 fn run_on(command: &str, data: &Path) -> (Option<i32>, String) {
     let output = run(grapevine().arg(command).arg("--data").arg(data));
-    let message = String::from_utf8_lossy(&output.stdout).into_owned() + &complaint(&output);
+    let message = String::from_utf8_lossy(&output.stdout).into_owned() + &error_message(&output);
     (output.status.code(), message)
 }
 
@@ -58,7 +58,7 @@ fn a_directory_of_an_earlier_version_is_refused_and_the_error_says_what_to_do() 
     for command in [&serve[..], &["verify"]] {
         let output = run(grapevine().args(command).arg("--data").arg(&start.data));
         assert!(!output.status.success());
-        let message = complaint(&output);
+        let message = error_message(&output);
         let data = start.data.display().to_string();
         for part in [&data, "another version", "grapevine dump", "grapevine load"] {
             assert!(message.contains(part), "{message}");

@@ -6,10 +6,11 @@ use std::{fs, process::Stdio};
 use serde_json::{Value, json};
 
 use crate::support::{
-    nodes::{Mute, nobody, node, url},
+    nodes::{UnresponsiveServer, nobody, node, url},
     process::lines_of,
     program::{
-        command_for, complaint, grapevine, json_of, run, run_on, run_with_input, stdout_of, text_of,
+        command_for, error_message, grapevine, json_of, run, run_on, run_with_input, stdout_of,
+        text_of,
     },
     wait::{DEADLINE, until},
 };
@@ -51,14 +52,19 @@ async fn kv_returns_the_stored_bytes_unchanged() {
     assert!(!listed.contains('\u{1b}'), "control characters are escaped");
 
     let refused = run_on(&node, &["kv", "put", "a/text", "x", "--if-absent"]);
-    assert_eq!(refused.status.code(), Some(1), "{}", complaint(&refused));
-    let tag = text["etag"].as_str().expect("the answer has a tag");
+    assert_eq!(
+        refused.status.code(),
+        Some(1),
+        "{}",
+        error_message(&refused)
+    );
+    let tag = text["etag"].as_str().expect("the response has a tag");
     text_of(&node, &["kv", "put", "a/text", "y", "--if-match", tag]);
     text_of(&node, &["kv", "delete", "a/text", "a/text"]);
     let gone = run_on(&node, &["kv", "get", "a/text"]);
     assert_eq!(gone.status.code(), Some(1));
     assert!(gone.stdout.is_empty());
-    assert_eq!(complaint(&gone).lines().count(), 1);
+    assert_eq!(error_message(&gone).lines().count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,9 +76,9 @@ async fn an_empty_value_is_stored_only_if_it_is_written_out() {
         let refused = run_with_input(&node, arguments, b"");
         assert_eq!(refused.status.code(), Some(1));
         assert!(
-            complaint(&refused).contains("\"\""),
+            error_message(&refused).contains("\"\""),
             "{}",
-            complaint(&refused)
+            error_message(&refused)
         );
     }
     assert!(!run_on(&node, &["kv", "get", "k"]).status.success());
@@ -171,12 +177,16 @@ async fn cluster_shows_the_members_waits_for_them_and_refuses_to_forget_a_live_o
     let text = text_of(&at, &["cluster", "status"]);
     assert!(text.contains("first") && text.contains("second"), "{text}");
     let alive = run_on(&at, &["cluster", "forget", "second"]);
-    assert_eq!(alive.status.code(), Some(1), "{}", complaint(&alive));
+    assert_eq!(alive.status.code(), Some(1), "{}", error_message(&alive));
     let unknown = run_on(&at, &["cluster", "forget", "third"]);
-    assert!(complaint(&unknown).contains("third"));
+    assert!(error_message(&unknown).contains("third"));
     let few = run_on(&at, &["cluster", "wait", "--members", "3", "--for", "0"]);
     assert_eq!(few.status.code(), Some(1));
-    assert!(complaint(&few).contains("2 members"), "{}", complaint(&few));
+    assert!(
+        error_message(&few).contains("2 members"),
+        "{}",
+        error_message(&few)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -211,7 +221,7 @@ async fn unreachable_nodes_wrong_arguments_and_unknown_results_have_their_own_ex
         &["bundle", "token"],
     ] {
         let output = run_on(&down, arguments);
-        let stderr = complaint(&output);
+        let stderr = error_message(&output);
         assert_eq!(output.status.code(), Some(3), "{arguments:?}: {stderr}");
         assert!(output.stdout.is_empty());
         assert_eq!(stderr.lines().count(), 1, "{stderr}");
@@ -223,19 +233,24 @@ async fn unreachable_nodes_wrong_arguments_and_unknown_results_have_their_own_ex
             output.status.code(),
             Some(2),
             "{wrong}: {}",
-            complaint(&output)
+            error_message(&output)
         );
     }
-    let mute = Mute::start(false).await;
+    let mute = UnresponsiveServer::start(false).await;
     let unknown = run_on(&mute.url, &["counter", "incr", "visits"]);
-    assert_eq!(unknown.status.code(), Some(4), "{}", complaint(&unknown));
-    assert!(complaint(&unknown).contains("unknown"));
+    assert_eq!(
+        unknown.status.code(),
+        Some(4),
+        "{}",
+        error_message(&unknown)
+    );
+    assert!(error_message(&unknown).contains("unknown"));
     let unanswered = run_on(&mute.url, &["counter", "get", "visits"]);
     assert_eq!(
         unanswered.status.code(),
         Some(3),
         "{}",
-        complaint(&unanswered)
+        error_message(&unanswered)
     );
 }
 
@@ -254,7 +269,7 @@ async fn a_command_ends_silently_when_its_reader_closes_the_pipe() {
         .expect("the program can be run");
     drop(child.stdout.take());
     let output = child.wait_with_output().expect("the program ends");
-    assert_eq!(complaint(&output), "");
+    assert_eq!(error_message(&output), "");
     assert!(output.status.success(), "{}", output.status);
 }
 
@@ -338,15 +353,15 @@ async fn every_client_command_sends_its_access_token() {
     let new = [
         "token", "new", "--role", "write", "--days", "1", "--json", "--out", &path,
     ];
-    let made: Value =
+    let created: Value =
         serde_json::from_str(&stdout_of(&run_with_token(first, &new))).expect("the output is JSON");
-    let id = made["id"].as_str().expect("the token has an id");
-    assert!(made.get("token").is_none(), "{made}");
+    let id = created["id"].as_str().expect("the token has an id");
+    assert!(created.get("token").is_none(), "{created}");
     let again = run_with_token(first, &new);
     assert!(
-        complaint(&again).contains("cannot create"),
+        error_message(&again).contains("cannot create"),
         "{}",
-        complaint(&again)
+        error_message(&again)
     );
     let listed = stdout_of(&run_with_token(first, &["token", "list"]));
     assert!(listed.contains(id) && listed.contains("first"), "{listed}");
@@ -367,21 +382,30 @@ async fn every_client_command_sends_its_access_token() {
         assert!(!refused.status.success(), "{arguments:?}");
         let arguments = [arguments, &["--token-file", &path]].concat();
         let done = run_on(&url, &arguments);
-        assert!(done.status.success(), "{arguments:?}: {}", complaint(&done));
+        assert!(
+            done.status.success(),
+            "{arguments:?}: {}",
+            error_message(&done)
+        );
     }
     let import = run_with_token(
         &std::fs::read_to_string(&file).expect("the file exists"),
         &["bundle", "import", &bundle],
     );
     assert!(
-        complaint(&import).contains("role admin"),
+        error_message(&import).contains("role admin"),
         "{}",
-        complaint(&import)
+        error_message(&import)
     );
     stdout_of(&run_with_token(first, &["bundle", "import", &bundle]));
     stdout_of(&run_with_token(first, &["token", "revoke", id]));
     let revoked = run_on(&url, &["kv", "get", "a", "--token-file", &path]);
-    assert_eq!(revoked.status.code(), Some(1), "{}", complaint(&revoked));
+    assert_eq!(
+        revoked.status.code(),
+        Some(1),
+        "{}",
+        error_message(&revoked)
+    );
     // There is no flag for the token itself.
     let flag = run_on(&url, &["kv", "get", "a", "--token", first]);
     assert_eq!(flag.status.code(), Some(2));

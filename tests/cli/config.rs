@@ -5,35 +5,35 @@ use std::{ffi::OsString, fs, path::Path};
 use grapevine_config::{ConfigError, Layers, MAX_LIST_VALUES, NodeConfig, SETTINGS, Setting};
 use grapevine_secret::Secret;
 
-use crate::support::program::{complaint, grapevine, run};
+use crate::support::program::{error_message, grapevine, run};
 
 /// A wrong setting, and the parts that its error message must contain.
-struct Wrong {
+struct InvalidSetting {
     args: &'static [&'static str],
     variables: &'static [(&'static str, &'static str)],
     file: Option<&'static str>,
     message: &'static [&'static str],
 }
 
-const FINE: Wrong = Wrong {
+const FINE: InvalidSetting = InvalidSetting {
     args: &[],
     variables: &[],
     file: None,
     message: &[],
 };
 
-const WRONG: &[Wrong] = &[
-    Wrong {
+const WRONG: &[InvalidSetting] = &[
+    InvalidSetting {
         args: &["--name", "two words"],
         message: &["`name`", "`two words`", "--name", "1 to 63 characters"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--name", ""],
         message: &["`name`", "``", "1 to 63"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--http", "localhost"],
         message: &[
             "`http`",
@@ -43,42 +43,42 @@ const WRONG: &[Wrong] = &[
         ],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--peer", "127.0.0.1:65536"],
         message: &["`peer`", "`127.0.0.1:65536`", "0 to 65535"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--http", "127.0.0.1:9", "--peer", "127.0.0.1:9"],
         message: &["`http`", "`peer`", "127.0.0.1:9"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--seed", "one.example:7901", "--seed", "two.example"],
         message: &["`seeds`", "`two.example`", "--seed", "host:port"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--seed", "one.example:0"],
         message: &["`seeds`", "`one.example:0`", "1 to 65535"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--seed", "[::zz]:7901"],
         message: &["`seeds`", "`[::zz]:7901`"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--cache-mib", "7"],
         message: &["`cache_mib`", "`7`", "--cache-mib", "8 to 65536 MiB"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--cache-mib=-1"],
         message: &["`cache_mib`", "`-1`", "8 to 65536 MiB"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--pull-interval-ms", "99999999999999999999"],
         message: &[
             "`pull_interval_ms`",
@@ -87,7 +87,7 @@ const WRONG: &[Wrong] = &[
         ],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--advertise-peer", "0.0.0.0:7901"],
         message: &[
             "`advertise_peer`",
@@ -96,7 +96,7 @@ const WRONG: &[Wrong] = &[
         ],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--advertise-http", "db.example:7801"],
         message: &[
             "`advertise_http`",
@@ -106,27 +106,27 @@ const WRONG: &[Wrong] = &[
         ],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         variables: &[("GRAPEVINE_COMPACT_AT_START", "yes")],
         message: &["`compact_at_start`", "`yes`", "true or false"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         file: Some("compact_at_start = \"true\""),
         message: &["`compact_at_start`", "`true`", "without quotes"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--log-format", "xml"],
         message: &["`log_format`", "`xml`", "human or json"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--log-level", "loud"],
         message: &["`log_level`", "`loud`", "off, error, warn"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         variables: &[("GRAPEVINE_GOSSIP_INTERVAL_MS", "fast")],
         message: &[
             "`gossip_interval_ms`",
@@ -136,7 +136,7 @@ const WRONG: &[Wrong] = &[
         ],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         variables: &[("GRAPEVINE_GOSIP_INTERVAL_MS", "200")],
         message: &[
             "`GRAPEVINE_GOSIP_INTERVAL_MS`",
@@ -146,12 +146,12 @@ const WRONG: &[Wrong] = &[
         ],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         variables: &[("GRAPEVINE_name", "node")],
         message: &["`GRAPEVINE_name`", "GRAPEVINE_NAME"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         file: Some("gossip_interval = 200"),
         message: &[
             "`gossip_interval`",
@@ -161,7 +161,7 @@ const WRONG: &[Wrong] = &[
         ],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         file: Some("max_body_bytes = 1"),
         message: &[
             "`max_body_bytes`",
@@ -171,32 +171,32 @@ const WRONG: &[Wrong] = &[
         ],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         file: Some("max_body_bytes = \"4096\""),
         message: &["`max_body_bytes`", "`4096`", "a whole number"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         file: Some("seeds = \"one.example:7901\""),
         message: &["`seeds`", "`one.example:7901`", "a list of strings"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         file: Some("name = 7"),
         message: &["`name`", "`7`", "a string"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         file: Some("\n\ncache_mib = = 8"),
         message: &["settings.toml", "line 3"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         file: Some("cache_mib = 8\ncache_mib = 9"),
         message: &["settings.toml", "line 2", "duplicate key"],
         ..FINE
     },
-    Wrong {
+    InvalidSetting {
         args: &["--config", "/nowhere/settings.toml"],
         message: &["cannot read the settings file /nowhere/settings.toml"],
         ..FINE
@@ -219,7 +219,7 @@ fn a_wrong_setting_is_refused_with_its_allowed_values_before_any_file_is_opened(
             command.arg("--config").arg(file(directory.path(), text));
         }
         let output = run(&mut command);
-        let stderr = complaint(&output);
+        let stderr = error_message(&output);
         assert_eq!(output.status.code(), Some(2), "{stderr}");
         for part in wrong.message {
             assert!(stderr.contains(part), "no {part:?} in {stderr:?}");
@@ -233,7 +233,7 @@ fn a_wrong_setting_is_refused_with_its_allowed_values_before_any_file_is_opened(
 #[test]
 fn the_error_for_a_missing_name_lists_all_ways_to_set_it() {
     let output = run(grapevine().arg("serve"));
-    let stderr = complaint(&output);
+    let stderr = error_message(&output);
     assert_eq!(output.status.code(), Some(2));
     for part in ["`name`", "--name", "GRAPEVINE_NAME", "settings file"] {
         assert!(stderr.contains(part), "no {part:?} in {stderr:?}");
@@ -244,7 +244,7 @@ fn the_error_for_a_missing_name_lists_all_ways_to_set_it() {
 fn dev_refuses_settings_that_must_differ_between_nodes() {
     for (name, value) in [("GRAPEVINE_NAME", "x"), ("GRAPEVINE_HTTP", "127.0.0.1:1")] {
         let output = run(grapevine().arg("dev").env(name, value));
-        let stderr = complaint(&output);
+        let stderr = error_message(&output);
         assert_eq!(output.status.code(), Some(2), "{stderr}");
         for part in [name, value, "dev"] {
             assert!(stderr.contains(part), "no {part:?} in {stderr:?}");

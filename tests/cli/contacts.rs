@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::support::{
     nodes::{node, url},
-    program::{command_for, complaint, json_of, run_on, run_with_input, stdout_of, text_of},
+    program::{command_for, error_message, json_of, run_on, run_with_input, stdout_of, text_of},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,15 +37,15 @@ async fn flags_set_the_parts_of_names_and_addresses() {
     assert_eq!(minh["urls"][0]["url"], site);
     assert_eq!(minh["addresses"][0]["label"], "home");
     assert_eq!(minh["addresses"][0]["country"], "Vietnam");
-    let shown = text_of(&node, &["contacts", "show", id]);
+    let output = text_of(&node, &["contacts", "show", id]);
     assert!(
-        shown.contains("1 Quay, Haiphong, Vietnam (home)"),
-        "{shown}"
+        output.contains("1 Quay, Haiphong, Vietnam (home)"),
+        "{output}"
     );
 
     let address = minh["addresses"][0]["id"]
         .as_str()
-        .expect("the answer has an id");
+        .expect("the response has an id");
     let edit = [
         "contacts",
         "edit",
@@ -129,11 +129,11 @@ async fn contacts_are_written_from_flags_and_from_json() {
 
     let grace = br#"{"name": "Grace", "note": "one\ntwo"}"#;
     let add = ["contacts", "add", "--from", "-", "--id", "grace", "--json"];
-    let made: Value = serde_json::from_str(&stdout_of(&run_with_input(&node, &add, grace)))
+    let created: Value = serde_json::from_str(&stdout_of(&run_with_input(&node, &add, grace)))
         .expect("the text is JSON");
-    assert_eq!(made["id"], "grace");
-    let shown = text_of(&node, &["contacts", "show", "grace"]);
-    assert!(shown.contains("two"), "{shown:?}");
+    assert_eq!(created["id"], "grace");
+    let output = text_of(&node, &["contacts", "show", "grace"]);
+    assert!(output.contains("two"), "{output:?}");
     assert_eq!(
         run_with_input(&node, &add, grace).status.code(),
         Some(1),
@@ -155,9 +155,9 @@ async fn contacts_are_written_from_flags_and_from_json() {
     );
     assert_eq!(wrong.status.code(), Some(1));
     assert!(
-        complaint(&wrong).contains("birthday"),
+        error_message(&wrong).contains("birthday"),
         "{}",
-        complaint(&wrong)
+        error_message(&wrong)
     );
 }
 
@@ -179,13 +179,13 @@ async fn an_import_reports_the_result_of_every_card() {
     let partly = run_on(&node, &["contacts", "import", path]);
     assert_eq!(partly.status.code(), Some(1));
     assert!(
-        complaint(&partly).contains("card 3"),
+        error_message(&partly).contains("card 3"),
         "{}",
-        complaint(&partly)
+        error_message(&partly)
     );
     let missing = run_on(&node, &["contacts", "import", "/nowhere/cards.vcf"]);
     assert_eq!(missing.status.code(), Some(1));
-    assert!(complaint(&missing).contains("/nowhere/cards.vcf"));
+    assert!(error_message(&missing).contains("/nowhere/cards.vcf"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -238,18 +238,18 @@ async fn an_exported_address_book_can_be_imported_again() {
 
     fs::write(&table, "Nom,Tel\nAda,\"1\n").expect("the file can be written");
     let torn = run_on(&node, &["contacts", "import", &table]);
-    assert_eq!(torn.status.code(), Some(1), "{}", complaint(&torn));
+    assert_eq!(torn.status.code(), Some(1), "{}", error_message(&torn));
     let unknown = run_on(&node, &["contacts", "export", &at("all.pdf")]);
     assert!(
-        complaint(&unknown).contains("--format"),
+        error_message(&unknown).contains("--format"),
         "{}",
-        complaint(&unknown)
+        error_message(&unknown)
     );
     let nowhere = run_on(&node, &["contacts", "export", "/nowhere/all.vcf"]);
     assert!(
-        complaint(&nowhere).contains("/nowhere/all.vcf"),
+        error_message(&nowhere).contains("/nowhere/all.vcf"),
         "{}",
-        complaint(&nowhere)
+        error_message(&nowhere)
     );
 }
 
@@ -273,7 +273,7 @@ async fn an_export_ends_silently_when_its_reader_closes_the_pipe() {
         .expect("the program can be run");
     drop(child.stdout.take());
     let output = child.wait_with_output().expect("the program ends");
-    assert_eq!(complaint(&output), "");
+    assert_eq!(error_message(&output), "");
     assert!(output.status.success(), "{}", output.status);
 }
 
@@ -318,9 +318,9 @@ async fn a_photo_is_returned_unchanged() {
     let missing = run_on(&node, &get);
     assert_eq!(missing.status.code(), Some(1));
     assert!(
-        complaint(&missing).contains("no photo"),
+        error_message(&missing).contains("no photo"),
         "{}",
-        complaint(&missing)
+        error_message(&missing)
     );
     let set = ["contacts", "photo", "put", id, path];
     let set_once = [&set[..], &["--if-absent"]].concat();
@@ -329,18 +329,18 @@ async fn a_photo_is_returned_unchanged() {
     assert_eq!(run_on(&node, &get).stdout, png);
     let photo = &json_of(&node, &get)[0];
     assert_eq!(photo["base64"], "iVBORw0KGgr/AAo=");
-    let tag = photo["etag"].as_str().expect("the answer has a tag");
+    let tag = photo["etag"].as_str().expect("the response has a tag");
     let copy = directory.path().join("copy.png");
     let copy_path = copy.to_str().expect("the path is UTF-8");
     assert_eq!(text_of(&node, &[&get[..], &[copy_path]].concat()), "");
     assert_eq!(fs::read(&copy).expect("the file exists"), png);
-    let shown = text_of(&node, &["contacts", "show", id]);
-    assert!(shown.contains("image/png, 11 bytes"), "{shown}");
+    let output = text_of(&node, &["contacts", "show", id]);
+    assert!(output.contains("image/png, 11 bytes"), "{output}");
     // If the image format is unknown, the media type must be given.
     let piped = ["contacts", "photo", "put", id, "-"];
     let untyped = run_with_input(&node, &piped, b"hello");
     assert_eq!(untyped.status.code(), Some(1));
-    assert!(complaint(&untyped).contains("--content-type"));
+    assert!(error_message(&untyped).contains("--content-type"));
     let typed = [
         &piped[..],
         &["--content-type", "image/x-mine", "--if-match", tag],

@@ -12,7 +12,7 @@ use crate::support::{
     client::NodeClient,
     cluster::{all_agree, same_bytes},
     process::{lines_of, wait},
-    program::{complaint, grapevine, run, signal},
+    program::{error_message, grapevine, run, signal},
     wait::DEADLINE,
 };
 
@@ -195,7 +195,7 @@ fn the_error_for_a_port_in_use_names_the_flag_that_changes_it() {
     ];
     for (args, flag) in cases {
         let output = run(grapevine().args(args).arg("--data").arg(&data));
-        let stderr = complaint(&output);
+        let stderr = error_message(&output);
         assert_eq!(output.status.code(), Some(1), "{stderr}");
         for part in ["already in use", &port, flag] {
             assert!(stderr.contains(part), "no {part:?} in {stderr:?}");
@@ -208,7 +208,7 @@ fn the_error_for_a_port_in_use_names_the_flag_that_changes_it() {
 #[test]
 fn ports_above_65535_are_refused() {
     let output = run(grapevine().args(["dev", "--http-port", "65534"]));
-    let stderr = complaint(&output);
+    let stderr = error_message(&output);
     assert_eq!(output.status.code(), Some(2), "{stderr}");
     for part in ["--http-port", "65534", "0 to 65533 with 3 nodes"] {
         assert!(stderr.contains(part), "no {part:?} in {stderr:?}");

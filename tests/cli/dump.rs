@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::support::{
     client::NodeClient,
     process::{NodeProcess, Start},
-    program::{complaint, grapevine, report, run, text},
+    program::{error_message, grapevine, report, run, text},
 };
 
 fn dump(node: &NodeProcess, file: &Path) -> Value {
@@ -153,9 +153,9 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
     let refused = load(&elsewhere, &wrong);
     assert_eq!(refused.status.code(), Some(1));
     assert!(
-        complaint(&refused).contains("nameless"),
+        error_message(&refused).contains("nameless"),
         "{}",
-        complaint(&refused)
+        error_message(&refused)
     );
 }
 

@@ -28,15 +28,15 @@ async fn watch_waits_for_its_only_node_and_says_so() {
     })
     .await;
     let again = node.kill_nine();
-    let mut complaint = String::new();
+    let mut error_message = String::new();
     let complaints = watch.stderr.take().expect("the stream is piped");
     let mut complaints = BufReader::new(complaints);
     complaints
-        .read_line(&mut complaint)
+        .read_line(&mut error_message)
         .expect("the line is UTF-8");
     assert!(
-        complaint.contains("trying again until a node answers"),
-        "{complaint}"
+        error_message.contains("trying again until a node answers"),
+        "{error_message}"
     );
     let node = NodeProcess::start(again);
     until("change after the restart", async || {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::support::{
     nodes::{nobody, node, url},
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
     wait::until,
 };
 
@@ -24,7 +24,7 @@ async fn stress_finds_all_acknowledged_writes_on_every_node_and_removes_them() {
     let nodes = [url(&first), url(&second)];
     let wait = ["cluster", "wait", "--members", "2", "--node", &nodes[0]];
     let joined = run(grapevine().args(wait));
-    assert!(joined.status.success(), "{}", complaint(&joined));
+    assert!(joined.status.success(), "{}", error_message(&joined));
     let output = run(grapevine().args([
         "stress",
         "--json",
@@ -39,7 +39,7 @@ async fn stress_finds_all_acknowledged_writes_on_every_node_and_removes_them() {
         "--node",
         &nodes[1],
     ]));
-    assert!(output.status.success(), "{}", complaint(&output));
+    assert!(output.status.success(), "{}", error_message(&output));
     let report: Value = serde_json::from_slice(&output.stdout).expect("the output is JSON");
     assert_eq!(report["wrong"], 0, "{report}");
     let acknowledged = report["acknowledged"]
@@ -105,13 +105,13 @@ async fn stress_reports_a_counter_that_was_reset_during_the_run() {
     assert_eq!(output.status.code(), Some(1), "{report}");
     assert!(report.contains("1 wrong"), "{report}");
     assert!(report.contains(&counted.name), "{report}");
-    assert!(complaint(&output).contains("acknowledged"));
+    assert!(error_message(&output).contains("acknowledged"));
 }
 
 #[test]
 fn stress_fails_at_once_if_a_node_cannot_be_reached() {
     let output = run(grapevine().args(["stress", "--duration", "1s", "--node", &nobody()]));
-    assert_eq!(output.status.code(), Some(3), "{}", complaint(&output));
+    assert_eq!(output.status.code(), Some(3), "{}", error_message(&output));
     for wrong in ["", "10", "s", "-1s", "1x"] {
         let output = run(grapevine().args(["stress", "--duration", wrong]));
         assert_eq!(output.status.code(), Some(2), "{wrong}");

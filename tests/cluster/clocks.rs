@@ -55,17 +55,21 @@ async fn start(config: NodeConfig, clock: &Arc<MovedClock>) -> Node {
 async fn client_put(node: &Node, key: &str) -> (StatusCode, Option<String>, Value) {
     let url = format!("http://{}/v1/kv/{key}", node.http_addr());
     let request = reqwest::Client::new().put(url).body("value");
-    let answer = request.send().await.expect("the node answers");
-    let retry_after = answer.headers().get("retry-after").cloned();
+    let response = request.send().await.expect("the node answers");
+    let retry_after = response.headers().get("retry-after").cloned();
     let retry_after = retry_after.and_then(|value| value.to_str().ok().map(str::to_owned));
-    let status = answer.status();
-    (status, retry_after, answer.json().await.unwrap_or_default())
+    let status = response.status();
+    (
+        status,
+        retry_after,
+        response.json().await.unwrap_or_default(),
+    )
 }
 
 async fn cluster(node: &Node) -> Value {
     let url = format!("http://{}/v1/cluster", node.http_addr());
-    let answer = reqwest::get(url).await.expect("the node answers");
-    answer.json().await.expect("JSON")
+    let response = reqwest::get(url).await.expect("the node answers");
+    response.json().await.expect("JSON")
 }
 
 /// Returns the entry of `name` in the list of peers that `node` refuses.
@@ -99,7 +103,7 @@ async fn takes_writes_again(node: &Node, key: &str) {
     .await;
 }
 
-struct Three {
+struct ThreeNodes {
     _site: Site,
     ann: Node,
     bob: Node,
@@ -107,7 +111,7 @@ struct Three {
     clock: Arc<MovedClock>,
 }
 
-impl Three {
+impl ThreeNodes {
     /// Starts three nodes that agree. The clock of the third can be moved.
     async fn start() -> Self {
         let site = Site::new();
@@ -163,8 +167,8 @@ impl Three {
 /// Moves the clock of a running node. The others refuse the node, the node itself stops writing, and
 /// everything recovers with the clock.
 async fn a_clock_jumps(offset_ms: i64) {
-    let three = Three::start().await;
-    let Three {
+    let three = ThreeNodes::start().await;
+    let ThreeNodes {
         ann,
         bob,
         carol,
@@ -180,8 +184,8 @@ async fn a_clock_jumps(offset_ms: i64) {
     let detail = problem["detail"].as_str().unwrap_or_default();
     assert!(detail.contains("clock of this node is wrong"), "{detail}");
     let report = refused(ann, "carol").await;
-    let told_ms = report["offset_ms"].as_i64().expect("a number");
-    assert!((told_ms - offset_ms).abs() < 30_000, "{report}");
+    let reported_ms = report["offset_ms"].as_i64().expect("a number");
+    assert!((reported_ms - offset_ms).abs() < 30_000, "{report}");
     assert!(
         report["reason"]
             .as_str()
@@ -216,8 +220,8 @@ async fn a_clock_that_jumps_back_an_hour_is_noticed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_drifts_is_compared_again_and_again() {
-    let three = Three::start().await;
-    let Three {
+    let three = ThreeNodes::start().await;
+    let ThreeNodes {
         ann, carol, clock, ..
     } = &three;
     for drift_ms in [15_000, 30_000, 45_000] {
@@ -296,9 +300,9 @@ async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
     // The node itself reports this, because its writes reach no other node.
     eventually("the node is not ready", async || {
         let url = format!("http://{}/readyz", carol.http_addr());
-        let answer = reqwest::get(url).await.expect("the node answers");
-        let is_refused = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
-        let report: Value = answer.json().await.expect("JSON");
+        let response = reqwest::get(url).await.expect("the node answers");
+        let is_refused = response.status() == StatusCode::SERVICE_UNAVAILABLE;
+        let report: Value = response.json().await.expect("JSON");
         let reason = report["checks"]["clock"]["reason"].as_str()?;
         (is_refused && reason.contains("repair-clock")).then_some(())
     })

@@ -1,4 +1,4 @@
-//! Writes under leases on both sides of a cut: what an earlier holder writes never stands over what a later one wrote.
+//! Writes under leases on both sides of a network partition: what an earlier holder writes never stands over what a later one wrote.
 
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
@@ -13,8 +13,8 @@ fn under(at: &Island, token: u64, method: &str, path: &str) -> RequestBuilder {
 }
 
 async fn status(request: RequestBuilder) -> u16 {
-    let answer = request.send().await.expect("the node answers");
-    answer.status().as_u16()
+    let response = request.send().await.expect("the node answers");
+    response.status().as_u16()
 }
 
 async fn accepted(request: RequestBuilder) {
@@ -22,16 +22,17 @@ async fn accepted(request: RequestBuilder) {
     assert!((200..300).contains(&status), "{status}");
 }
 
-async fn shown(at: &Island, path: &str) -> Option<String> {
-    let answer = at.request("GET", path).send().await;
-    let answer = answer.expect("the node answers");
-    let exists = answer.status().is_success();
-    let text = answer.text().await.expect("the answer is text");
+async fn visible_value(at: &Island, path: &str) -> Option<String> {
+    let response = at.request("GET", path).send().await;
+    let response = response.expect("the node answers");
+    let exists = response.status().is_success();
+    let text = response.text().await.expect("the response is text");
     exists.then_some(text)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_earlier_holder_changes_nothing_that_a_later_one_wrote_on_the_other_side_of_a_cut() {
+async fn an_earlier_holder_changes_nothing_that_a_later_one_wrote_on_the_other_side_of_a_network_partition()
+ {
     let nodes = Archipelago::start(&["ann", "bob", "cat"]).await;
     let [ann, bob, cat] = &nodes.islands[..] else {
         panic!("there are three nodes");
@@ -71,15 +72,17 @@ async fn an_earlier_holder_changes_nothing_that_a_later_one_wrote_on_the_other_s
         let at = &node.name;
         for path in ["/v1/kv/state", "/v1/kv/new"] {
             assert_eq!(
-                shown(node, path).await.as_deref(),
+                visible_value(node, path).await.as_deref(),
                 Some("second"),
                 "{path} on {at}"
             );
         }
         for path in ["/v1/kv/done", "/v1/kv/never", "/v1/maps/never"] {
-            assert_eq!(shown(node, path).await, None, "{path} on {at}");
+            assert_eq!(visible_value(node, path).await, None, "{path} on {at}");
         }
-        let job = shown(node, "/v1/maps/job").await.expect("the map exists");
+        let job = visible_value(node, "/v1/maps/job")
+            .await
+            .expect("the map exists");
         let job: Value = serde_json::from_str(&job).expect("a map is JSON");
         assert_eq!(job, json!({"page": 2, "of": 9}), "on {at}");
         // From now on, every node refuses the first holder, for keys that nobody has written yet too.

@@ -56,14 +56,14 @@ async fn gossip_goes_on_beyond_a_datagram(secrets: Secrets) {
     });
     let carried = |node: &Node| (node.gossip_totals().carried, node.sync_totals().carried);
     eventually("Ann's gossip reaches Bob over TCP", async || {
-        let (asked, sent) = carried(&ann);
-        (asked > 0 && sent > 0).then_some(())
+        let (requests, sent) = carried(&ann);
+        (requests > 0 && sent > 0).then_some(())
     })
     .await;
     // Bob now knows all these nodes, so his messages are as long.
     eventually("Bob answers over TCP", async || {
-        let (asked, sent) = carried(&bob);
-        (asked > 5 && sent > 5).then_some(())
+        let (requests, sent) = carried(&bob);
+        (requests > 5 && sent > 5).then_some(())
     })
     .await;
     let heard = ann.gossip_totals().received;

@@ -60,11 +60,11 @@ fn resident_mib() -> u64 {
 fn kernel(incarnations: u64) -> TestResult {
     let mut state = State::default();
     for partition in PartitionId::all() {
-        let mut held = PartitionState::default();
+        let mut stored = PartitionState::default();
         for (replica, seq) in vector(incarnations, partition.get()).iter() {
-            held.advance(replica, seq);
+            stored.advance(replica, seq);
         }
-        state.set(partition, held);
+        state.set(partition, stored);
     }
     let mut rows = MemoryRows::default();
     let writer = incarnation(incarnations + 1);
@@ -197,8 +197,8 @@ async fn store(incarnations: u64) -> TestResult {
             Arc::new(SystemClock),
         )
     };
-    let held = open()?;
-    let mut answers = Vec::new();
+    let reopened = open()?;
+    let mut completions = Vec::new();
     for partition in PartitionId::all() {
         let op = Op {
             partition,
@@ -208,36 +208,38 @@ async fn store(incarnations: u64) -> TestResult {
                 frontier: Frontier::default(),
             },
         };
-        answers.push(held.enqueue(op, Timestamp::ZERO).await?);
+        completions.push(reopened.enqueue(op, Timestamp::ZERO).await?);
     }
-    for answer in answers {
-        answer.await??;
+    for completion in completions {
+        completion.await??;
     }
     // Write to each partition.
     for number in 0..WRITES {
-        held.write(id(number), |edit| Ok::<_, String>((name(&edit), ())))
+        reopened
+            .write(id(number), |edit| Ok::<_, String>((name(&edit), ())))
             .await?;
     }
-    held.close().await;
-    drop(held);
+    reopened.close().await;
+    drop(reopened);
     let size = || std::fs::metadata(directory.path().join("data.redb"));
     let file = size()?.len();
     grapevine_store::compact(directory.path(), SCHEMA)?;
     println!("  data.redb: {file} bytes, {} compacted", size()?.len());
     let before = resident_mib();
     let started = Instant::now();
-    let held = open()?;
+    let reopened = open()?;
     println!(
         "  a start: {:?}, {} MiB more",
         started.elapsed(),
         resident_mib().saturating_sub(before)
     );
     for number in 0..WRITES {
-        held.write(id(number), |edit| Ok::<_, String>((name(&edit), ())))
+        reopened
+            .write(id(number), |edit| Ok::<_, String>((name(&edit), ())))
             .await?;
     }
     let started = Instant::now();
-    held.close().await;
+    reopened.close().await;
     println!(
         "  a batch that touches all partitions: {:?}",
         started.elapsed()

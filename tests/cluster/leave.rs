@@ -24,10 +24,10 @@ fn client(node: &Node) -> Client {
 
 /// Returns the status and the body of `/readyz`.
 async fn readiness(node: &Node) -> (u16, Value) {
-    let answer = reqwest::get(format!("http://{}/readyz", node.http_addr())).await;
-    let answer = answer.expect("the node answers");
-    let status = answer.status().as_u16();
-    (status, answer.json().await.expect("JSON"))
+    let response = reqwest::get(format!("http://{}/readyz", node.http_addr())).await;
+    let response = response.expect("the node answers");
+    let status = response.status().as_u16();
+    (status, response.json().await.expect("JSON"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,16 +74,16 @@ async fn the_last_writes_of_a_node_that_leaves_are_on_the_others() {
         matches!(&refused, Err(ClientError::Problem(problem)) if problem.status == 503),
         "{refused:?}"
     );
-    let (status, answer) = readiness(&bob).await;
+    let (status, response) = readiness(&bob).await;
     assert_eq!(
-        (status, &answer["checks"]["leaving"]["ok"]),
+        (status, &response["checks"]["leaving"]["ok"]),
         (503, &false.into()),
-        "{answer}"
+        "{response}"
     );
-    let detail = answer["detail"].as_str();
+    let detail = response["detail"].as_str();
     assert!(
         detail.is_some_and(|detail| detail.contains("leaving its cluster")),
-        "{answer}"
+        "{response}"
     );
     // The node is off every member list, and nothing waits for it.
     eventually("the member list without bob", || async {
@@ -115,8 +115,8 @@ async fn a_node_without_peers_refuses_to_leave() {
     let ann = site.start("ann", &[]).await;
     let left = ann.cluster().leave(Duration::ZERO).await;
     assert_eq!(left, Err(LeaveError::Alone));
-    let (_, answer) = readiness(&ann).await;
-    assert_eq!(answer["checks"]["leaving"]["ok"], true, "{answer}");
+    let (_, response) = readiness(&ann).await;
+    assert_eq!(response["checks"]["leaving"]["ok"], true, "{response}");
     client(&ann)
         .kv()
         .put("k", "text/plain", "v")

@@ -5,21 +5,21 @@
 mod support;
 
 mod clocks;
-mod cut;
 mod embedded;
 mod exchange;
 mod expiry;
 mod fencing;
 mod gossip;
-mod harm;
+mod hostile_peer;
 mod incarnations;
+mod invalid_messages;
 mod leave;
-mod lies;
 mod links;
 mod merge;
 mod merging;
 mod mirror;
 mod names;
+mod network_partition;
 mod offline_client;
 mod old_keys;
 mod photos;

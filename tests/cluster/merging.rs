@@ -70,7 +70,7 @@ impl Pair {
             }
             _ => {
                 let mut client = RedisClient::connect(node.redis_addr().expect("a port")).await;
-                let reply = client.ask(command).await;
+                let reply = client.request(command).await;
                 assert!(!reply.starts_with('-'), "{command}: {reply}");
                 reply.trim_end().to_owned()
             }

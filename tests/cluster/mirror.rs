@@ -14,8 +14,8 @@ use serde_json::json;
 
 use self::client::{Mirror, PageOutcome, Protocol};
 use crate::support::{
-    answers::send,
     manual_cluster::{ManualCluster, ManualNode},
+    responses::send,
 };
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);

@@ -1,5 +1,5 @@
 //! Offline edits: each takes effect once, with the time at which it was made, even if the client's clock is
-//! wrong, an answer was lost, or the client comes back to another node.
+//! wrong, a response was lost, or the client comes back to another node.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::support::{
-    answers::{expect, send},
     islands::{Archipelago, Island},
+    responses::{expect, send},
     wait::DEADLINE,
 };
 
@@ -20,7 +20,7 @@ const HOUR_MS: i64 = 60 * 60 * 1_000;
 struct Client {
     clock_off_ms: i64,
     token: Option<String>,
-    held: BTreeMap<(String, String), Value>,
+    cached: BTreeMap<(String, String), Value>,
 }
 
 impl Client {
@@ -49,7 +49,7 @@ impl Client {
                 let text = |name: &str| item[name].as_str().expect("a text").to_owned();
                 let value = item.get("value").cloned().unwrap_or(Value::Null);
                 assert_eq!(item["deleted"], value.is_null());
-                self.held.insert((text("collection"), text("key")), value);
+                self.cached.insert((text("collection"), text("key")), value);
             }
             self.token = Some(page["token"].as_str().expect("a token").to_owned());
             if page["next"].is_null() {
@@ -65,8 +65,8 @@ impl Client {
 
     /// The version of an entity that the client holds.
     fn version(&self, collection: &str, key: &str) -> Value {
-        let held = self.held.get(&(collection.to_owned(), key.to_owned()));
-        held.map_or(Value::Null, |value| value["version"].clone())
+        let cached = self.cached.get(&(collection.to_owned(), key.to_owned()));
+        cached.map_or(Value::Null, |value| value["version"].clone())
     }
 
     async fn merge(&self, island: &Island, edits: &[Value]) -> Vec<Value> {
@@ -90,11 +90,11 @@ impl Client {
 }
 
 async fn merge(island: &Island, request: &Value) -> Vec<Value> {
-    let answer = send(island.request("POST", "/v1/merge").json(request)).await;
-    let session = answer.headers().contains_key("grapevine-token");
-    let answer = expect(answer, 200).await;
+    let response = send(island.request("POST", "/v1/merge").json(request)).await;
+    let session = response.headers().contains_key("grapevine-token");
+    let response = expect(response, 200).await;
     assert!(session, "an answer to writes has a session token");
-    answer["results"].as_array().expect("results").clone()
+    response["results"].as_array().expect("results").clone()
 }
 
 async fn contact(island: &Island, id: &str) -> Value {
@@ -134,8 +134,8 @@ async fn edits_from_a_clock_that_is_a_year_off_are_ordered_by_when_they_were_mad
             ..Client::default()
         };
         client.fetch(ann, 1).await;
-        let held = &client.held[&("contacts".to_owned(), "ada".to_owned())];
-        assert_eq!(held, &contact(ann, "ada").await);
+        let cached = &client.cached[&("contacts".to_owned(), "ada".to_owned())];
+        assert_eq!(cached, &contact(ann, "ada").await);
         // Other clients make edits that this client has not seen. They are later than its edit of the title,
         // and earlier than its edit of the note.
         write(
@@ -213,12 +213,12 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
     archipelago.settle().await;
     let mut client = Client::default();
     client.fetch(bob, 100).await;
-    let made = json!({ "name": "Grace", "phones": [{ "number": "1" }], "groups": ["navy"] });
+    let created = json!({ "name": "Grace", "phones": [{ "number": "1" }], "groups": ["navy"] });
     let number = json!({ "label": "home", "number": "+44 20 7946 0000" });
     let edits = [
         json!({
             "id": Uuid::now_v7(), "collection": "contacts", "op": "create",
-            "at": client.now(), "contact": made,
+            "at": client.now(), "contact": created,
         }),
         client.patch(
             "ada",
@@ -245,7 +245,7 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
         first.iter().all(|result| result["status"] == "applied"),
         "{first:?}"
     );
-    // The answer was lost. The client asks the same node again, and then a node that does not know the edits.
+    // The response was lost. The client asks the same node again, and then a node that does not know the edits.
     let again = client.merge(ann, &edits).await;
     assert!(
         again
@@ -396,12 +396,12 @@ async fn a_client_can_go_on_at_any_node_that_holds_what_it_has_seen() {
     archipelago.settle().await;
     let mut client = Client::default();
     client.fetch(ann, 7).await;
-    assert_eq!(client.held.len(), 31);
+    assert_eq!(client.cached.len(), 31);
     write(bob, "DELETE", "/v1/kv/3", &Value::Null).await;
-    client.held.clear();
+    client.cached.clear();
     client.fetch(bob, 7).await;
-    assert_eq!(client.held.len(), 1, "the client gets only new changes");
-    assert!(client.held[&("kv".to_owned(), "3".to_owned())].is_null());
+    assert_eq!(client.cached.len(), 1, "the client gets only new changes");
+    assert!(client.cached[&("kv".to_owned(), "3".to_owned())].is_null());
     // A node that lacks writes which the client has seen cannot serve it, and no member is known that could
     // send them. An edit based on those writes is accepted, and wins on every node.
     archipelago.cut(0, 1);

@@ -17,11 +17,12 @@ const COUNTER: &str = "sold";
 
 /// Returns a new key that seems to be as old as this.
 fn key(age: Duration) -> String {
-    let made = SystemTime::now() - age;
-    let made = made.duration_since(SystemTime::UNIX_EPOCH);
-    let made = made.expect("the clock is right");
-    let made = Timestamp::from_unix(NoContext, made.as_secs(), made.subsec_nanos());
-    Uuid::new_v7(made).to_string()
+    let created_at = SystemTime::now() - age;
+    let created_at = created_at.duration_since(SystemTime::UNIX_EPOCH);
+    let created_at = created_at.expect("the clock is right");
+    let created_at =
+        Timestamp::from_unix(NoContext, created_at.as_secs(), created_at.subsec_nanos());
+    Uuid::new_v7(created_at).to_string()
 }
 
 async fn count(client: &Client, key: &str) -> Result<i128, ClientError> {

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{expect, send},
     islands::{Archipelago, Island},
+    responses::{expect, send},
 };
 
 const PHOTO: &str = "/v1/contacts/ada/photo";
@@ -12,18 +12,18 @@ const PHOTO: &str = "/v1/contacts/ada/photo";
 async fn put(island: &Island, media_type: &str, bytes: &'static str) {
     let request = island.request("PUT", PHOTO);
     let request = request.header("content-type", media_type).body(bytes);
-    let answer = send(request).await;
-    assert!(answer.status().is_success(), "{answer:?}");
+    let response = send(request).await;
+    assert!(response.status().is_success(), "{response:?}");
 }
 
 async fn photo(island: &Island) -> (String, Vec<u8>) {
-    let answer = send(island.request("GET", PHOTO)).await;
-    assert_eq!(answer.status(), 200);
-    let tag = answer.headers()["etag"]
+    let response = send(island.request("GET", PHOTO)).await;
+    assert_eq!(response.status(), 200);
+    let tag = response.headers()["etag"]
         .to_str()
         .expect("the tag is ASCII")
         .to_owned();
-    let bytes = answer.bytes().await.expect("the body is complete");
+    let bytes = response.bytes().await.expect("the body is complete");
     (tag, bytes.to_vec())
 }
 
@@ -38,16 +38,16 @@ async fn two_photos_set_on_separated_nodes_are_a_conflict_that_can_be_resolved()
         panic!("there are two islands");
     };
     let ada = json!({"name": "Ada"});
-    let made = send(ann.request("PUT", "/v1/contacts/ada").json(&ada)).await;
-    expect(made, 201).await;
+    let created = send(ann.request("PUT", "/v1/contacts/ada").json(&ada)).await;
+    expect(created, 201).await;
     archipelago.settle().await;
     archipelago.cut(0, 1);
     put(ann, "image/png", "of ann").await;
     put(bob, "image/gif", "of bob").await;
     archipelago.heal();
     archipelago.settle().await;
-    let shown = photo(ann).await;
-    assert_eq!(photo(bob).await, shown);
+    let visible = photo(ann).await;
+    assert_eq!(photo(bob).await, visible);
     let contact = read(ann, "/v1/contacts/ada").await;
     assert_eq!(read(bob, "/v1/contacts/ada").await, contact);
     assert_eq!(contact["vcard"], json!(["PHOTO"]));
@@ -61,7 +61,7 @@ async fn two_photos_set_on_separated_nodes_are_a_conflict_that_can_be_resolved()
     archipelago.settle().await;
     let chosen = photo(ann).await;
     assert_eq!(photo(bob).await, chosen);
-    let mut both = [shown.1, chosen.1];
+    let mut both = [visible.1, chosen.1];
     both.sort();
     assert_eq!(both, [b"of ann", b"of bob"]);
     assert_eq!(read(ann, "/v1/contacts/ada").await["conflicts"], 0);

@@ -24,18 +24,18 @@ fn rot(data: &Path, to: &[u8]) {
     {
         let table: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("entities_v1");
         let mut rows = transaction.open_table(table).expect("the table is there");
-        let (key, mut row, place) = rows
+        let (key, mut row, offset) = rows
             .iter()
             .expect("the row can be read")
             .find_map(|row| {
                 let (key, row) = row.expect("the row can be read");
                 let (key, row) = (key.value().to_vec(), row.value().to_vec());
                 let mut windows = row.windows(GOOD.len());
-                let place = windows.position(|window| window == GOOD)?;
-                Some((key, row, place))
+                let offset = windows.position(|window| window == GOOD)?;
+                Some((key, row, offset))
             })
             .expect("the row is there");
-        row[place..place + GOOD.len()].copy_from_slice(to);
+        row[offset..offset + GOOD.len()].copy_from_slice(to);
         rows.insert(key.as_slice(), row.as_slice())
             .expect("the row can be changed");
     }
@@ -49,10 +49,10 @@ async fn alarms(address: SocketAddr) -> Value {
     let request = "GET /v1/cluster HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     let sent = stream.write_all(request.as_bytes()).await;
     sent.expect("the message is sent");
-    let mut answer = String::new();
-    let read = stream.read_to_string(&mut answer).await;
+    let mut response = String::new();
+    let read = stream.read_to_string(&mut response).await;
     read.expect("the node answers");
-    let (_, body) = answer.split_once("\r\n\r\n").expect("head and body");
+    let (_, body) = response.split_once("\r\n\r\n").expect("head and body");
     let mut body: Value = serde_json::from_str(body).expect("JSON");
     body["alarms"].take()
 }

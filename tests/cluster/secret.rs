@@ -59,10 +59,10 @@ async fn refuses(node: &Node, words: &str) -> RefusedStatus {
 
 /// Returns everything that the node sends until it closes the connection.
 async fn read_until_closed(stream: &mut TcpStream) -> Vec<u8> {
-    let mut said = Vec::new();
-    let read = timeout(DEADLINE, stream.read_to_end(&mut said)).await;
+    let mut received = Vec::new();
+    let read = timeout(DEADLINE, stream.read_to_end(&mut received)).await;
     let _reset_or_end = read.expect("the node closes in time");
-    said
+    received
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,8 +216,8 @@ async fn a_node_with_another_secret_or_none_or_of_another_cluster_is_refused() {
 }
 
 /// The bytes with which each side begins a connection.
-fn preface(version: u16, sealed: u8, answer: u8) -> Vec<u8> {
-    [&b"GRPV"[..], &version.to_be_bytes(), &[sealed, answer]].concat()
+fn preface(version: u16, sealed: u8, reply: u8) -> Vec<u8> {
+    [&b"GRPV"[..], &version.to_be_bytes(), &[sealed, reply]].concat()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -234,8 +234,8 @@ async fn a_peer_of_another_version_is_refused_with_a_reason() {
             .write_all(&later)
             .await
             .expect("the connection is open");
-        let said = read_until_closed(&mut stream).await;
-        assert_eq!(said, preface(PROTOCOL_VERSION, sealed, 1));
+        let received = read_until_closed(&mut stream).await;
+        assert_eq!(received, preface(PROTOCOL_VERSION, sealed, 1));
         let refused = refuses(&node, "it speaks version").await;
         let versions = (PROTOCOL_VERSION + 1, PROTOCOL_VERSION);
         assert_eq!(
@@ -272,8 +272,8 @@ async fn garbage_and_frames_that_are_too_large_do_no_harm_to_a_node_with_a_secre
         .write_all(&sent)
         .await
         .expect("the connection is open");
-    let said = read_until_closed(&mut stream).await;
-    assert_eq!(said, preface(PROTOCOL_VERSION, 1, 2));
+    let received = read_until_closed(&mut stream).await;
+    assert_eq!(received, preface(PROTOCOL_VERSION, 1, 2));
     refuses(&ann, "another cluster secret").await;
     // After the handshake, with the secret: sealed messages of impossible lengths, and messages that cannot
     // be decrypted.
@@ -359,11 +359,11 @@ async fn a_recorded_handshake_or_datagram_is_refused() {
     anns.write_all(&first)
         .await
         .expect("the connection is open");
-    let mut answer = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
-    anns.read_exact(&mut answer)
+    let mut reply = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
+    anns.read_exact(&mut reply)
         .await
         .expect("bob has the secret");
-    bobs.write_all(&answer)
+    bobs.write_all(&reply)
         .await
         .expect("the connection is open");
     // Bob's first sealed message is his hello.
@@ -467,7 +467,7 @@ async fn silent_connections_do_not_keep_members_out() {
     let role = Role::Dialled { attempt: 0 };
     let let_in = admit(connection, role, &keyring(&[7], &ann), &cluster_of(&ann)).await;
     assert!(let_in.is_ok(), "{let_in:?}");
-    // The silent connections are closed after their time limit, and then new ones are accepted.
+    // The silent connections are closed after their timeout, and then new ones are accepted.
     let began = Instant::now();
     for stream in &mut silent {
         assert_eq!(read_until_closed(stream).await, b"");

@@ -4,8 +4,8 @@
 use serde_json::json;
 
 use crate::support::{
-    answers::{expect, send, token},
     islands::{Archipelago, Island},
+    responses::{expect, send, token},
     server::TOKEN_WAIT,
 };
 

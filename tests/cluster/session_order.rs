@@ -7,8 +7,8 @@ use grapevine_client::{ClientOptions, ProblemKind};
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{expect, send},
     manual_cluster::ManualCluster,
+    responses::{expect, send},
     wait::{DEADLINE, eventually},
 };
 
@@ -27,7 +27,7 @@ async fn result(earlier: &[Request<'_>], last: Request<'_>, path: &str) -> Value
     let request = bob.http.request(last.0, last.1).body(last.2.to_owned());
     let response = tokio::spawn(send(request.header("grapevine-token", token)));
     eventually("the write waits or ends", async || {
-        let waits = cluster.view.peers_asked.load(Ordering::SeqCst) > 0;
+        let waits = cluster.view.peer_requests.load(Ordering::SeqCst) > 0;
         (waits || response.is_finished()).then_some(())
     })
     .await;

@@ -20,22 +20,22 @@ use crate::support::{
 const WRITES: usize = 50_000;
 const VALUE_BYTES: usize = 200;
 
-/// The most bytes of pushes that may wait for one peer: far less than the test writes.
+/// Maximum bytes of pushes that may wait for one peer: far less than the test writes.
 const MAX_PUSH_BYTES: usize = 1024 * 1024;
 
-/// The most bytes of other messages that may wait for one peer. Eve still compares her data with Ann's, and the answers wait.
+/// Maximum bytes of other messages that may wait for one peer. Eve still compares her data with Ann's, and the responses wait.
 const MAX_REPLY_BYTES: usize = 512 * 1024;
 
 /// Connects within a network. The test can hold back everything that is sent to one address.
 #[derive(Clone)]
-struct Holding {
+struct StallingConnector {
     inner: MemoryConnector,
     slow: String,
     flows: watch::Receiver<bool>,
 }
 
 #[async_trait::async_trait]
-impl Connector for Holding {
+impl Connector for StallingConnector {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
         let connection = self.inner.connect(address).await?;
         if address != self.slow {
@@ -94,7 +94,7 @@ async fn waiting_bytes(peer: &Peer) -> usize {
 async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() {
     let (site, network) = (Site::new(), MemoryNetwork::default());
     let (flow, flows) = watch::channel(true);
-    let holding = Holding {
+    let holding = StallingConnector {
         inner: network.connector(),
         slow: "eve".to_owned(),
         flows,
@@ -116,22 +116,22 @@ async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() 
         let keys = (0..WRITES).map(|number| format!("key-{number}"));
         put_many(&store, keys, &[7; VALUE_BYTES]).await;
     });
-    let mut most = 0;
+    let mut max = 0;
     while !writing.is_finished() {
-        most = most.max(waiting_bytes(&ann).await);
+        max = max.max(waiting_bytes(&ann).await);
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     writing.await.expect("the writer task does not panic");
     // Bob reads, and gets everything while nothing reaches Eve.
     all_equal(&[&ann, &bob]).await;
-    most = most.max(waiting_bytes(&ann).await);
+    max = max.max(waiting_bytes(&ann).await);
     assert!(get(&eve.store, &format!("key-{}", WRITES - 1)).is_none());
     let totals = ann.driver.totals().traffic;
     assert!(totals.fell_behind >= 1, "{totals:?}");
     assert!(totals.pushes_dropped > 0, "{totals:?}");
     let bound = MAX_PUSH_BYTES + MAX_REPLY_BYTES;
-    assert!(most <= bound, "{most} bytes waited for a peer");
-    eprintln!("at most {most} bytes waited: {totals:?}");
+    assert!(max <= bound, "{max} bytes waited for a peer");
+    eprintln!("at most {max} bytes waited: {totals:?}");
 
     flow.send_replace(true);
     all_equal(&[&ann, &eve]).await;

@@ -22,8 +22,8 @@ use grapevine_model::{
 };
 use grapevine_node::Node;
 use grapevine_secret::{Keyring, Secret, Secrets};
-use grapevine_store::Group;
-use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo, Terms, ToldDelta, ToldFrontier};
+use grapevine_store::CommitGroup;
+use grapevine_sync::{CompactDelta, CompactFrontier, Message, PROTOCOL_VERSION, PeerInfo, Terms};
 use grapevine_util::codec;
 use tokio::{
     io::AsyncReadExt as _,
@@ -108,13 +108,13 @@ async fn gossip() -> (Vec<u8>, Vec<u8>) {
     let syn = receive().await;
     let sent = between.send_to(&syn, bob.peer_addr()).await;
     sent.expect("the datagram is sent");
-    let mut answer = receive().await;
-    while answer == syn || answer.get(4) == syn.get(4) {
-        answer = receive().await;
+    let mut reply = receive().await;
+    while reply == syn || reply.get(4) == syn.get(4) {
+        reply = receive().await;
     }
     ann.shutdown().await;
     bob.shutdown().await;
-    (syn, answer)
+    (syn, reply)
 }
 
 fn secrets() -> Secrets {
@@ -200,12 +200,12 @@ async fn write_the_seeds() {
         partition,
         clock: TIME,
         unclaimed: false,
-        delta: ToldDelta {
+        delta: CompactDelta {
             entities: entities.clone(),
             vector: CompactVector::whole(&vector),
             stamp: 1,
             next: None,
-            frontier: Some(ToldFrontier {
+            frontier: Some(CompactFrontier {
                 vector: CompactVector::default(),
                 rank: Rank::default(),
             }),
@@ -226,7 +226,7 @@ async fn write_the_seeds() {
         pull: 1,
         page: 0,
         partition,
-        vector: CompactVector::naming(&HashedVector::of(vector.clone()), [PEER]),
+        vector: CompactVector::naming(&HashedVector::new(vector.clone()), [PEER]),
         open: false,
         unclaimed: false,
         fresh: false,
@@ -240,7 +240,7 @@ async fn write_the_seeds() {
         page: 0,
         partition,
         unclaimed: false,
-        table: Table::of(&vector, [PEER]),
+        table: Table::new(&vector, [PEER]),
     };
     put("message", "unknown", stream(&[unknown, delta(1)]));
     let summaries = Message::Summaries {
@@ -262,7 +262,7 @@ async fn write_the_seeds() {
             frontier: Frontier::default(),
         },
     };
-    let group = Group {
+    let group = CommitGroup {
         number: 7,
         clock: TIME,
         ops: vec![op],
@@ -304,7 +304,7 @@ async fn the_seeds_are_valid_input() {
     }
     let cards = CardFile::read(&seed("vcard/two"), None, 10).expect("the seed is valid");
     assert_eq!(cards.cards.iter().filter(|card| card.is_ok()).count(), 2);
-    codec::decode::<Group>(&seed("rows/group")).expect("the seed is valid");
+    codec::decode::<CommitGroup>(&seed("rows/group")).expect("the seed is valid");
     codec::decode::<Entity>(&seed("rows/entity")).expect("the seed is valid");
     let settings = seeds().join("settings/full");
     let layers = Layers::read(Some(&settings), []).expect("the seed is valid");

@@ -25,8 +25,8 @@ const PURE: [&str; 18] = [
     "store::kernel",
     "store::layout",
     "store::reading",
-    "store::upkeep::check",
-    "store::upkeep::clock_watch",
+    "store::maintenance::check",
+    "store::maintenance::clock_watch",
     "store::rows",
     "store::state",
 ];
@@ -207,7 +207,7 @@ fn strip(code: &str) -> String {
     let lines = code
         .lines()
         .map(|line| line.split("//").next().unwrap_or(line));
-    let mut kept = String::new();
+    let mut retained = String::new();
     let mut text = false;
     let joined = lines.collect::<Vec<_>>().join("\n");
     let mut characters = joined.chars().peekable();
@@ -221,20 +221,22 @@ fn strip(code: &str) -> String {
             }
             '"' => text = !text,
             _ if text => {}
-            _ => kept.push(character),
+            _ => retained.push(character),
         }
     }
-    while let Some(start) = kept.find("#[cfg(test)]") {
-        let rest = &kept[start..];
-        let end = rest.find([';', '{']).map_or(kept.len(), |end| start + end);
-        let end = if kept[end..].starts_with('{') {
-            end + closing(&kept[end..])
+    while let Some(start) = retained.find("#[cfg(test)]") {
+        let rest = &retained[start..];
+        let end = rest
+            .find([';', '{'])
+            .map_or(retained.len(), |end| start + end);
+        let end = if retained[end..].starts_with('{') {
+            end + closing(&retained[end..])
         } else {
             end
         };
-        kept.replace_range(start..kept.len().min(end + 1), "");
+        retained.replace_range(start..retained.len().min(end + 1), "");
     }
-    kept
+    retained
 }
 
 /// Returns the position of the brace that closes the one at the start of `code`.

@@ -1,5 +1,5 @@
 //! The API description against running nodes: every documented operation exists and no other, and every
-//! example works and gets a documented answer.
+//! example works and gets a documented response.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::support::{
 };
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
-/// Operations whose answer never ends.
+/// Operations whose response never ends.
 const ENDLESS: [&str; 3] = ["watch", "streamTopic", "streamLease"];
 
 /// An operation of the description.
@@ -140,27 +140,27 @@ fn check(description: &Value, schema: &Value, value: &Value, what: &str) {
     assert_eq!(errors, [""; 0], "{what}: {value}");
 }
 
-/// Checks an answer against the documented answer with the same status.
-async fn check_answer(description: &Value, operation: &Operation<'_>, answer: Response) {
-    let status = answer.status();
+/// Checks a response against the documented response with the same status.
+async fn check_response(description: &Value, operation: &Operation<'_>, response: Response) {
+    let status = response.status();
     let what = format!("{} answers {status}", operation.name());
     let documented = &operation.documented["responses"][status.as_str()];
     let endless = status.is_success() && ENDLESS.contains(&operation.name());
-    let kind = answer.headers().get(CONTENT_TYPE);
-    let kind = kind.map(|kind| kind.to_str().expect("the answer is text").to_owned());
+    let kind = response.headers().get(CONTENT_TYPE);
+    let kind = kind.map(|kind| kind.to_str().expect("the response is text").to_owned());
     for (name, _) in documented["headers"].as_object().into_iter().flatten() {
         // Only some answers have these two headers.
         let sometimes = ["Grapevine-Expires", "Retry-After"].contains(&name.as_str());
-        let there = sometimes || answer.headers().contains_key(name);
+        let there = sometimes || response.headers().contains_key(name);
         assert!(there, "{what} without {name}");
     }
     let bytes = if endless {
         Vec::new()
     } else {
-        answer
+        response
             .bytes()
             .await
-            .expect("the answer is complete")
+            .expect("the response is complete")
             .to_vec()
     };
     let text = String::from_utf8_lossy(&bytes).into_owned();
@@ -187,8 +187,8 @@ async fn check_answer(description: &Value, operation: &Operation<'_>, answer: Re
 }
 
 async fn described(client: &Client, node: &str) -> Value {
-    let answer = client.get(format!("{node}/openapi.json")).send().await;
-    answer
+    let response = client.get(format!("{node}/openapi.json")).send().await;
+    response
         .expect("the node answers")
         .json()
         .await
@@ -215,9 +215,9 @@ async fn seed(client: &Client, node: &str) -> BTreeMap<String, String> {
     let send = async |method: &str, path: &str, body: Value| {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         let request = client.request(method, format!("{node}{path}")).json(&body);
-        let answer = request.send().await.expect("the node answers");
-        assert!(answer.status().is_success(), "{path}: {answer:?}");
-        let bytes = answer.bytes().await.expect("the answer is complete");
+        let response = request.send().await.expect("the node answers");
+        assert!(response.status().is_success(), "{path}: {response:?}");
+        let bytes = response.bytes().await.expect("the response is complete");
         serde_json::from_slice::<Value>(&bytes).unwrap_or_default()
     };
     for id in ["ada", "ada-2"] {
@@ -285,8 +285,8 @@ async fn seed(client: &Client, node: &str) -> BTreeMap<String, String> {
 }
 
 async fn get(client: &Client, node: &str, path: &str) -> Response {
-    let answer = client.get(format!("{node}{path}")).send().await;
-    answer.expect("the node answers")
+    let response = client.get(format!("{node}{path}")).send().await;
+    response.expect("the node answers")
 }
 
 /// Returns the replica id of a member that is gone.
@@ -371,12 +371,12 @@ async fn every_example_in_the_api_description_works() {
     let first = first.first().expect("there are operations");
     assert_eq!(first.name(), "createFirstToken");
     let request = first.request(&client, &http, &BTreeMap::new(), false);
-    let made = request.send().await.expect("the node answers");
-    assert_eq!(made.status().as_u16(), 201);
-    let made: Value = made.json().await.expect("the text is JSON");
+    let created = request.send().await.expect("the node answers");
+    assert_eq!(created.status().as_u16(), 201);
+    let created: Value = created.json().await.expect("the text is JSON");
     let schema = &first.documented["responses"]["201"]["content"]["application/json"]["schema"];
-    check(&description, schema, &made, first.name());
-    let client = bearing(made["token"].as_str().expect("a token"));
+    check(&description, schema, &created, first.name());
+    let client = bearing(created["token"].as_str().expect("a token"));
     let mut tried = 0;
     for operation in operations(&description).into_iter().skip(1) {
         for body in operation.bodies() {
@@ -402,30 +402,30 @@ async fn every_example_in_the_api_description_works() {
                     let free = uuid::Uuid::now_v7().to_string();
                     known.insert("lease".to_owned(), free);
                 }
-                let mut asked = http.clone();
+                let mut target = http.clone();
                 let mut leaver = None;
                 if operation.name() == "leaveCluster" {
                     let node = joined(&client, &here, directory.path()).await;
-                    asked = url(&node);
+                    target = url(&node);
                     leaver = Some(node);
                 }
-                let mut request = operation.request(&client, &asked, &known, with_optional);
+                let mut request = operation.request(&client, &target, &known, with_optional);
                 if operation.name() == "importBundle" {
                     let bundle = get(&client, &http, "/v1/bundle").await.bytes().await;
-                    request = request.body(bundle.expect("the answer is complete"));
+                    request = request.body(bundle.expect("the response is complete"));
                 } else if let Some((kind, bytes)) = body.clone() {
                     request = request.header(CONTENT_TYPE, kind).body(bytes);
                 }
-                let answer = request.send().await.expect("the node answers");
-                let status = answer.status();
+                let response = request.send().await.expect("the node answers");
+                let status = response.status();
                 if !status.is_success() {
-                    let text = answer.text().await.unwrap_or_default();
+                    let text = response.text().await.unwrap_or_default();
                     panic!(
                         "the example of {} gets the answer {status}: {text}",
                         operation.name()
                     );
                 }
-                check_answer(&description, &operation, answer).await;
+                check_response(&description, &operation, response).await;
                 if let Some(leaver) = leaver {
                     leaver.shutdown().await;
                 }
@@ -449,7 +449,7 @@ async fn exactly_the_documented_operations_exist() {
     );
     let paths = description["paths"].as_object().expect("there are paths");
     for (path, item) in paths {
-        let asked = path.replace(['{', '}'], "");
+        let target = path.replace(['{', '}'], "");
         let mut allowed: Vec<String> = METHODS
             .into_iter()
             .filter(|method| item[method].is_object())
@@ -459,28 +459,28 @@ async fn exactly_the_documented_operations_exist() {
             allowed.push("HEAD".to_owned());
         }
         allowed.sort();
-        let request = client.request(Method::TRACE, format!("{http}{asked}"));
-        let answer = request.send().await.expect("the node answers");
-        assert_eq!(answer.status().as_u16(), 405, "{path}");
-        let allow = answer.headers()["allow"]
+        let request = client.request(Method::TRACE, format!("{http}{target}"));
+        let response = request.send().await.expect("the node answers");
+        assert_eq!(response.status().as_u16(), 405, "{path}");
+        let allow = response.headers()["allow"]
             .to_str()
-            .expect("the answer is text");
+            .expect("the response is text");
         let mut allow: Vec<&str> = allow.split(',').map(str::trim).collect();
         allow.sort_unstable();
         assert_eq!(allow, allowed, "{path}");
     }
-    let answer = get(&client, &http, "/v1/nothing").await;
-    assert_eq!(answer.status().as_u16(), 404);
+    let response = get(&client, &http, "/v1/nothing").await;
+    assert_eq!(response.status().as_u16(), 404);
     here.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_example_of_an_answer_matches_its_schema() {
+async fn every_example_of_a_response_matches_its_schema() {
     let directory = tempfile::tempdir().expect("a directory");
     let here = node(directory.path(), "here", &[]).await;
     let client = Client::new();
     let description = described(&client, &url(&here)).await;
-    let mut shown = 0;
+    let mut checked = 0;
     for operation in operations(&description) {
         let responses = operation.documented["responses"]
             .as_object()
@@ -491,12 +491,12 @@ async fn every_example_of_an_answer_matches_its_schema() {
                 let example = &content["example"];
                 if kind.ends_with("json") && !example.is_null() {
                     check(&description, &content["schema"], example, operation.name());
-                    shown += 1;
+                    checked += 1;
                 }
             }
         }
     }
-    assert!(shown > 20, "{shown} examples");
+    assert!(checked > 20, "{checked} examples");
     here.shutdown().await;
 }
 

@@ -9,17 +9,17 @@ use serde_json::{Value, json};
 
 use crate::support::{
     process::{NodeProcess, Start},
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
 };
 
 const VALUE: &str = "hush-hush-value";
 
-struct Logged {
+struct AuditedNode {
     node: NodeProcess,
     http: Client,
 }
 
-impl Logged {
+impl AuditedNode {
     fn start(directory: &Path, more: &[&str]) -> Self {
         let mut start = Start::new("one", directory, &[]);
         let secret = directory.join("secret");
@@ -34,7 +34,7 @@ impl Logged {
         }
     }
 
-    async fn ask(&self, token: &str, method: &str, path: &str, body: Value) -> Response {
+    async fn request(&self, token: &str, method: &str, path: &str, body: Value) -> Response {
         let method = method.parse().expect("a method");
         let url = format!("{}{path}", self.node.url());
         let request = self
@@ -55,8 +55,8 @@ impl Logged {
     }
 
     async fn json_of(&self, token: &str, method: &str, path: &str, body: Value) -> Value {
-        let answer = self.ask(token, method, path, body).await;
-        answer.json().await.unwrap_or_default()
+        let response = self.request(token, method, path, body).await;
+        response.json().await.unwrap_or_default()
     }
 
     /// Stops the node and returns its log.
@@ -79,9 +79,9 @@ fn secret_of(token: &str) -> &str {
 }
 
 #[tokio::test]
-async fn secrets_are_in_no_log_and_no_answer_even_at_the_level_trace() {
+async fn secrets_are_in_no_log_and_no_response_even_at_the_level_trace() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let logged = Logged::start(
+    let logged = AuditedNode::start(
         directory.path(),
         &["--log-level", "trace", "--audit-log", "writes"],
     );
@@ -90,9 +90,9 @@ async fn secrets_are_in_no_log_and_no_answer_even_at_the_level_trace() {
         .await;
     let admin = admin["token"]
         .as_str()
-        .expect("the answer has the token")
+        .expect("the response has the token")
         .to_owned();
-    let made = logged
+    let created = logged
         .json_of(
             &admin,
             "POST",
@@ -100,12 +100,12 @@ async fn secrets_are_in_no_log_and_no_answer_even_at_the_level_trace() {
             json!({"role": "write", "name": "till"}),
         )
         .await;
-    let till = made["token"]
+    let till = created["token"]
         .as_str()
-        .expect("the answer has the token")
+        .expect("the response has the token")
         .to_owned();
-    let id = made["id"].as_str().expect("the token has an id");
-    let mut answers = String::new();
+    let id = created["id"].as_str().expect("the token has an id");
+    let mut responses = String::new();
     let wrong = format!("{till}x");
     for (token, method, path, body) in [
         (&till, "PUT", "/v1/kv/a", json!({"v": VALUE})),
@@ -123,22 +123,22 @@ async fn secrets_are_in_no_log_and_no_answer_even_at_the_level_trace() {
         (&admin, "GET", "/v1/tokens", Value::Null),
         (&admin, "POST", "/v1/tokens", json!({"role": "root"})),
     ] {
-        let answer = logged.ask(token, method, path, body).await;
-        let headers = format!("{:?}", answer.headers());
-        let body = answer.text().await.expect("the answer is text");
-        answers.extend([headers, body]);
+        let response = logged.request(token, method, path, body).await;
+        let headers = format!("{:?}", response.headers());
+        let body = response.text().await.expect("the response is text");
+        responses.extend([headers, body]);
     }
     let query = format!("/v1/kv?token={till}");
-    let _refused = logged.ask("", "GET", &query, Value::Null).await;
+    let _refused = logged.request("", "GET", &query, Value::Null).await;
     let mut command = grapevine();
     command.args(["kv", "get", "none", "--node", &logged.node.url()]);
-    let said = run(command.env("GRAPEVINE_TOKEN", &wrong));
-    assert_eq!(said.status.code(), Some(1));
-    answers.push_str(&complaint(&said));
+    let output = run(command.env("GRAPEVINE_TOKEN", &wrong));
+    assert_eq!(output.status.code(), Some(1));
+    responses.push_str(&error_message(&output));
     let path = format!("/v1/tokens/{id}");
     assert_eq!(
         logged
-            .ask(&admin, "DELETE", &path, Value::Null)
+            .request(&admin, "DELETE", &path, Value::Null)
             .await
             .status()
             .as_u16(),
@@ -147,7 +147,7 @@ async fn secrets_are_in_no_log_and_no_answer_even_at_the_level_trace() {
     let log = logged.log(directory.path());
     for secret in [secret_of(&admin), secret_of(&till)] {
         assert!(!log.contains(secret), "{log}");
-        assert!(!answers.contains(secret), "{answers}");
+        assert!(!responses.contains(secret), "{responses}");
     }
     assert!(
         log.contains("\"level\":\"DEBUG\""),
@@ -165,32 +165,36 @@ async fn secrets_are_in_no_log_and_no_answer_even_at_the_level_trace() {
 #[tokio::test]
 async fn the_audit_log_shows_who_changed_what_from_where() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let logged = Logged::start(directory.path(), &["--audit-log", "writes"]);
-    logged.ask("", "PUT", "/v1/kv/open", json!("x")).await;
+    let logged = AuditedNode::start(directory.path(), &["--audit-log", "writes"]);
+    logged.request("", "PUT", "/v1/kv/open", json!("x")).await;
     let first = logged
         .json_of("", "POST", "/v1/tokens/first", Value::Null)
         .await;
     let admin = first["token"]
         .as_str()
-        .expect("the answer has the token")
+        .expect("the response has the token")
         .to_owned();
-    let first = first["id"].as_str().expect("the answer has the id");
-    let made = logged
+    let first = first["id"].as_str().expect("the response has the id");
+    let created = logged
         .json_of(&admin, "POST", "/v1/tokens", json!({"role": "write"}))
         .await;
     let (till, id) = (
-        made["token"].as_str().expect("the answer has the token"),
-        made["id"].as_str().expect("the answer has the id"),
+        created["token"]
+            .as_str()
+            .expect("the response has the token"),
+        created["id"].as_str().expect("the response has the id"),
     );
-    logged.ask(till, "PUT", "/v1/kv/a/b", json!("x")).await;
-    logged.ask(till, "GET", "/v1/kv/a/b", Value::Null).await;
+    logged.request(till, "PUT", "/v1/kv/a/b", json!("x")).await;
+    logged.request(till, "GET", "/v1/kv/a/b", Value::Null).await;
     let batch = json!({"writes": [{"collection": "kv", "op": "put", "key": "c", "text": "x"}]});
-    logged.ask(till, "POST", "/v1/batch", batch).await;
+    logged.request(till, "POST", "/v1/batch", batch).await;
     logged
-        .ask(till, "DELETE", "/v1/tokens/0123456789abcdef", Value::Null)
+        .request(till, "DELETE", "/v1/tokens/0123456789abcdef", Value::Null)
         .await;
-    logged.ask("nonsense", "PUT", "/v1/kv/a", json!("x")).await;
-    logged.ask("", "PUT", "/v1/kv/a", json!("x")).await;
+    logged
+        .request("nonsense", "PUT", "/v1/kv/a", json!("x"))
+        .await;
+    logged.request("", "PUT", "/v1/kv/a", json!("x")).await;
     let log = logged.log(directory.path());
     let audited = audited(&log);
     let short: Vec<String> = audited
@@ -227,7 +231,7 @@ async fn the_audit_log_shows_the_client_address_that_a_trusted_proxy_reports() {
     for (trusted, client) in [("10.0.0.0/8", "127.0.0.1:"), ("127.0.0.1", "192.0.2.1")] {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let more = ["--audit-log", "writes", "--trusted-proxy", trusted];
-        let logged = Logged::start(directory.path(), &more);
+        let logged = AuditedNode::start(directory.path(), &more);
         let put = logged.http.put(format!("{}/v1/kv/a", logged.node.url()));
         let put = put.header("x-forwarded-for", "203.0.113.9, 192.0.2.1");
         put.body("x").send().await.expect("the node answers");
@@ -243,17 +247,19 @@ async fn the_audit_log_shows_the_client_address_that_a_trusted_proxy_reports() {
 async fn the_audit_log_records_what_its_setting_says() {
     for (what, expected) in [("off", 0), ("admin", 2)] {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let logged = Logged::start(directory.path(), &["--audit-log", what]);
-        logged.ask("", "PUT", "/v1/kv/a", json!("x")).await;
+        let logged = AuditedNode::start(directory.path(), &["--audit-log", what]);
+        logged.request("", "PUT", "/v1/kv/a", json!("x")).await;
         let admin = logged
             .json_of("", "POST", "/v1/tokens/first", Value::Null)
             .await;
         let admin = admin["token"]
             .as_str()
-            .expect("the answer has the token")
+            .expect("the response has the token")
             .to_owned();
-        logged.ask(&admin, "PUT", "/v1/kv/a", json!("x")).await;
-        logged.ask("nonsense", "GET", "/v1/kv/a", Value::Null).await;
+        logged.request(&admin, "PUT", "/v1/kv/a", json!("x")).await;
+        logged
+            .request("nonsense", "GET", "/v1/kv/a", Value::Null)
+            .await;
         let log = logged.log(directory.path());
         assert_eq!(audited(&log).len(), expected, "{what}: {log}");
     }
@@ -265,10 +271,10 @@ fn an_unknown_variable_is_refused_without_showing_its_value() {
     command.args(["serve", "--name", "a", "--data", "d"]);
     let ended = run(command.env("GRAPEVINE_TOKENS", "hush"));
     assert_eq!(ended.status.code(), Some(2));
-    let complaint = complaint(&ended);
+    let error_message = error_message(&ended);
     assert!(
-        complaint.contains("GRAPEVINE_TOKENS") && !complaint.contains("hush"),
-        "{complaint}"
+        error_message.contains("GRAPEVINE_TOKENS") && !error_message.contains("hush"),
+        "{error_message}"
     );
     // Variables for the commands that query nodes do not keep a node from starting.
     let mut command = grapevine();
@@ -277,23 +283,25 @@ fn an_unknown_variable_is_refused_without_showing_its_value() {
         command.env(name, "hush");
     }
     let ended = run(&mut command);
-    let complaint = crate::support::program::complaint(&ended);
+    let error_message = crate::support::program::error_message(&ended);
     assert!(
-        complaint.contains("a/b") && !complaint.contains("hush"),
-        "{complaint}"
+        error_message.contains("a/b") && !error_message.contains("hush"),
+        "{error_message}"
     );
 }
 
 #[tokio::test]
 async fn the_audit_log_has_imports_and_both_contacts_of_a_merge() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let logged = Logged::start(directory.path(), &["--audit-log", "writes"]);
+    let logged = AuditedNode::start(directory.path(), &["--audit-log", "writes"]);
     for contact in ["ada", "twin"] {
         let path = format!("/v1/contacts/{contact}");
-        logged.ask("", "PUT", &path, json!({"name": "Ada"})).await;
+        logged
+            .request("", "PUT", &path, json!({"name": "Ada"}))
+            .await;
     }
     logged
-        .ask("", "POST", "/v1/contacts/ada/merge/twin", Value::Null)
+        .request("", "POST", "/v1/contacts/ada/merge/twin", Value::Null)
         .await;
     let import = format!("{}/v1/contacts/import", logged.node.url());
     let import = logged
@@ -323,7 +331,7 @@ async fn the_audit_log_has_imports_and_both_contacts_of_a_merge() {
 #[tokio::test]
 async fn the_audit_log_names_the_first_message_of_a_repeated_post() {
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let logged = Logged::start(directory.path(), &["--audit-log", "writes"]);
+    let logged = AuditedNode::start(directory.path(), &["--audit-log", "writes"]);
     for _ in 0..2 {
         let url = format!("{}/v1/topics/news/messages", logged.node.url());
         let post = logged.http.post(url).header("idempotency-key", "once");

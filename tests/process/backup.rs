@@ -7,10 +7,10 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{all_agree, clients, joined, same_bytes},
     process::{NodeProcess, Start},
-    program::{complaint, grapevine, report, run, text},
+    program::{error_message, grapevine, report, run, text},
     wait::until,
 };
 
@@ -56,8 +56,8 @@ async fn backups_and_dumps_are_readable_only_by_their_owner() {
         of.permissions().mode() & 0o777
     };
     assert_eq!(mode(node.data()), 0o700);
-    for made in [node.data(), &out] {
-        let entries = fs::read_dir(made).expect("it can be read");
+    for folder in [node.data(), &out] {
+        let entries = fs::read_dir(folder).expect("it can be read");
         let files: Vec<_> = entries.map(|it| it.expect("an entry").path()).collect();
         assert!(files.len() >= 2, "{files:?}");
         for file in files {
@@ -76,7 +76,7 @@ async fn all_is_collected(nodes: &[NodeClient]) {
             if garbage == Some(0) {
                 Ok(())
             } else {
-                Err(Refused(cluster.to_string()))
+                Err(RequestError(cluster.to_string()))
             }
         })
         .await;
@@ -107,8 +107,8 @@ async fn shows_the_result(node: &NodeClient, ids: &[String]) {
         ("key-40", None),
         ("key-59", Some("restored")),
     ] {
-        let held = node.get_kv(key).await.expect("the node answers");
-        assert_eq!(held.as_deref(), value, "{key}");
+        let stored = node.get_kv(key).await.expect("the node answers");
+        assert_eq!(stored.as_deref(), value, "{key}");
     }
     let news = node
         .get("/v1/topics/news/messages")
@@ -241,9 +241,9 @@ async fn a_damaged_backup_is_refused_and_a_directory_in_use_is_kept() {
     let refused = restore(&file, node.data());
     assert_eq!(refused.status.code(), Some(1));
     assert!(
-        complaint(&refused).contains("not empty"),
+        error_message(&refused).contains("not empty"),
         "{}",
-        complaint(&refused)
+        error_message(&refused)
     );
     assert_eq!(
         client
@@ -278,11 +278,11 @@ async fn the_speed_of_a_backup_under_load_is_measured() {
         };
         let writes: Vec<Value> = (first..contacts.min(first + 1_000)).map(one).collect();
         let body = Some(json!({ "writes": writes }));
-        let answer = client
+        let response = client
             .json(Method::POST, "/v1/batch", body)
             .await
             .expect("the write is acknowledged");
-        assert_eq!(answer["results"][0]["status"], 201, "{answer}");
+        assert_eq!(response["results"][0]["status"], 201, "{response}");
     }
     println!("{contacts} contacts were written in {:?}", began.elapsed());
     let rate =

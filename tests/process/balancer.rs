@@ -23,7 +23,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients, joined},
     events::Events,
     process::NodeProcess,
@@ -38,7 +38,7 @@ const REQUESTS: u64 = 4_000;
 #[derive(Default)]
 struct Load {
     stop: AtomicBool,
-    answered: AtomicU64,
+    completed: AtomicU64,
     /// Increments without an idempotency key: those that were acknowledged, and those with an unknown result.
     counted: AtomicI64,
     doubtful: AtomicI64,
@@ -55,9 +55,9 @@ async fn a_node_that_dies_fails_only_the_requests_in_flight_on_it() {
     for number in 0..CLIENTS {
         running.spawn(client(number, nginx.url(), Arc::clone(&load)));
     }
-    answered(&load, REQUESTS).await;
+    wait_for_responses(&load, REQUESTS).await;
     let dead = nodes.remove(2).kill_nine();
-    answered(&load, load.answered.load(Ordering::Relaxed) + REQUESTS).await;
+    wait_for_responses(&load, load.completed.load(Ordering::Relaxed) + REQUESTS).await;
     load.stop.store(true, Ordering::Relaxed);
     let mut keys = Vec::new();
     let mut keyed = BTreeMap::new();
@@ -77,25 +77,25 @@ async fn a_node_that_dies_fails_only_the_requests_in_flight_on_it() {
     );
     println!(
         "{} requests answered, {doubtful} increments without a key cut off",
-        load.answered.load(Ordering::Relaxed)
+        load.completed.load(Ordering::Relaxed)
     );
     // Each client has one request in flight.
     assert!(doubtful <= CLIENTS, "{doubtful} requests failed");
     for node in &nodes {
         for (key, value) in &keys {
-            let held = node.get_kv(key).await.expect("the node answers");
-            assert_eq!(held.as_deref(), Some(value.as_str()), "{key}");
+            let stored = node.get_kv(key).await.expect("the node answers");
+            assert_eq!(stored.as_deref(), Some(value.as_str()), "{key}");
         }
         let value = async |name: &str| {
-            let answer = node.get(&format!("/v1/counters/{name}")).await;
-            answer.expect("the node answers")["value"]
+            let response = node.get(&format!("/v1/counters/{name}")).await;
+            response.expect("the node answers")["value"]
                 .as_i64()
                 .expect("a count")
         };
         for (counter, counts) in &keyed {
-            let held = value(counter).await;
+            let stored = value(counter).await;
             assert_eq!(
-                held, *counts,
+                stored, *counts,
                 "a retry counted twice, or an increment was lost"
             );
         }
@@ -149,22 +149,22 @@ async fn client(
             .await;
         match plain {
             Ok(_) => load.counted.fetch_add(1, Ordering::Relaxed),
-            Err(Refused(_)) => load.doubtful.fetch_add(1, Ordering::Relaxed),
+            Err(RequestError(_)) => load.doubtful.fetch_add(1, Ordering::Relaxed),
         };
-        load.answered.fetch_add(4, Ordering::Relaxed);
+        load.completed.fetch_add(4, Ordering::Relaxed);
         if load.stop.load(Ordering::Relaxed) {
             return ((key, value), keyed);
         }
     }
 }
 
-async fn answered(load: &Load, target: u64) {
+async fn wait_for_responses(load: &Load, target: u64) {
     until("load", async || {
-        let answered = load.answered.load(Ordering::Relaxed);
-        if answered >= target {
+        let completed = load.completed.load(Ordering::Relaxed);
+        if completed >= target {
             Ok(())
         } else {
-            Err(answered)
+            Err(completed)
         }
     })
     .await;
@@ -205,7 +205,7 @@ async fn live_events_go_on_through_nginx_when_a_node_dies() {
     for events in &mut listeners {
         assert_eq!(events.expect().await.data["body"], "first");
     }
-    let told = loop {
+    let reported = loop {
         let message = socket
             .next()
             .await
@@ -218,7 +218,7 @@ async fn live_events_go_on_through_nginx_when_a_node_dies() {
             }
         }
     };
-    assert_eq!(told["value"]["body"], "first");
+    assert_eq!(reported["value"]["body"], "first");
     // Every node has the message, so a client that reconnects to another node misses nothing.
     all_agree(&clients(&nodes)).await;
     nodes.remove(0).kill_nine();
@@ -226,7 +226,7 @@ async fn live_events_go_on_through_nginx_when_a_node_dies() {
     let mut came_back = 0;
     for mut events in listeners {
         let next = events.next().await;
-        let told = if let Some(event) = next {
+        let reported = if let Some(event) = next {
             event
         } else {
             came_back += 1;
@@ -243,7 +243,7 @@ async fn live_events_go_on_through_nginx_when_a_node_dies() {
             }
             event
         };
-        assert_eq!(told.data["body"], "second");
+        assert_eq!(reported.data["body"], "second");
     }
     assert!(came_back > 0, "some clients listened to the node that died");
 }
@@ -256,41 +256,41 @@ const ROLLING_RESTARTS: usize = 10;
 async fn a_page_behind_an_nginx_with_default_settings_misses_nothing() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["one", "two", "three"]).await;
-    let (page, said) = serve_page().await;
+    let (page, report) = serve_page().await;
     let nginx = Nginx::with_defaults(&directory.path().join("nginx"), &nodes, page).await;
     let url = format!("{}/page", nginx.url());
     let _browser = Browser::open(&url, &directory.path().join("browser"));
     until("the page listens", async || {
-        let opened = said.lock().expect("no holder of the lock panics").opened;
+        let opened = report.lock().expect("no holder of the lock panics").opened;
         if opened > 0 { Ok(()) } else { Err(opened) }
     })
     .await;
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for round in 0..ROLLING_RESTARTS {
-        for place in 0..nodes.len() {
+        for index in 0..nodes.len() {
             let node = nodes.remove(0);
             let restarted = spawn_blocking(|| NodeProcess::start(node.terminate())).await;
             nodes.push(restarted.expect("the node starts again"));
             let clients = clients(&nodes);
             all_see_all(&clients).await;
-            let key = format!("told/{round}-{place}");
-            clients[place]
+            let key = format!("told/{round}-{index}");
+            clients[index]
                 .put_kv(&key, "x")
                 .await
                 .expect("the node answers");
-            clients[place]
+            clients[index]
                 .bytes(Method::DELETE, &format!("/v1/kv/{key}"), None)
                 .await
                 .expect("the node answers");
-            told.push(key);
+            reported.push(key);
         }
     }
     until("the page received everything", async || {
-        let said = said.lock().expect("no holder of the lock panics");
-        assert!(!said.gave_up, "the browser gave up");
-        let missing: Vec<_> = told
+        let report = report.lock().expect("no holder of the lock panics");
+        assert!(!report.gave_up, "the browser gave up");
+        let missing: Vec<_> = reported
             .iter()
-            .filter(|key| !said.heard.contains(*key))
+            .filter(|key| !report.heard.contains(*key))
             .cloned()
             .collect();
         if missing.is_empty() {
@@ -302,6 +302,6 @@ async fn a_page_behind_an_nginx_with_default_settings_misses_nothing() {
     .await;
     println!(
         "the page connected {} times",
-        said.lock().expect("no holder of the lock panics").opened
+        report.lock().expect("no holder of the lock panics").opened
     );
 }

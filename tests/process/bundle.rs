@@ -9,7 +9,7 @@ use crate::support::{
     client::NodeClient,
     cluster::same_bytes,
     process::{NodeProcess, Start},
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
 };
 
 fn bundle(arguments: &[&str]) -> Output {
@@ -17,7 +17,7 @@ fn bundle(arguments: &[&str]) -> Output {
 }
 
 fn stdout_text(output: &Output) -> String {
-    assert!(output.status.success(), "{}", complaint(output));
+    assert!(output.status.success(), "{}", error_message(output));
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
@@ -41,7 +41,7 @@ fn import(node: &NodeProcess, file: &Path) -> Output {
 }
 
 fn import_report(node: &NodeProcess, file: &Path) -> Value {
-    serde_json::from_str(&stdout_text(&import(node, file))).expect("the answer is JSON")
+    serde_json::from_str(&stdout_text(&import(node, file))).expect("the response is JSON")
 }
 
 const PATHS: [&str; 4] = [
@@ -75,9 +75,9 @@ async fn nodes_without_a_network_agree_through_bundles() {
     let (first, back, second) = (file("first"), file("back"), file("second"));
     export(&home, &token(&ship), &first);
     assert!(!file("first.partial").exists());
-    let answer = import_report(&ship, &first);
-    assert_eq!(answer["from"], "home");
-    let token_of_home = answer["token"].as_str().expect("a token").to_owned();
+    let report = import_report(&ship, &first);
+    assert_eq!(report["from"], "home");
+    let token_of_home = report["token"].as_str().expect("a token").to_owned();
     export(&ship, &token(&home), &back);
     import_report(&home, &back);
     for path in PATHS {
@@ -98,9 +98,9 @@ async fn nodes_without_a_network_agree_through_bundles() {
     let refused = import(&stranger, &second);
     assert!(!refused.status.success());
     assert!(
-        complaint(&refused).contains("does not have"),
+        error_message(&refused).contains("does not have"),
         "{}",
-        complaint(&refused)
+        error_message(&refused)
     );
     let stranger = NodeClient::new(stranger.url());
     assert_eq!(
@@ -137,17 +137,17 @@ async fn a_damaged_bundle_is_refused_by_the_command_and_by_the_node() {
     export(&home, "", &intact);
     let bytes = fs::read(&intact).expect("a file");
     let damaged = directory.path().join("damaged");
-    for place in [0, 8, bytes.len() / 2, bytes.len() - 40, bytes.len() - 1] {
+    for offset in [0, 8, bytes.len() / 2, bytes.len() - 40, bytes.len() - 1] {
         let mut wrong = bytes.clone();
-        wrong[place] ^= 1;
-        for wrong in [&wrong[..], &bytes[..place]] {
+        wrong[offset] ^= 1;
+        for wrong in [&wrong[..], &bytes[..offset]] {
             fs::write(&damaged, wrong).expect("the file can be written");
             let refused = import(&ship, &damaged);
-            assert!(!refused.status.success(), "byte {place}");
+            assert!(!refused.status.success(), "byte {offset}");
             let body = Some(("application/octet-stream", wrong.to_vec()));
             let refused = at_sea.send(reqwest::Method::POST, "/v1/bundle", body).await;
             let refused = refused.expect("the node answers");
-            assert_eq!(refused.status().as_u16(), 400, "byte {place}");
+            assert_eq!(refused.status().as_u16(), 400, "byte {offset}");
         }
     }
     let listed = at_sea.get("/v1/kv").await.expect("the node answers");

@@ -7,7 +7,7 @@ use crate::support::{
     client::NodeClient,
     cluster::{all_agree, clients, joined, same_bytes},
     process::{NodeProcess, Start, copy_directory},
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,20 +80,20 @@ async fn a_second_process_on_one_directory_exits_and_does_no_harm() {
         .args(["serve", "--name", "two", "--http", "127.0.0.1:0"])
         .args(["--peer", "127.0.0.1:0", "--data"])
         .arg(node.data()));
-    let said = complaint(&output);
-    assert_eq!(output.status.code(), Some(1), "{said}");
+    let message = error_message(&output);
+    assert_eq!(output.status.code(), Some(1), "{message}");
     assert!(
         output.stdout.is_empty(),
         "the second process printed that it serves"
     );
-    let last = said
+    let last = message
         .lines()
         .last()
         .expect("the second process reports an error");
     for part in ["grapevine: ", &node.data().display().to_string(), "process"] {
-        assert!(last.contains(part), "{said:?} does not contain {part:?}");
+        assert!(last.contains(part), "{message:?} does not contain {part:?}");
     }
-    assert!(!said.contains("panicked"), "{said}");
+    assert!(!message.contains("panicked"), "{message}");
 
     client
         .put_kv("after", "it")

@@ -12,9 +12,9 @@ use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     process::{NodeProcess, Start},
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
     wait::until,
 };
 
@@ -43,7 +43,7 @@ async fn put(node: &NodeClient, key: &str) -> (StatusCode, Option<Value>) {
     let response = node
         .send(Method::PUT, &format!("/v1/kv/{key}"), body)
         .await
-        .expect("a full disk gets an answer, not a closed connection");
+        .expect("a full disk gets a response, not a closed connection");
     let status = response.status();
     let problem = response.json().await.ok();
     (status, problem)
@@ -59,7 +59,7 @@ async fn write_until_full(node: &NodeClient) -> Vec<String> {
             let metrics = node.bytes(Method::GET, "/metrics", None).await?;
             let metrics = String::from_utf8_lossy(&metrics).into_owned();
             let is_empty = metrics.contains("grapevine_store_memtable_rows 0");
-            is_empty.then_some(()).ok_or(Refused(String::new()))
+            is_empty.then_some(()).ok_or(RequestError(String::new()))
         })
         .await;
         if acknowledged.len() == before {
@@ -94,11 +94,11 @@ async fn write_until_refused(node: &NodeClient, first: usize) -> Vec<String> {
 
 async fn all_there(node: &NodeClient, keys: &[String]) {
     for key in keys {
-        let held = node
+        let stored = node
             .bytes(Method::GET, &format!("/v1/kv/{key}"), None)
             .await
             .unwrap_or_else(|error| panic!("{key} was acknowledged: {error:?}"));
-        assert!(held == value(key), "{key} has another value");
+        assert!(stored == value(key), "{key} has another value");
     }
 }
 
@@ -120,7 +120,7 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
         assert_eq!(status, StatusCode::INSUFFICIENT_STORAGE, "{problem:?}");
     }
     // The log reports the problem once, not again at every gossip interval.
-    let uptime = async || -> Result<u64, Refused> {
+    let uptime = async || -> Result<u64, RequestError> {
         let cluster = client.get("/v1/cluster").await?;
         Ok(cluster["node"]["uptime_ms"].as_u64().unwrap_or_default())
     };
@@ -128,7 +128,7 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
     until("some gossip intervals", async || {
         let now = uptime().await?;
         let is_late = now > before + 10 * GOSSIP_INTERVAL_MS;
-        is_late.then_some(()).ok_or(Refused(now.to_string()))
+        is_late.then_some(()).ok_or(RequestError(now.to_string()))
     })
     .await;
     let log = fs::read_to_string(directory.path().join("one.log")).expect("the node writes a log");
@@ -147,7 +147,7 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
     );
     let refused = request
         .await
-        .expect("a full disk gets an answer, not a closed connection");
+        .expect("a full disk gets a response, not a closed connection");
     assert_eq!(refused.status(), StatusCode::INSUFFICIENT_STORAGE);
     let again = Start {
         prelude: None,
@@ -209,7 +209,7 @@ async fn writes_work_again_without_a_restart_when_a_full_disk_has_space() {
         if status.is_success() {
             return Ok(());
         }
-        Err(Refused(format!("{problem:?}")))
+        Err(RequestError(format!("{problem:?}")))
     })
     .await;
     acknowledged.push("more".to_owned());
@@ -251,7 +251,7 @@ async fn a_full_disk_can_be_left_by_deleting_and_compacting() {
     let keys = write_until_full(&client).await;
     fill(&disk.0);
     let (first, rest) = keys.split_at(keys.len() / 3);
-    let (second, kept) = rest.split_at(rest.len() - 3);
+    let (second, retained) = rest.split_at(rest.len() - 3);
     delete(&client, first).await;
     all_there(&client, rest).await;
     let (status, problem) = put(&client, "more").await;
@@ -263,10 +263,10 @@ async fn a_full_disk_can_be_left_by_deleting_and_compacting() {
     delete(&client, second).await;
     let start = node.terminate();
     let compacted = run(grapevine().arg("compact").arg("--data").arg(&start.data));
-    assert!(compacted.status.success(), "{}", complaint(&compacted));
+    assert!(compacted.status.success(), "{}", error_message(&compacted));
     let node = NodeProcess::start(start);
     let client = NodeClient::new(node.url());
-    all_there(&client, kept).await;
+    all_there(&client, retained).await;
     let (status, problem) = put(&client, "more").await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{problem:?}");
 }

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients, joined},
     process::{NodeProcess, Start},
     wait::{DEADLINE, until},
@@ -55,12 +55,12 @@ async fn write_until(node: NodeClient, writer: usize, elsewhere: Arc<AtomicBool>
     written
 }
 
-/// Returns the answer of `/readyz` once the node is not ready.
+/// Returns the response of `/readyz` once the node is not ready.
 async fn unready(node: &NodeClient) -> Value {
     until("a node that is not ready any more", async || {
         let response = node.send(Method::GET, "/readyz", None).await?;
         if response.status().is_success() {
-            return Err(Refused("the node is still ready".to_owned()));
+            return Err(RequestError("the node is still ready".to_owned()));
         }
         let closes = response
             .headers()
@@ -73,7 +73,7 @@ async fn unready(node: &NodeClient) -> Value {
         response
             .json()
             .await
-            .map_err(|error| Refused(error.to_string()))
+            .map_err(|error| RequestError(error.to_string()))
     })
     .await
 }
@@ -99,7 +99,7 @@ async fn clients_that_follow_readiness_see_no_failure_when_a_node_stops() {
         of_nodes[1]
             .get_kv("0-5")
             .await?
-            .ok_or(Refused(String::new()))
+            .ok_or(RequestError(String::new()))
     })
     .await;
     // This request is in flight when the node stops, and is answered within the timeout.
@@ -128,8 +128,8 @@ async fn clients_that_follow_readiness_see_no_failure_when_a_node_stops() {
     for writer in writers {
         written.push(writer.await.expect("no request fails"));
     }
-    let answered = waiting.await.expect("the task does not panic");
-    assert!(answered.is_ok(), "{answered:?}");
+    let result = waiting.await.expect("the task does not panic");
+    assert!(result.is_ok(), "{result:?}");
     ending.await.expect("the node stops without an error");
     assert!(
         began.elapsed() < NOTICE + TIMEOUT + Duration::from_secs(10),
@@ -145,7 +145,7 @@ async fn clients_that_follow_readiness_see_no_failure_when_a_node_stops() {
             of_nodes[0]
                 .get_kv(&last)
                 .await?
-                .ok_or(Refused(last.clone()))
+                .ok_or(RequestError(last.clone()))
         })
         .await;
     }
@@ -158,10 +158,10 @@ async fn count_until(client: Client, nodes: [String; 2], end: Arc<AtomicBool>) -
     let (mut counted, mut at) = (0, 0);
     while !end.load(Ordering::Relaxed) {
         let url = format!("{}/v1/counters/visits/increment", nodes[at]);
-        let answered = client.post(url).json(&json!({"by": 1})).send().await;
-        match answered {
+        let result = client.post(url).json(&json!({"by": 1})).send().await;
+        match result {
             Ok(response) if response.status().is_success() => {
-                response.bytes().await.expect("the answer is whole");
+                response.bytes().await.expect("the response is whole");
                 counted += 1;
             }
             Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE => at = 1 - at,
@@ -173,7 +173,7 @@ async fn count_until(client: Client, nodes: [String; 2], end: Arc<AtomicBool>) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_fails_over_gets_an_answer_to_every_post_during_a_rolling_restart() {
+async fn a_client_that_fails_over_gets_a_response_to_every_post_during_a_rolling_restart() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &["ann", "bob"]).await;
     let of_nodes = clients(&nodes);
@@ -223,7 +223,7 @@ async fn a_request_that_never_ends_does_not_keep_a_node_from_stopping() {
         let text = watcher.bytes(Method::GET, "/metrics", None).await?;
         let text = String::from_utf8_lossy(&text).into_owned();
         let two = text.contains("grapevine_http_requests_under_way 2");
-        if two { Ok(()) } else { Err(Refused(text)) }
+        if two { Ok(()) } else { Err(RequestError(text)) }
     })
     .await;
     let began = Instant::now();
@@ -231,7 +231,7 @@ async fn a_request_that_never_ends_does_not_keep_a_node_from_stopping() {
         .await
         .expect("the node stops without an error");
     assert!(began.elapsed() < DEADLINE / 4, "{:?}", began.elapsed());
-    let mut answer = Vec::new();
-    let _reset = endless.read_to_end(&mut answer).await;
-    assert!(answer.is_empty(), "{answer:?}");
+    let mut response = Vec::new();
+    let _reset = endless.read_to_end(&mut response).await;
+    assert!(response.is_empty(), "{response:?}");
 }

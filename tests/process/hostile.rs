@@ -29,8 +29,8 @@ async fn more_connections_than_open_files_keep_no_client_out() {
         let request = b"GET /openapi.json HTTP/1.1\r\nhost: localhost\r\n\r\n";
         stream.write_all(request).await.expect("the node reads");
         // This is well before silent connections are closed anyway.
-        let answer = timeout(Duration::from_secs(20), stream.read_u8()).await;
-        answer
+        let reply = timeout(Duration::from_secs(20), stream.read_u8()).await;
+        reply
             .expect("the node makes space")
             .expect("the node answers");
         open.push(stream);
@@ -48,16 +48,16 @@ async fn short_redis_commands_on_a_large_value_take_little_memory() {
     let mut client = RedisClient::connect(node.redis.expect("it serves Redis clients")).await;
     let value = "x".repeat(1_000_000);
     let set = format!("*4\r\n$4\r\nHSET\r\n$1\r\nh\r\n$1\r\nf\r\n$1000000\r\n{value}");
-    assert_eq!(client.ask(&set).await, ":1\r\n");
+    assert_eq!(client.request(&set).await, ":1\r\n");
     let before = node.largest_memory_mib();
     for (command, argument) in [("HMGET h", " f"), ("EXISTS", " h")] {
-        let answer = client
-            .ask(&format!("{command}{}", argument.repeat(TIMES)))
+        let reply = client
+            .request(&format!("{command}{}", argument.repeat(TIMES)))
             .await;
-        assert!(answer.contains("ask for fewer keys"), "{command}");
+        assert!(reply.contains("ask for fewer keys"), "{command}");
     }
     client.send("HSCAN h 0\r\n".repeat(TIMES).as_bytes()).await;
-    assert!(client.answer().await.contains(&value));
+    assert!(client.read_reply().await.contains(&value));
     let more = node.largest_memory_mib() - before;
     assert!(more < 100, "{more} MiB");
 }
@@ -66,11 +66,11 @@ async fn short_redis_commands_on_a_large_value_take_little_memory() {
 fn a_node_warns_of_a_secret_that_other_users_can_read() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let secret = directory.path().join("secret");
-    let made = grapevine()
+    let output = grapevine()
         .args(["secret", "new", "--out"])
         .arg(&secret)
         .output();
-    assert!(made.expect("the program runs").status.success());
+    assert!(output.expect("the program runs").status.success());
     for (name, mode, warns) in [("ann", 0o600, false), ("bob", 0o644, true)] {
         fs::set_permissions(&secret, fs::Permissions::from_mode(mode)).expect("the file is ours");
         let node = NodeProcess::start(Start {

@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{all_agree, clients, joined, same_bytes},
     process::{NodeProcess, Start},
     wait::{POLL_INTERVAL, until},
@@ -39,7 +39,7 @@ struct Tally {
     contacts: BTreeSet<String>,
     increments: i64,
     doubtful_increments: i64,
-    failures: Vec<Refused>,
+    failures: Vec<RequestError>,
 }
 
 /// State that all clients share.
@@ -97,24 +97,24 @@ async fn kill_nine_during_writes_loses_no_acknowledged_write_and_affects_no_othe
     let clients = clients(&nodes);
     all_agree(&clients).await;
     for node in &clients {
-        let held = keys(node, "/v1/kv?limit=1000", "key").await;
+        let stored = keys(node, "/v1/kv?limit=1000", "key").await;
         let lost: Vec<_> = steady.keys.union(&shaky.keys).collect();
         let lost: Vec<_> = lost
             .into_iter()
-            .filter(|key| !held.contains(*key))
+            .filter(|key| !stored.contains(*key))
             .collect();
         assert!(lost.is_empty(), "acknowledged keys are lost: {lost:?}");
-        let held = keys(node, "/v1/contacts?limit=1000", "id").await;
+        let stored = keys(node, "/v1/contacts?limit=1000", "id").await;
         for id in steady.contacts.union(&shaky.contacts) {
-            assert!(held.contains(id), "the acknowledged contact {id} is lost");
+            assert!(stored.contains(id), "the acknowledged contact {id} is lost");
         }
         let counted = node.counter("steady").await.expect("the node answers");
         assert_eq!(counted, steady.increments);
         let counted = node.counter("shaky").await.expect("the node answers");
-        let most = shaky.increments + shaky.doubtful_increments;
+        let max = shaky.increments + shaky.doubtful_increments;
         assert!(
-            (shaky.increments..=most).contains(&counted),
-            "counted {counted}, acknowledged {}, at most {most}",
+            (shaky.increments..=max).contains(&counted),
+            "counted {counted}, acknowledged {}, at most {max}",
             shaky.increments
         );
     }
@@ -152,11 +152,11 @@ async fn a_node_that_was_away_catches_up_with_every_write_it_missed() {
     nodes.push(NodeProcess::start(away));
     let back = NodeClient::new(nodes[2].url());
     until("every missed write", async || {
-        let held = keys(&back, "/v1/kv?limit=1000", "key").await;
-        if held.len() == MISSED_WRITES && back.counter("missed").await? == 5 {
+        let stored = keys(&back, "/v1/kv?limit=1000", "key").await;
+        if stored.len() == MISSED_WRITES && back.counter("missed").await? == 5 {
             return Ok(());
         }
-        Err(Refused(format!("{} keys", held.len())))
+        Err(RequestError(format!("{} keys", stored.len())))
     })
     .await;
     eprintln!(
@@ -214,8 +214,8 @@ async fn write_to(target: Target, name: String, load: Arc<Load>) -> Tally {
             },
             _ => {
                 let contact = json!({ "name": format!("{name} {index}") });
-                let made = node.create_contact(contact).await;
-                made.map(|id| tally.contacts.extend([id]))
+                let created = node.create_contact(contact).await;
+                created.map(|id| tally.contacts.extend([id]))
             }
         };
         match outcome {

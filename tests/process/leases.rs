@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{clients, joined},
     process::{NodeProcess, copy_directory, wait},
-    program::{complaint, grapevine, run, run_on, signal, text, text_of},
+    program::{error_message, grapevine, run, run_on, signal, text, text_of},
     wait::{POLL_INTERVAL, until},
 };
 
@@ -25,13 +25,13 @@ const NAMES: [&str; 3] = ["ann", "bob", "eve"];
 /// How much later than promised a machine that also runs other tests may be.
 const BUSY: Duration = Duration::from_secs(5);
 
-/// Sends a request about a lease. Returns the status and the answer.
-async fn ask(node: &NodeClient, path: &str, body: Value) -> Result<(u16, Value), Refused> {
+/// Sends a request about a lease. Returns the status and the response.
+async fn post(node: &NodeClient, path: &str, body: Value) -> Result<(u16, Value), RequestError> {
     let body = Some(("application/json", body.to_string().into_bytes()));
-    let answer = node.send(Method::POST, path, body).await?;
-    let status = answer.status().as_u16();
-    let bytes = answer.bytes().await;
-    let bytes = bytes.map_err(|error| Refused(error.to_string()))?;
+    let response = node.send(Method::POST, path, body).await?;
+    let status = response.status().as_u16();
+    let bytes = response.bytes().await;
+    let bytes = bytes.map_err(|error| RequestError(error.to_string()))?;
     Ok((status, serde_json::from_slice(&bytes).unwrap_or_default()))
 }
 
@@ -47,12 +47,12 @@ async fn acquire_for(
     wait: u64,
 ) -> (u16, Value) {
     let path = format!("/v1/leases/{lease}/acquire");
-    let asked = json!({"holder": holder, "ttl": ttl, "wait": wait});
-    let answer = ask(node, &path, asked).await;
-    answer.expect("the node answers")
+    let body = json!({"holder": holder, "ttl": ttl, "wait": wait});
+    let response = post(node, &path, body).await;
+    response.expect("the node answers")
 }
 
-async fn set_voters(node: &NodeClient, names: &[&str]) -> Result<Value, Refused> {
+async fn set_voters(node: &NodeClient, names: &[&str]) -> Result<Value, RequestError> {
     let body = json!({ "voters": names });
     node.json(Method::PUT, "/v1/cluster/voters", Some(body))
         .await
@@ -67,15 +67,15 @@ async fn voting(directory: &Path) -> Vec<NodeProcess> {
     nodes
 }
 
-/// Returns the place of the node that leads the voters.
+/// Returns the index of the node that leads the voters.
 async fn leader(node: &NodeClient) -> usize {
     until("a leader", async || {
         let voters = node.get("/v1/cluster/voters").await?;
         let all = voters["voters"].as_array().into_iter().flatten();
         let mut leading = all.filter(|voter| voter["leading"] == true);
         let leading = leading.next().and_then(|voter| voter["name"].as_str());
-        let place = NAMES.iter().position(|name| Some(*name) == leading);
-        place.ok_or(Refused(voters.to_string()))
+        let index = NAMES.iter().position(|name| Some(*name) == leading);
+        index.ok_or(RequestError(voters.to_string()))
     })
     .await
 }
@@ -88,7 +88,7 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
 
     let (status, first) = acquire(&of_nodes[0], "report", "one", 0).await;
     assert_eq!(status, 200, "{first}");
-    let held = Instant::now();
+    let acquired = Instant::now();
     let (status, refused) = acquire(&of_nodes[1], "report", "two", 0).await;
     assert_eq!(
         (status, &refused["lease"]["holder"]),
@@ -96,7 +96,7 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
         "{refused}"
     );
     let (status, second) = acquire(&of_nodes[2], "report", "two", 30).await;
-    let replaced = held.elapsed();
+    let replaced = acquired.elapsed();
     assert_eq!(status, 200, "{second}");
     assert!(second["token"].as_u64() > first["token"].as_u64());
     println!("a silent holder with a lease of 3 s was replaced after {replaced:?}");
@@ -111,13 +111,13 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
 
     let lost = leader(&of_nodes[0]).await;
     let another = &of_nodes[(lost + 1) % 3];
-    let (_, kept) = acquire(another, "kept", "steady", 0).await;
-    let renew = json!({ "token": kept["token"] });
+    let (_, retained) = acquire(another, "kept", "steady", 0).await;
+    let renew = json!({ "token": retained["token"] });
     let killed = nodes.remove(lost);
     let start = spawn_blocking(move || killed.kill_nine());
     let start = start.await.expect("the process is killed");
     let killed = Instant::now();
-    let (status, renewed) = ask(another, "/v1/leases/kept/renew", renew)
+    let (status, renewed) = post(another, "/v1/leases/kept/renew", renew)
         .await
         .expect("the node answers");
     println!(
@@ -135,7 +135,7 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
         match &lease {
             Ok(lease) if lease["holder"] == "steady" => Ok(()),
             // A slow machine needed more than the time of the lease.
-            Err(Refused(why)) if why.contains("not-found") => Ok(()),
+            Err(RequestError(why)) if why.contains("not-found") => Ok(()),
             _ => Err(format!("{lease:?}")),
         }
     })
@@ -148,8 +148,8 @@ async fn a_long_wait_for_a_lease_succeeds_through_every_node() {
     let nodes = voting(directory.path()).await;
     let of_nodes = clients(&nodes);
     for lease in NAMES {
-        let (status, held) = acquire_for(7, &of_nodes[0], lease, "one", 0).await;
-        assert_eq!(status, 200, "{held}");
+        let (status, acquired) = acquire_for(7, &of_nodes[0], lease, "one", 0).await;
+        assert_eq!(status, 200, "{acquired}");
     }
     let (ann, bob, eve) = tokio::join!(
         acquire(&of_nodes[0], "ann", "two", 30),
@@ -193,14 +193,14 @@ async fn a_voter_that_was_replaced_while_it_was_away_stops_voting() {
         let voters = back.get("/v1/cluster/voters").await?;
         match voters["voters"][2]["name"].as_str() {
             Some("joe") => Ok(()),
-            _ => Err(Refused(voters.to_string())),
+            _ => Err(RequestError(voters.to_string())),
         }
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_only_leases_stop_and_the_answer_names_who_is_missing() {
+async fn without_a_majority_only_leases_stop_and_the_response_names_who_is_missing() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nodes = voting(directory.path()).await;
     let of_nodes = clients(&nodes);
@@ -307,13 +307,13 @@ async fn a_locked_command_runs_once_at_a_time_and_ends_when_its_lease_is_lost() 
         let busy = run(grapevine()
             .env("GRAPEVINE_NODE", urls[2])
             .args(["lock", "job", "--wait", "1", "--", "true"]));
-        assert!(complaint(&busy).contains("holds the lease"), "{busy:?}");
+        assert!(error_message(&busy).contains("holds the lease"), "{busy:?}");
         assert_eq!(noted(1).len(), 1, "the second one waits");
 
-        let shown = text_of(urls[2], &["lease", "show", "job"]);
-        assert!(shown.contains("job"), "{shown}");
+        let output = text_of(urls[2], &["lease", "show", "job"]);
+        assert!(output.contains("job"), "{output}");
         let released = run_on(urls[2], &["lease", "release", "job"]);
-        assert!(released.status.success(), "{}", complaint(&released));
+        assert!(released.status.success(), "{}", error_message(&released));
         assert_eq!(
             wait(&mut first).code(),
             Some(128 + 15),
@@ -327,7 +327,7 @@ async fn a_locked_command_runs_once_at_a_time_and_ends_when_its_lease_is_lost() 
         let third = run(grapevine()
             .env("GRAPEVINE_NODE", urls[2])
             .args(["lock", "job", "--", "sh", "-c", "exit 7"]));
-        assert_eq!(third.status.code(), Some(7), "{}", complaint(&third));
+        assert_eq!(third.status.code(), Some(7), "{}", error_message(&third));
     })
     .await
     .expect("the commands run as expected");

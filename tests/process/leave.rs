@@ -4,26 +4,26 @@ use reqwest::Method;
 use tokio::task::spawn_blocking;
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{clients, joined},
     wait::until,
 };
 
-/// Asks a node to leave, and returns the status of the answer.
-async fn leave(node: &NodeClient, wait: &str) -> Result<u16, Refused> {
+/// Asks a node to leave, and returns the status of the response.
+async fn leave(node: &NodeClient, wait: &str) -> Result<u16, RequestError> {
     let path = format!("/v1/cluster/leave?wait={wait}");
-    let answer = node.send(Method::POST, &path, None).await?;
-    Ok(answer.status().as_u16())
+    let response = node.send(Method::POST, &path, None).await?;
+    Ok(response.status().as_u16())
 }
 
 /// Returns true if `/readyz` says that the node is leaving.
-async fn is_leaving(node: &NodeClient) -> Result<bool, Refused> {
-    let answer = node.send(Method::GET, "/readyz", None).await?;
-    let status = answer.status().as_u16();
-    let readiness: serde_json::Value = answer
+async fn is_leaving(node: &NodeClient) -> Result<bool, RequestError> {
+    let response = node.send(Method::GET, "/readyz", None).await?;
+    let status = response.status().as_u16();
+    let readiness: serde_json::Value = response
         .json()
         .await
-        .map_err(|error| Refused(error.to_string()))?;
+        .map_err(|error| RequestError(error.to_string()))?;
     let leaves = readiness["checks"]["leaving"]["ok"] == false;
     assert!(!leaves || status == 503, "{readiness}");
     Ok(leaves)
@@ -43,25 +43,25 @@ async fn a_node_does_not_leave_while_it_alone_holds_a_write() {
     // Ann lacks the write, or counts as absent.
     assert!([409, 504].contains(&refused), "{refused}");
     assert!(!is_leaving(bob).await.expect("the node answers"));
-    let asked = {
+    let request = {
         let bob = bob.clone();
         tokio::spawn(async move { leave(&bob, "20s").await })
     };
     until("readiness that reports the leaving", async || {
         let leaves = is_leaving(bob).await?;
         // The node gives up leaving if Ann counts as absent.
-        let over = leaves || asked.is_finished();
+        let over = leaves || request.is_finished();
         over.then_some(())
-            .ok_or(Refused("the node is still ready".to_owned()))
+            .ok_or(RequestError("the node is still ready".to_owned()))
     })
     .await;
     nodes[0].signal("CONT");
-    let first = asked.await.expect("the task does not panic");
+    let first = request.await.expect("the task does not panic");
     if first.expect("the node answers") != 200 {
         until("a node that leaves", async || {
             match leave(bob, "5s").await? {
                 200 => Ok(()),
-                status => Err(Refused(status.to_string())),
+                status => Err(RequestError(status.to_string())),
             }
         })
         .await;
@@ -72,6 +72,6 @@ async fn a_node_does_not_leave_while_it_alone_holds_a_write() {
     spawn_blocking(move || gone.kill_nine())
         .await
         .expect("the process is killed");
-    let held = ann.get_kv("k").await.expect("the node answers");
-    assert_eq!(held.as_deref(), Some("v"));
+    let stored = ann.get_kv("k").await.expect("the node answers");
+    assert_eq!(stored.as_deref(), Some("v"));
 }

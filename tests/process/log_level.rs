@@ -38,8 +38,12 @@ async fn the_log_level_changes_while_a_node_runs() {
     assert_eq!(set(&client, json!("error")).await, "error");
     assert!(!log_contains("the log level was changed"));
     let detailed = "info,grapevine_http=debug";
-    let answer = set(&client, json!(detailed)).await;
-    assert!(answer.as_str().is_some_and(|level| level.contains("info")));
+    let response = set(&client, json!(detailed)).await;
+    assert!(
+        response
+            .as_str()
+            .is_some_and(|level| level.contains("info"))
+    );
     assert!(log_contains("the log level was changed"));
     assert_eq!(set(&client, Value::Null).await, "warn");
     for wrong in [json!("loud"), json!("grapevine=loud"), json!(7)] {

@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients},
     process::{NodeProcess, Start},
     wait::until,
@@ -57,7 +57,7 @@ impl Scrape {
     }
 }
 
-async fn scrape(node: &NodeClient) -> Result<Scrape, Refused> {
+async fn scrape(node: &NodeClient) -> Result<Scrape, RequestError> {
     let text = node.bytes(Method::GET, "/metrics", None).await?;
     Ok(Scrape::parse(&String::from_utf8_lossy(&text)))
 }
@@ -126,7 +126,7 @@ async fn the_dashboard_the_alerts_and_the_documentation_use_only_metrics_that_ex
         if as_wished {
             Ok(scraped)
         } else {
-            Err(Refused(format!("{scraped:?}")))
+            Err(RequestError(format!("{scraped:?}")))
         }
     })
     .await;
@@ -169,15 +169,15 @@ async fn the_dashboard_the_alerts_and_the_documentation_use_only_metrics_that_ex
     );
 
     let names = scraped.names();
-    let mut asked = Vec::new();
+    let mut queries = Vec::new();
     let dashboard: Value =
         serde_json::from_str(&file("deploy/grafana/grapevine.json")).expect("JSON");
-    expressions(&dashboard, &mut asked);
-    assert!(asked.len() > 20, "{asked:?}");
+    expressions(&dashboard, &mut queries);
+    assert!(queries.len() > 20, "{queries:?}");
     let alerts = file("deploy/prometheus/grapevine.rules.yml");
-    asked.push(alerts.clone());
-    let asked: BTreeSet<String> = asked.iter().flat_map(|text| metrics_in(text)).collect();
-    let wrong: Vec<_> = asked.difference(&names).collect();
+    queries.push(alerts.clone());
+    let queries: BTreeSet<String> = queries.iter().flat_map(|text| metrics_in(text)).collect();
+    let wrong: Vec<_> = queries.difference(&names).collect();
     assert!(wrong.is_empty(), "no node has the metrics {wrong:?}");
 
     let documentation = file("docs/operations.md");

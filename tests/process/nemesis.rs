@@ -28,14 +28,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use checker::{Expected, Final, expect};
-use client::{Client, shown};
-use history::{Answer, Call, Entry};
+use checker::{Expectations, FinalState, expect};
+use client::{Client, parse_read};
+use history::{Call, Entry, Outcome};
 use reqwest::Method;
 use schedule::schedule;
 use site::{Isolation, Site};
 use tokio::task::JoinSet;
-use workers::{Held, LED, Way, Worker, judge, judge_data};
+use workers::{LED, LeaseTenure, LockMethod, Worker, judge, judge_data};
 
 use crate::support::{client::NodeClient, cluster::all_see_all};
 
@@ -86,7 +86,7 @@ async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_en
     let stop = Arc::new(AtomicBool::new(false));
     let mut workers = JoinSet::new();
     for number in 0..WORKERS {
-        let worker = Worker::new(number, Way::Lease, site.http());
+        let worker = Worker::new(number, LockMethod::Lease, site.http());
         workers.spawn(worker.run(stop.clone()));
     }
     let mut working = JoinSet::new();
@@ -197,31 +197,31 @@ async fn converge(nodes: &[NodeClient], healed: Instant) -> Option<String> {
 }
 
 /// Returns where a node shows data of an earlier holder of the lease than the last one that wrote.
-async fn later_holders(node: &NodeClient, leases: &[Held]) -> Vec<String> {
+async fn later_holders(node: &NodeClient, leases: &[LeaseTenure]) -> Vec<String> {
     let mut wrong = Vec::new();
     for path in LED {
-        let answer = node.send(Method::GET, path, None).await;
-        let answer = answer.expect("a healthy cluster answers");
-        let shown: Option<serde_json::Value> = answer.json().await.ok();
-        let shown = shown.and_then(|shown| shown.as_u64().or(shown["by"].as_u64()));
-        wrong.extend(judge_data(leases, path, shown));
+        let response = node.send(Method::GET, path, None).await;
+        let response = response.expect("a healthy cluster answers");
+        let holder: Option<serde_json::Value> = response.json().await.ok();
+        let holder = holder.and_then(|holder| holder.as_u64().or(holder["by"].as_u64()));
+        wrong.extend(judge_data(leases, path, holder));
     }
     wrong
 }
 
 /// Reads everything that the clients ever wrote from a node.
-async fn everything(node: &NodeClient, expected: &Expected) -> Final {
-    let mut shows = Final::default();
+async fn everything(node: &NodeClient, expected: &Expectations) -> FinalState {
+    let mut shows = FinalState::default();
     for path in expected.entities.keys() {
-        let answer = node.send(Method::GET, path, None).await;
-        let answer = answer.expect("a healthy cluster answers");
-        let state = if answer.status() == reqwest::StatusCode::NOT_FOUND {
+        let response = node.send(Method::GET, path, None).await;
+        let response = response.expect("a healthy cluster answers");
+        let state = if response.status() == reqwest::StatusCode::NOT_FOUND {
             None
         } else {
-            assert!(answer.status().is_success(), "{path}: {answer:?}");
-            let bytes = answer.bytes().await.expect("a healthy cluster answers");
-            match shown(&Call::Read(path.clone()), &bytes) {
-                Answer::Shown(state) => state,
+            assert!(response.status().is_success(), "{path}: {response:?}");
+            let bytes = response.bytes().await.expect("a healthy cluster answers");
+            match parse_read(&Call::Read(path.clone()), &bytes) {
+                Outcome::Read(state) => state,
                 other => panic!("{other:?} is not a state"),
             }
         };

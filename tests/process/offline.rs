@@ -67,7 +67,7 @@ async fn edits_on_separated_sites_all_survive_and_every_node_answers_alike() {
         assert_eq!(contact["revived"], true);
         assert_eq!(contact["note"], "Still with us");
         assert_eq!(contact["name"], "Deleted at home");
-        let answer = node
+        let response = node
             .send(
                 Method::GET,
                 &format!("/v1/contacts/{}", known.deleted),
@@ -75,7 +75,7 @@ async fn edits_on_separated_sites_all_survive_and_every_node_answers_alike() {
             )
             .await
             .expect("the node answers");
-        assert_eq!(answer.status().as_u16(), 404);
+        assert_eq!(response.status().as_u16(), 404);
         assert_eq!(
             node.counter("cargo").await.expect("the node answers"),
             10 + 5 - 3 + 20 - 7

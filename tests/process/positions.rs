@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients, joined},
     events::Events,
     process::{NodeProcess, Start},
@@ -59,11 +59,11 @@ impl OfflineClient {
             let since = since.map_or(String::new(), |since| format!("&since={since}"));
             let path = format!("/v1/changes?limit=50{since}");
             let page = until("changes", async || {
-                let answer = node.get(&path).await;
-                if let Err(Refused(why)) = &answer {
+                let response = node.get(&path).await;
+                if let Err(RequestError(why)) = &response {
                     assert!(!why.contains("410"), "{why}");
                 }
-                answer
+                response
             })
             .await;
             let items = page["items"].as_array().expect("items");
@@ -83,10 +83,10 @@ impl OfflineClient {
     async fn edit(&self, node: &NodeClient, text: &str) {
         let edited = self.copies.iter().filter(|((of, _), _)| of == "contacts");
         let edits: Vec<Value> = edited
-            .map(|((_, key), held)| {
+            .map(|((_, key), stored)| {
                 json!({
                     "id": Uuid::now_v7(), "at": now_ms(), "collection": "contacts", "key": key, "op": "patch",
-                    "version": held["version"], "patch": { "note": text },
+                    "version": stored["version"], "patch": { "note": text },
                 })
             })
             .collect();
@@ -115,15 +115,15 @@ async fn watch(urls: Arc<Mutex<Vec<String>>>, copies: Arc<Mutex<Copies>>) {
             assert!(position.len() <= MAX_POSITION_CHARS, "{position}");
             request = request.header("Last-Event-ID", position);
         }
-        let Ok(answer) = request.send().await else {
+        let Ok(response) = request.send().await else {
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
         };
-        assert_ne!(answer.status().as_u16(), 410, "{position:?} at {url}");
-        if !answer.status().is_success() {
+        assert_ne!(response.status().as_u16(), 410, "{position:?} at {url}");
+        if !response.status().is_success() {
             continue;
         }
-        let mut events = Events::of(answer);
+        let mut events = Events::from_response(response);
         while let Some(event) = events.next().await {
             if event.name == "change" {
                 let mut copies = copies.lock().expect("no holder of the lock panics");
@@ -235,7 +235,7 @@ async fn clients_go_on_without_a_gap_while_nodes_restart_leave_and_join() {
         let is_same = seen == anew.copies;
         is_same
             .then_some(())
-            .ok_or(Refused("the watcher lacks something".to_owned()))
+            .ok_or(RequestError("the watcher lacks something".to_owned()))
     })
     .await;
     assert!(
@@ -273,9 +273,9 @@ async fn the_length_of_positions_and_session_tokens_is_measured() {
                 if !session.is_empty() {
                     put = put.header("grapevine-token", &session);
                 }
-                let answer = put.send().await.expect("the node answers");
-                assert_eq!(answer.status(), 204);
-                let token = answer.headers()["grapevine-token"].to_str();
+                let response = put.send().await.expect("the node answers");
+                assert_eq!(response.status(), 204);
+                let token = response.headers()["grapevine-token"].to_str();
                 token.expect("ASCII").clone_into(&mut session);
                 longest = longest.max(session.len());
             }

@@ -7,7 +7,7 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients, joined},
     process::{NodeProcess, Start},
     program::{grapevine, run},
@@ -46,7 +46,7 @@ async fn status_with(node: &NodeClient, blocked_by: &[&str], members: &[&str]) -
             && names(&cluster["members"]) == members;
         as_expected
             .then(|| cluster.clone())
-            .ok_or_else(|| Refused(cluster.to_string()))
+            .ok_or_else(|| RequestError(cluster.to_string()))
     })
     .await
 }
@@ -85,8 +85,8 @@ async fn a_lost_node_can_be_removed_by_its_name_although_another_node_has_the_na
     status_with(&ann, &["bob"], &["ann", "bob", "bob"]).await;
     let forgotten = run(grapevine().args(["cluster", "forget", "bob", "--node", &ann_runs.url()]));
     assert!(forgotten.status.success(), "{forgotten:?}");
-    let said = String::from_utf8_lossy(&forgotten.stdout).into_owned();
-    assert!(said.starts_with("removed bob ("), "{said}");
+    let stdout = String::from_utf8_lossy(&forgotten.stdout).into_owned();
+    assert!(stdout.starts_with("removed bob ("), "{stdout}");
     status_with(&ann, &[], &["ann", "bob"]).await;
     let again = run(grapevine().args(["cluster", "forget", "bob", "--node", &ann_runs.url()]));
     assert!(!again.status.success(), "a live node cannot be removed");

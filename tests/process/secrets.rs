@@ -14,10 +14,10 @@ use std::{
 use tokio::task::JoinSet;
 
 use crate::support::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients, same_bytes},
     process::{NodeProcess, Start},
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
     wait::until,
 };
 
@@ -26,7 +26,7 @@ const NAMES: [&str; 3] = ["one", "two", "three"];
 /// Returns a new secret from `grapevine secret new`.
 fn new_secret() -> String {
     let output = run(grapevine().args(["secret", "new"]));
-    assert!(output.status.success(), "{}", complaint(&output));
+    assert!(output.status.success(), "{}", error_message(&output));
     let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
     assert_eq!(text.lines().count(), 1);
     text.trim_end().to_owned()
@@ -36,7 +36,7 @@ fn fingerprint(secret: &str, directory: &Path) -> String {
     let file = directory.join("one-secret");
     fs::write(&file, secret).expect("the file can be written");
     let output = run(grapevine().args(["secret", "show"]).arg(file));
-    assert!(output.status.success(), "{}", complaint(&output));
+    assert!(output.status.success(), "{}", error_message(&output));
     let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
     text.trim_end().to_owned()
 }
@@ -84,7 +84,7 @@ async fn write(node: NodeClient, name: &'static str, stop: Arc<AtomicBool>) -> V
 /// Checks again and again whether a node sees all members alive, until `stop` is set. Returns the number of
 /// checks and every other state that it saw.
 async fn watch(node: NodeClient, stop: Arc<AtomicBool>) -> (usize, Vec<String>) {
-    let (mut looks, mut missed) = (0, Vec::new());
+    let (mut polls, mut missed) = (0, Vec::new());
     while !stop.load(Ordering::Relaxed) {
         let cluster = node.get("/v1/cluster").await.expect("the node answers");
         let members = cluster["members"].as_array().expect("a list");
@@ -92,10 +92,10 @@ async fn watch(node: NodeClient, stop: Arc<AtomicBool>) -> (usize, Vec<String>) 
         if alive.count() != NAMES.len() {
             missed.push(cluster.to_string());
         }
-        looks += 1;
+        polls += 1;
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    (looks, missed)
+    (polls, missed)
 }
 
 /// Waits until a node logs that it uses these secrets.
@@ -164,9 +164,9 @@ async fn changing_the_secrets_of_one_node_after_another_loses_no_write_and_no_me
     stop.store(true, Ordering::Relaxed);
     let written: Vec<String> = writers.join_all().await.concat();
     let watched = watchers.join_all().await;
-    let looks: usize = watched.iter().map(|(looks, _)| looks).sum();
+    let polls: usize = watched.iter().map(|(polls, _)| polls).sum();
     println!(
-        "{} writes and {looks} looks while the secrets were changed",
+        "{} writes and {polls} looks while the secrets were changed",
         written.len()
     );
     for (_, missed) in watched {
@@ -203,7 +203,7 @@ async fn assert_the_old_secret_is_refused(
         if named {
             Ok(())
         } else {
-            Err(Refused(cluster.to_string()))
+            Err(RequestError(cluster.to_string()))
         }
     })
     .await;
@@ -286,7 +286,7 @@ async fn no_log_answer_or_error_contains_a_secret() {
             if members == 2 {
                 Ok(())
             } else {
-                Err(Refused(cluster.to_string()))
+                Err(RequestError(cluster.to_string()))
             }
         })
         .await;
@@ -302,11 +302,11 @@ async fn no_log_answer_or_error_contains_a_secret() {
         if refused > 0 {
             Ok(())
         } else {
-            Err(Refused(cluster.to_string()))
+            Err(RequestError(cluster.to_string()))
         }
     })
     .await;
-    let mut said = to[0]
+    let mut output = to[0]
         .get("/v1/cluster")
         .await
         .expect("the node answers")
@@ -319,12 +319,12 @@ async fn no_log_answer_or_error_contains_a_secret() {
             log.contains("\"level\":\"DEBUG\""),
             "the log has every level"
         );
-        said.push_str(&log);
+        output.push_str(&log);
     }
-    said.push_str(&mistakes(directory, &secret));
+    output.push_str(&mistakes(directory, &secret));
     for secret in [&secret, &other, &mistaken] {
         for trace in traces(secret) {
-            assert!(!said.contains(&trace), "the output contains {trace}");
+            assert!(!output.contains(&trace), "the output contains {trace}");
         }
     }
 }
@@ -397,7 +397,7 @@ fn mistakes(directory: &Path, secret: &str) -> String {
             &["both", "remove one"],
         ),
     ];
-    let mut said = String::new();
+    let mut message = String::new();
     for (arguments, variables, words) in wrong {
         let data = directory.join("never");
         let mut command = grapevine();
@@ -407,20 +407,20 @@ fn mistakes(directory: &Path, secret: &str) -> String {
         command.args(["--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
         command.args(arguments).envs(variables.iter().copied());
         let output = run(&mut command);
-        let complaint = complaint(&output);
-        assert_eq!(output.status.code(), Some(2), "{complaint}");
+        let error_message = error_message(&output);
+        assert_eq!(output.status.code(), Some(2), "{error_message}");
         for word in words {
             assert!(
-                complaint.contains(word),
-                "{complaint} does not contain {word}"
+                error_message.contains(word),
+                "{error_message} does not contain {word}"
             );
         }
         assert!(!data.exists(), "the node did not open its data directory");
-        said.push_str(&complaint);
+        message.push_str(&error_message);
         assert!(output.stdout.is_empty());
     }
     // No flag takes the secret itself.
     let output = run(grapevine().args(["serve", "--cluster-secret", "hunter2"]));
     assert_eq!(output.status.code(), Some(2));
-    said
+    message
 }

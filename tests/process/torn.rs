@@ -40,11 +40,11 @@ async fn a_transfer_that_is_cut_off_is_completed_and_nothing_is_missing() {
     .await;
     // The connections that were cut off brought only a part.
     let behind = NodeClient::new(empty.url());
-    let held = behind
+    let stored = behind
         .whole_list("/v1/kv?limit=1000")
         .await
         .expect("the node serves in the meantime");
-    assert!(held.len() < VALUES, "the transfer was already complete");
+    assert!(stored.len() < VALUES, "the transfer was already complete");
 
     let nodes = [full, empty];
     let clients = clients(&nodes);

@@ -22,7 +22,7 @@ use crate::support::{
     client::NodeClient,
     cluster::{all_agree, all_see_all},
     process::{NodeProcess, Start},
-    program::{complaint, grapevine_behind, run},
+    program::{error_message, grapevine_behind, run},
     wait::until,
 };
 
@@ -54,12 +54,12 @@ impl Collector {
         self.0.lock().expect("no holder of the lock panics").clone()
     }
 
-    /// Waits for a span of `node` that `wanted` accepts, and returns it.
-    async fn span(&self, node: &str, what: &str, wanted: impl Fn(&Span) -> bool) -> Span {
+    /// Waits for a span of `node` that `predicate` accepts, and returns it.
+    async fn span(&self, node: &str, what: &str, predicate: impl Fn(&Span) -> bool) -> Span {
         until(what, async || {
             let received_spans = self.received_spans();
             let mut of_node = received_spans.iter().filter(|(teller, _)| teller == node);
-            let found = of_node.find(|(_, span)| wanted(span));
+            let found = of_node.find(|(_, span)| predicate(span));
             found.map(|(_, span)| span.clone()).ok_or_else(|| {
                 received_spans
                     .iter()
@@ -154,11 +154,11 @@ async fn start(name: &str, directory: &Path, seeds: &[String], collector: &str) 
 async fn traced(request: reqwest::RequestBuilder) -> Response {
     let parent = format!("00-{TRACE}-{PARENT}-01");
     let request = request.header("traceparent", parent);
-    let answer = request
+    let response = request
         .header("tracestate", "vendor=hush-hush-state")
         .send()
         .await;
-    answer.expect("the node answers")
+    response.expect("the node answers")
 }
 
 fn http() -> Client {
@@ -246,6 +246,6 @@ async fn a_collector_address_with_https_is_refused() {
     ]);
     let ended = run(command.arg("--data").arg(directory.path().join("ann")));
     assert_eq!(ended.status.code(), Some(1));
-    let complaint = complaint(&ended);
-    assert!(complaint.contains("http://"), "{complaint}");
+    let error_message = error_message(&ended);
+    assert!(error_message.contains("http://"), "{error_message}");
 }

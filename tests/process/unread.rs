@@ -11,10 +11,10 @@ use tokio::{
 };
 
 use crate::support::{
-    answers::{expect, send},
     process::{NodeProcess, Start},
     program::{grapevine, run},
     redis::RedisClient,
+    responses::{expect, send},
 };
 
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n";
@@ -125,12 +125,12 @@ async fn subscriptions_do_not_copy_a_message_before_it_can_be_sent() {
     let (_directory, node) = start("true");
     let mut client = RedisClient::connect(node.redis.expect("it serves Redis clients")).await;
     for number in 0..500 {
-        client.ask(&format!("PSUBSCRIBE [t{number}]")).await;
+        client.request(&format!("PSUBSCRIBE [t{number}]")).await;
     }
     let before = node.largest_memory_mib();
     post(&node, &"a".repeat(250_000)).await;
     for _ in 0..50 {
-        assert!(client.answer().await.contains("pmessage"));
+        assert!(client.read_reply().await.contains("pmessage"));
     }
     let more = node.largest_memory_mib() - before;
     assert!(more < 60, "{more} MiB");

@@ -34,7 +34,7 @@ impl World {
             return;
         }
         let since = if self.rng.random_bool(0.5) {
-            self.held_token(to)
+            self.current_token(to)
         } else {
             Cut::default()
         };
@@ -54,7 +54,7 @@ impl World {
     }
 
     /// Returns a token for what a node holds.
-    pub(crate) fn held_token(&self, number: usize) -> Cut {
+    pub(crate) fn current_token(&self, number: usize) -> Cut {
         self.nodes[number].state.cut()
     }
 
@@ -63,7 +63,7 @@ impl World {
         let node = &self.nodes[number];
         let mut partitions = Vec::new();
         for id in PartitionId::all() {
-            let Some(head) = PartitionHead::of(&node.state, id, since.vector(id)).ok()? else {
+            let Some(head) = PartitionHead::new(&node.state, id, since.vector(id)).ok()? else {
                 continue;
             };
             let (mut entities, mut cursor) = (Vec::new(), None);

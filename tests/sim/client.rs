@@ -17,10 +17,10 @@ use uuid::Uuid;
 use crate::{
     counts::{Count, Request},
     fault::Fault,
-    seen::Seen,
     settings::CHAOS_MS,
     values::{self, ValueChange},
     world::EPOCH_UNIX_MS,
+    writer_context::WriterContext,
 };
 
 const HOT_KEYS: u32 = 2;
@@ -67,13 +67,13 @@ pub(crate) enum Change {
 
 /// A local edit in a group.
 #[derive(Clone, Debug)]
-pub(crate) struct Made {
+pub(crate) struct LocalEdit {
     pub(crate) id: EntityId,
     pub(crate) count: Option<Count>,
     /// The offline edit that it came from.
     pub(crate) offline_edit: Option<Uuid>,
     pub(crate) dot: Dot,
-    pub(crate) seen: Seen,
+    pub(crate) seen: WriterContext,
 }
 
 pub(crate) fn entity(collection: Collection, number: u32) -> EntityId {
@@ -127,11 +127,11 @@ pub(crate) fn draw(rng: &mut dyn Rng) -> (EntityId, Change) {
 }
 
 fn settle(rng: &mut dyn Rng) -> Change {
-    let place = rng.random_range(0..3);
+    let index = rng.random_range(0..3);
     match rng.random_range(0..3) {
         0 => Change::Trim,
-        1 => Change::Settle(place, Settlement::Dismiss),
-        _ => Change::Settle(place, Settlement::Choose),
+        1 => Change::Settle(index, Settlement::Dismiss),
+        _ => Change::Settle(index, Settlement::Choose),
     }
 }
 
@@ -226,12 +226,12 @@ impl Change {
             }
             Self::Reset => counter.reset(edit.dot),
             Self::DeleteCounter => counter::delete(edit.entity, edit.dot),
-            Self::Settle(place, settlement) => settled(edit, *place, *settlement),
+            Self::Settle(index, settlement) => settled(edit, *index, *settlement),
             Self::Trim => {
                 let long_after = edit.time.unix_ms() + 2 * MAX_CONFLICT_AGE_MS;
                 trim(edit.entity, edit.dot, Timestamp::from_unix_ms(long_after))
             }
-            Self::Checkpoint(kept) => vec![kept.put(edit.dot, edit.time)],
+            Self::Checkpoint(retained) => vec![retained.put(edit.dot, edit.time)],
             Self::Horizon(raised) => vec![raised.put(edit.dot, edit.time)],
             Self::Forget => remove_checkpoint(edit.entity, edit.dot, edit.time),
             Self::Value(change) => change.decide(edit),
@@ -284,10 +284,10 @@ impl Change {
     }
 }
 
-/// Settles the conflict at `place` in the list, modulo its length.
-fn settled(edit: &Edit<'_>, place: usize, settlement: Settlement) -> Vec<FieldCell> {
+/// Settles the conflict at `index` in the list, modulo its length.
+fn settled(edit: &Edit<'_>, index: usize, settlement: Settlement) -> Vec<FieldCell> {
     let listed = conflicts::conflicts(edit.entity);
-    let Some(conflict) = listed.get(place % listed.len().max(1)) else {
+    let Some(conflict) = listed.get(index % listed.len().max(1)) else {
         return Vec::new();
     };
     let (dot, time) = (edit.dot, edit.time);

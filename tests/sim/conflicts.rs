@@ -29,8 +29,9 @@ impl World {
     }
 
     pub(crate) fn entity(&self, number: usize, id: &EntityId) -> Entity {
-        let held = read_entity(&self.nodes[number].rows, id);
-        held.expect("rows in memory can be read")
+        let stored = read_entity(&self.nodes[number].rows, id);
+        stored
+            .expect("rows in memory can be read")
             .unwrap_or_default()
     }
 
@@ -97,9 +98,9 @@ fn stands(entity: &Entity, listed: &[Conflict], name: &str, bytes: &[u8]) -> boo
         return false;
     }
     let field = entity.field(&FieldKey::Attribute(name.to_owned()));
-    let shown = field.is_some_and(|field| field.shown().value == Value::Bytes(bytes.to_vec()));
+    let visible = field.is_some_and(|field| field.winner().value == Value::Bytes(bytes.to_vec()));
     let text = String::from_utf8_lossy(bytes);
-    shown
+    visible
         || listed.iter().any(|conflict| {
             let element = conflict.element.as_ref();
             let of = element.map_or_else(

@@ -8,7 +8,7 @@ use grapevine_crdt::{Dot, FieldKey};
 use grapevine_model::{Direction, EntityId};
 use uuid::Uuid;
 
-use crate::seen::Seen;
+use crate::writer_context::WriterContext;
 
 /// The name of a request that counts once.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,39 +29,41 @@ pub(crate) enum Count {
 }
 
 #[derive(Debug)]
-struct Counted {
+struct CounterWrite {
     dot: Dot,
     count: Count,
-    seen: Seen,
+    seen: WriterContext,
 }
 
 /// Every durable write to a counter.
 #[derive(Debug, Default)]
-pub(crate) struct Counts(BTreeMap<EntityId, Vec<Counted>>);
+pub(crate) struct Counts(BTreeMap<EntityId, Vec<CounterWrite>>);
 
 /// The value that a counter must show.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct CounterState {
     pub(crate) value: i128,
     pub(crate) visible: bool,
 }
 
 impl Counts {
-    pub(crate) fn add(&mut self, id: &EntityId, dot: Dot, count: Count, seen: Seen) {
+    pub(crate) fn add(&mut self, id: &EntityId, dot: Dot, count: Count, seen: WriterContext) {
         let counted = self.0.entry(id.clone()).or_default();
-        counted.push(Counted { dot, count, seen });
+        counted.push(CounterWrite { dot, count, seen });
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&EntityId, Shown)> {
-        self.0.iter().map(|(id, counted)| (id, shown(counted)))
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&EntityId, CounterState)> {
+        self.0
+            .iter()
+            .map(|(id, counted)| (id, expected_state(counted)))
     }
 }
 
-fn shown(counted: &[Counted]) -> Shown {
+fn expected_state(counted: &[CounterWrite]) -> CounterState {
     let deleted = counted
         .iter()
         .any(|write| matches!(write.count, Count::Delete));
-    let mut shown = Shown {
+    let mut state = CounterState {
         value: 0,
         visible: false,
     };
@@ -69,22 +71,22 @@ fn shown(counted: &[Counted]) -> Shown {
     for write in counted {
         match &write.count {
             Count::Up(by) => {
-                let left = shown.see(counted, Direction::Increment, write.dot);
-                shown.value += i128::from(*by) * i128::from(left);
+                let left = state.see(counted, Direction::Increment, write.dot);
+                state.value += i128::from(*by) * i128::from(left);
             }
             Count::Down(by) => {
-                let left = shown.see(counted, Direction::Decrement, write.dot);
-                shown.value -= i128::from(*by) * i128::from(left);
+                let left = state.see(counted, Direction::Decrement, write.dot);
+                state.value -= i128::from(*by) * i128::from(left);
             }
             Count::Once(request, direction, by) => {
-                shown.see(counted, *direction, write.dot);
+                state.see(counted, *direction, write.dot);
                 let copies = counted
                     .iter()
                     .filter(|other| matches!(&other.count, Count::Once(of, ..) if of == request));
                 let mut dots = copies.map(|copy| copy.dot);
                 let is_left = dots.all(|dot| !is_reset(counted, *direction, dot));
                 if requests.insert(request) && is_left {
-                    shown.value += match direction {
+                    state.value += match direction {
                         Direction::Increment => i128::from(*by),
                         Direction::Decrement => -i128::from(*by),
                     };
@@ -93,19 +95,19 @@ fn shown(counted: &[Counted]) -> Shown {
             Count::Tally(writer, _) => {
                 if writers.insert(*writer) {
                     let left = tally(counted, *writer);
-                    shown.value += i128::from(left);
-                    shown.visible |= !deleted || left > 0;
+                    state.value += i128::from(left);
+                    state.visible |= !deleted || left > 0;
                 }
             }
             Count::Reset | Count::Delete => {}
         }
     }
-    shown
+    state
 }
 
-impl Shown {
+impl CounterState {
     /// Takes a count of the write `dot`. Returns true if no reset had seen it.
-    fn see(&mut self, counted: &[Counted], direction: Direction, dot: Dot) -> bool {
+    fn see(&mut self, counted: &[CounterWrite], direction: Direction, dot: Dot) -> bool {
         let mut deletes = forgets(counted).filter(|write| matches!(write.count, Count::Delete));
         self.visible |= !deletes.any(|write| write.seen.counted(&slot(direction, dot), dot));
         !is_reset(counted, direction, dot)
@@ -120,19 +122,19 @@ const fn slot(direction: Direction, dot: Dot) -> FieldKey {
     }
 }
 
-fn is_reset(counted: &[Counted], direction: Direction, dot: Dot) -> bool {
+fn is_reset(counted: &[CounterWrite], direction: Direction, dot: Dot) -> bool {
     let slot = slot(direction, dot);
     forgets(counted).any(|write| write.seen.counted(&slot, dot))
 }
 
-fn forgets(counted: &[Counted]) -> impl Iterator<Item = &Counted> {
+fn forgets(counted: &[CounterWrite]) -> impl Iterator<Item = &CounterWrite> {
     counted
         .iter()
         .filter(|write| matches!(write.count, Count::Reset | Count::Delete))
 }
 
 /// The highest count that a writer reported, without what a reset had already seen of it.
-fn tally(counted: &[Counted], writer: u8) -> u64 {
+fn tally(counted: &[CounterWrite], writer: u8) -> u64 {
     let reported: Vec<(Dot, u64)> = counted
         .iter()
         .filter_map(|write| match write.count {
@@ -163,9 +165,9 @@ fn a_reset_subtracts_what_it_had_seen_and_a_request_counts_once() {
         for dot in dots {
             vector.advance(dot.replica, dot.seq);
         }
-        Seen::covering(vector)
+        WriterContext::covering(vector)
     };
-    let write = |dot, count, dots: &[Dot]| Counted {
+    let write = |dot, count, dots: &[Dot]| CounterWrite {
         dot,
         count,
         seen: seen(dots),
@@ -184,18 +186,18 @@ fn a_reset_subtracts_what_it_had_seen_and_a_request_counts_once() {
         once(dot(2, 2)),
         write(dot(1, 3), Count::Tally(0, 7), &[]),
     ];
-    let of = |value, visible| Shown { value, visible };
-    assert_eq!(shown(&counted), of(60, true));
+    let state = |value, visible| CounterState { value, visible };
+    assert_eq!(expected_state(&counted), state(60, true));
     counted.push(write(dot(3, 1), Count::Delete, &[dot(1, 3)]));
-    assert_eq!(shown(&counted), of(-2, true));
+    assert_eq!(expected_state(&counted), state(-2, true));
     counted.push(write(dot(3, 2), Count::Delete, &[dot(2, 2)]));
-    assert_eq!(shown(&counted), of(0, false));
+    assert_eq!(expected_state(&counted), state(0, false));
 }
 
 #[test]
 fn the_check_finds_a_retry_that_counts_again_and_a_reset_that_subtracts_too_much() {
     use crate::{fault::Fault, random::assert_found_at_the_end};
 
-    assert_found_at_the_end(Fault::CountsRetries, "instead of Shown");
-    assert_found_at_the_end(Fault::ForgetsTooMuch, "instead of Shown");
+    assert_found_at_the_end(Fault::CountsRetries, "instead of CounterState");
+    assert_found_at_the_end(Fault::ForgetsTooMuch, "instead of CounterState");
 }

@@ -11,7 +11,7 @@ use grapevine_sync::engine::{Event, Ticket};
 use crate::{
     client::Change,
     fault::Fault,
-    invariants::{Invariant, Observed},
+    invariants::{Invariant, Observation},
     network::Packet,
     node::Job,
     settings::Settings,
@@ -137,7 +137,7 @@ impl World {
     /// Connects all nodes and lets them agree, with as many probes as that takes.
     pub(crate) fn converge(&mut self) {
         self.come_together();
-        self.check(&Observed::Everything);
+        self.check(&Observation::Everything);
         assert_eq!(self.violations, []);
         assert_eq!(self.complaints, [""; 0]);
         assert!(self.converged(), "the nodes do not agree");
@@ -240,7 +240,7 @@ fn overwritten_without_a_claim(fault: Option<Fault>) -> World {
     let state = world.nodes[0].state.partition(ids[0].partition());
     assert_eq!((state.unclaimed, &state.vector), (1, &vector));
     world.settle();
-    world.check(&Observed::Everything);
+    world.check(&Observation::Everything);
     world
 }
 
@@ -285,9 +285,9 @@ fn timestamps_still_rise_after_a_restart_with_the_clock_set_back() {
     world.connect(0, 1);
     world.converge();
     let entity = read_entity(&world.nodes[1].rows, &id).expect("rows can be read");
-    let shown = entity.expect("the entity exists");
-    let (_, field) = shown.fields().next().expect("the entity has one field");
-    assert_eq!(field.shown().bytes(), Some(&2_u32.to_be_bytes()[..]));
+    let visible = entity.expect("the entity exists");
+    let (_, field) = visible.fields().next().expect("the entity has one field");
+    assert_eq!(field.winner().bytes(), Some(&2_u32.to_be_bytes()[..]));
 }
 
 #[test]

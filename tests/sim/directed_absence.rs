@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The entities of [`away_for_long`].
-struct Written {
+struct Fixture {
     /// Deleted while node 2 was away, and edited by node 2.
     edited: EntityId,
     /// Deleted while node 2 was away.
@@ -21,7 +21,7 @@ struct Written {
 }
 
 /// Node 2 was away and edited a contact. Nodes 0 and 1 evicted it, deleted entities and collected garbage.
-fn away_for_long() -> (World, Written) {
+fn away_for_long() -> (World, Fixture) {
     let mut world = world(3, None);
     world.gather();
     let mut contacts = ids_in_one_partition(Collection::Contacts, 4);
@@ -55,7 +55,7 @@ fn away_for_long() -> (World, Written) {
             assert!(!world.holds(number, id), "{id} is collected");
         }
     }
-    let written = Written {
+    let written = Fixture {
         edited: all.remove(0),
         deleted: all,
         unchanged,
@@ -63,7 +63,7 @@ fn away_for_long() -> (World, Written) {
     (world, written)
 }
 
-fn assert_kept_and_not_back(world: &World, written: &Written) {
+fn assert_kept_and_not_back(world: &World, written: &Fixture) {
     assert!(world.all_show(&written.edited, &[("note", 7)]));
     assert!(world.all_show(&written.unchanged, &[("name", 1)]));
     for id in &written.deleted {

@@ -35,13 +35,13 @@ impl World {
         json["collection"] = id.collection().name().into();
         json["key"] = id.key().into();
         let edit = OfflineEdit::from_json(&json, SCHEMA).expect("the edit is valid");
-        let wanted = edit.made_at(0, self.wall_ms(number));
+        let edit_time = edit.adjusted_time(0, self.wall_ms(number));
         let incoming = IncomingEdit {
             client: 0,
             edit: Arc::new(edit),
             count: None,
             read: Arc::new(read.clone()),
-            wanted,
+            edit_time,
         };
         let job = Job::Bring(Box::new(incoming));
         self.nodes[number].jobs.push_back(job);
@@ -49,13 +49,13 @@ impl World {
         self.sync(number);
     }
 
-    fn held(&self, number: usize, id: &EntityId) -> Entity {
-        let held = read_entity(&self.nodes[number].rows, id).expect("rows can be read");
-        held.unwrap_or_default()
+    fn stored(&self, number: usize, id: &EntityId) -> Entity {
+        let stored = read_entity(&self.nodes[number].rows, id).expect("rows can be read");
+        stored.unwrap_or_default()
     }
 
     fn read(&self, number: usize, id: &EntityId) -> Read {
-        Read::of(&self.held(number, id))
+        Read::from_entity(&self.stored(number, id))
     }
 }
 
@@ -90,20 +90,20 @@ fn an_edit_that_brings_a_contact_back_shows_the_same_where_it_was_collected() {
     // Node 0 collects the removed contact. Node 1 still holds it, and the client has not heard of the
     // removal.
     world.collect_at(0);
-    assert!(world.held(0, &id).is_empty() && !world.held(1, &id).is_empty());
+    assert!(world.stored(0, &id).is_empty() && !world.stored(1, &id).is_empty());
     let at_ms = world.true_ms();
     let patch = json!({ "op": "patch", "patch": { "note": "back" } });
     world.bring_in(1, &id, &patch, (&seen, at_ms));
     world.converge();
-    let shown = |number: usize| {
-        let entity = world.held(number, &id);
+    let visible = |number: usize| {
+        let entity = world.stored(number, &id);
         entity
             .digested()
             .map(|(key, cell)| (key.clone(), cell.clone()))
             .collect::<Vec<_>>()
     };
-    assert_eq!(shown(0), shown(1));
-    assert_eq!(shown(0).len(), 2, "the name comes back with the note");
+    assert_eq!(visible(0), visible(1));
+    assert_eq!(visible(0).len(), 2, "the name comes back with the note");
 }
 
 #[test]
@@ -124,8 +124,8 @@ fn a_deletion_that_brings_a_contact_back_writes_each_field_once() {
     world.bring_in(0, &id, &patch, (&seen, at_ms));
     world.converge();
     assert!(
-        world.held(0, &id).is_visible(),
+        world.stored(0, &id).is_visible(),
         "the removal had not seen the edit"
     );
-    assert_eq!(world.held(0, &id), world.held(1, &id));
+    assert_eq!(world.stored(0, &id), world.stored(1, &id));
 }

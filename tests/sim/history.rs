@@ -7,7 +7,7 @@ use grapevine_model::{Claim, EntityId, Op, PartitionId};
 use grapevine_store::State;
 use uuid::Uuid;
 
-use crate::{client::Made, counts::Counts, seen::Seen};
+use crate::{client::LocalEdit, counts::Counts, writer_context::WriterContext};
 
 /// The writes to one partition.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(crate) struct History {
     /// The dots given to offline edits, whether they became durable or not.
     pub(crate) offline_edit: BTreeSet<(PartitionId, Dot)>,
     /// What the writer of each write had seen.
-    pub(crate) seen: BTreeMap<(PartitionId, Dot), Seen>,
+    pub(crate) seen: BTreeMap<(PartitionId, Dot), WriterContext>,
     /// For each node the greatest timestamp that it gave to a write, in all its incarnations.
     pub(crate) times: BTreeMap<usize, Timestamp>,
     /// Writes that were on no disk any more when a node lost a part of its past.
@@ -136,14 +136,14 @@ impl History {
     }
 
     /// Records the edits of clients, and what each had seen.
-    pub(crate) fn remember_made(&mut self, made: &[Made]) {
-        for Made {
+    pub(crate) fn record_edits(&mut self, edits: &[LocalEdit]) {
+        for LocalEdit {
             id,
             count,
             offline_edit,
             dot,
             seen,
-        } in made
+        } in edits
         {
             if let Some(edit) = offline_edit {
                 self.decided.entry(*edit).or_default().push(*dot);

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 use grapevine_crdt::{Dot, Entity, FieldKey, ReplicaId, Value};
 use grapevine_model::{Collection, EntityId, PartitionId};
 use grapevine_store::{Listing, list_entities};
-use grapevine_sync::engine::{Event, Evicted, Evicting};
+use grapevine_sync::engine::{Event, EvictedStores, EvictionId};
 use rand::RngExt;
 use uuid::Uuid;
 
@@ -25,7 +25,7 @@ const DELETING: u32 = u32::MAX;
 type Entry = (ReplicaId, u32);
 
 /// A record that a store was evicted: its entry, the evicted store, and the node that evicted it.
-type Eviction = (EntityId, u32, Evicting);
+type Eviction = (EntityId, u32, EvictionId);
 
 /// The id of a store, as engines know it.
 pub(crate) const fn store_id(store: u32) -> Uuid {
@@ -39,10 +39,10 @@ fn eviction_id(store: u32, by: u32, mark: u64) -> EntityId {
 }
 
 /// Reads the evicted store, and who evicted it, from the key of an entry.
-fn evicting(key: &str) -> Option<(u32, Evicting)> {
+fn evicting(key: &str) -> Option<(u32, EvictionId)> {
     let (store, rest) = key.strip_prefix("evicted/")?.split_once('/')?;
     let (by, mark) = rest.split_once('/')?;
-    let evicting = Evicting {
+    let evicting = EvictionId {
         by: store_id(by.parse().ok()?),
         mark: mark.parse().ok()?,
     };
@@ -64,13 +64,13 @@ enum EntryState {
 /// Reads the state of an entry. Returns `None` if it was deleted.
 fn entry_state(entity: &Entity, is_whole: impl Fn(Dot) -> bool) -> Option<EntryState> {
     let field = entity.field(&FieldKey::Register("value".to_owned()))?;
-    let shown = field.shown();
-    match &shown.value {
+    let winner = field.winner();
+    match &winner.value {
         Value::Bytes(bytes) => {
             let store = u32::from_be_bytes(bytes.as_slice().try_into().ok()?);
             Some(EntryState::Store(store))
         }
-        Value::Tombstone => (!is_whole(shown.dot)).then_some(EntryState::Deleting),
+        Value::Tombstone => (!is_whole(winner.dot)).then_some(EntryState::Deleting),
         Value::Dots(_) | Value::Counted | Value::Request(_) | Value::Part(_) => None,
     }
 }
@@ -80,7 +80,7 @@ impl World {
     fn member_list_has(&self, number: usize, dot: Dot) -> bool {
         let member_list = self.nodes[number]
             .state
-            .partition(PartitionId::of_member_list());
+            .partition(PartitionId::member_list());
         self.fault == Some(Fault::CountsWhatIsNotWhole) || member_list.vector.covers(dot)
     }
 
@@ -177,14 +177,14 @@ impl World {
         let (incarnation, store) = (self.nodes[number].incarnation, self.nodes[number].store);
         let entered = incarnations.contains(&incarnation);
         let alone = self.nodes.len() == 1;
-        let member_list = PartitionId::of_member_list();
+        let member_list = PartitionId::member_list();
         let read = self.nodes[number]
             .state
             .partition(member_list)
             .vector
             .clone();
         let evictions = self.evictions(number);
-        let mut evicted = Evicted::new();
+        let mut evicted = EvictedStores::new();
         for (_, who, by) in &evictions {
             let stores = evicted.entry(store_id(*who)).or_default();
             stores.insert(*by);

@@ -179,7 +179,7 @@ fn a_collection_before_the_reports_are_covered_is_found() {
 #[test]
 fn a_new_entity_without_a_clearing_is_found() {
     let mut protocol = collecting();
-    protocol.broken = Some(Rule::ClearWhenMadeAgain);
+    protocol.broken = Some(Rule::ClearWhenRecreated);
     protocol.collectors = 1;
     assert_fails(protocol);
 }
@@ -188,7 +188,7 @@ fn a_new_entity_without_a_clearing_is_found() {
 #[test]
 fn a_collection_of_the_removal_of_a_held_value_is_found() {
     let mut protocol = collecting();
-    protocol.broken = Some(Rule::KeepRemovalsOfWhatIsHeld);
+    protocol.broken = Some(Rule::KeepRemovalsOfStoredEntities);
     protocol.collectors = 1;
     protocol.prelude = vec![
         Action::Remove(1, 0),

@@ -6,7 +6,7 @@ use grapevine_store::CLOCK_LEAP_MS;
 use rand::RngExt;
 
 use crate::{
-    invariants::Observed,
+    invariants::Observation,
     node::Disk,
     world::{SimEvent, World},
 };
@@ -93,7 +93,7 @@ impl World {
         if self.nodes[number].up {
             let wall_ms = self.wall_ms(number);
             let node = &mut self.nodes[number];
-            node.clock.look(wall_ms, self.now_ms - node.behind_ms);
+            node.clock.sample(wall_ms, self.now_ms - node.behind_ms);
             self.nodes[number].machine = Some(self.snapshot(number));
         }
     }
@@ -115,7 +115,7 @@ impl World {
             // Nodes check their clocks all the time, so later clock changes do not hide the leap.
             let wall_ms = self.wall_ms(number);
             let node = &mut self.nodes[number];
-            node.clock.look(wall_ms, self.now_ms - node.behind_ms);
+            node.clock.sample(wall_ms, self.now_ms - node.behind_ms);
         }
     }
 
@@ -192,7 +192,7 @@ impl World {
         let engine = self.engine(self.nodes[number].store);
         let before = self.nodes[number].state.clone();
         self.nodes[number].restart(incarnation, engine, self.fault);
-        self.check(&Observed::Restarted {
+        self.check(&Observation::Restarted {
             node: number,
             before: &before,
         });

@@ -9,23 +9,23 @@ use std::{
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    Claim, CommitRecord, Cut, EntityId, Fate, Issue, Op, Outcome, PartitionId, PartitionState,
-    PartitionSummary, Rejoin, Root,
+    Claim, CommitRecord, Cut, EditOutcome, EntityId, Issue, Op, Outcome, PartitionId,
+    PartitionState, PartitionSummary, Rejoin, Root,
 };
 use grapevine_store::{
-    Changes, ClockWatch, Group, MemoryRows, State, StoreError, Table, WriteBatch, indexed,
+    Changes, ClockWatch, CommitGroup, MemoryRows, State, StoreError, Table, WriteBatch, indexed,
 };
-use grapevine_sync::engine::{Engine, Evicting, Ticket, View};
+use grapevine_sync::engine::{Engine, EvictionId, Ticket, View};
 use uuid::Uuid;
 
 use crate::{
-    client::{Change, Made},
+    client::{Change, LocalEdit},
     fault::Fault,
     history::is_local,
     member_list::entry_id,
     offline_client::{DecidedEdit, IncomingEdit},
-    positions::Checkpointed,
-    seen::Seen,
+    positions::CheckpointState,
+    writer_context::WriterContext,
 };
 
 /// The number of groups after which the write-ahead log becomes a checkpoint.
@@ -42,11 +42,11 @@ pub(crate) enum Job {
     Import(Op, Timestamp),
 }
 
-/// An answer to send once a group is durable.
+/// A completion to send once a group is durable.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Completion {
     Written(EntityId, Dot),
-    DecidedEdit(usize, Uuid, Fate),
+    DecidedEdit(usize, Uuid, EditOutcome),
     Applied(Ticket, Outcome),
     /// The kernel refused the operation.
     Refused(Ticket),
@@ -57,14 +57,14 @@ pub(crate) enum Answer {
 
 /// A group on its way to the disk.
 #[derive(Debug)]
-pub(crate) struct Staged {
+pub(crate) struct StagedGroup {
     /// A number that no other group has.
     pub(crate) serial: u64,
-    pub(crate) group: Group,
+    pub(crate) group: CommitGroup,
     pub(crate) changes: Changes,
-    pub(crate) answers: Vec<Answer>,
+    pub(crate) completions: Vec<Completion>,
     /// The local edits in the group.
-    pub(crate) edits: Vec<Made>,
+    pub(crate) edits: Vec<LocalEdit>,
 }
 
 /// The data that survives a crash.
@@ -72,7 +72,7 @@ pub(crate) struct Staged {
 pub(crate) struct Disk {
     rows: MemoryRows,
     state: State,
-    wal: Vec<Group>,
+    wal: Vec<CommitGroup>,
     number: u64,
 }
 
@@ -82,7 +82,7 @@ impl Disk {
         self.number
     }
 
-    pub(crate) fn append(&mut self, group: Group) {
+    pub(crate) fn append(&mut self, group: CommitGroup) {
         self.number = group.number;
         self.wal.push(group);
     }
@@ -143,7 +143,7 @@ pub(crate) struct Node {
     /// An old copy of the disk, with the incarnation that it belongs to.
     pub(crate) copy: Option<(Disk, ReplicaId)>,
     pub(crate) jobs: VecDeque<Job>,
-    pub(crate) staged: Option<Staged>,
+    pub(crate) staged: Option<StagedGroup>,
     /// The offline edits that the current group has decided.
     pub(crate) decided: Vec<DecidedEdit>,
     /// How often the disk was read.
@@ -165,17 +165,17 @@ pub(crate) struct Node {
     /// Whether the node restarted from an older copy of its disk.
     pub(crate) restored: bool,
     /// The stores that evicted this node, once its engine reports that the rejoin is complete.
-    pub(crate) returned: BTreeSet<Evicting>,
+    pub(crate) returned: BTreeSet<EvictionId>,
     /// Whether the node was told to begin a new incarnation.
     pub(crate) gives_up_incarnation: bool,
     /// The state of its last checkpoint.
-    pub(crate) checkpointed: Checkpointed,
+    pub(crate) checkpointed: CheckpointState,
 }
 
 /// The latest published state, as the engine sees it.
-pub(crate) struct Published<'a>(pub(crate) &'a State, pub(crate) ReplicaId);
+pub(crate) struct NodeView<'a>(pub(crate) &'a State, pub(crate) ReplicaId);
 
-impl View for Published<'_> {
+impl View for NodeView<'_> {
     fn root(&self) -> Root {
         self.0.root()
     }
@@ -220,15 +220,20 @@ impl Node {
             restored: false,
             returned: BTreeSet::new(),
             gives_up_incarnation: false,
-            checkpointed: Checkpointed::default(),
+            checkpointed: CheckpointState::default(),
         }
     }
 
     /// Decides the next group on top of the published state. If the group needs a sync, it is staged. Returns
-    /// the answers that need no sync.
-    pub(crate) fn stage(&mut self, size: usize, wall_ms: u64, fault: Option<Fault>) -> Vec<Answer> {
+    /// the completions that need no sync.
+    pub(crate) fn stage(
+        &mut self,
+        size: usize,
+        wall_ms: u64,
+        fault: Option<Fault>,
+    ) -> Vec<Completion> {
         let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
-        let mut answers = Vec::new();
+        let mut completions = Vec::new();
         let mut edits = Vec::new();
         let size = size.min(self.jobs.len());
         let jobs: Vec<Job> = self.jobs.drain(..size).collect();
@@ -236,17 +241,17 @@ impl Node {
             match job {
                 Job::Write(id, change) => {
                     let vector = write_batch.state().partition(id.partition()).vector.clone();
-                    let mut seen = Seen::default();
+                    let mut seen = WriterContext::default();
                     let fence = change.fence();
                     let written = write_batch
                         .write_under(fence.as_ref(), &id, self.incarnation, wall_ms, |edit| {
-                            seen = Seen::of(vector, edit.entity);
+                            seen = WriterContext::new(vector, edit.entity);
                             change.decide(&edit, fault)
                         })
                         .expect("rows in memory can be read");
                     if let Ok(Some(dot)) = written {
-                        answers.push(Answer::Written(id.clone(), dot));
-                        edits.push(Made {
+                        completions.push(Completion::Written(id.clone(), dot));
+                        edits.push(LocalEdit {
                             id,
                             count: change.count(),
                             offline_edit: None,
@@ -258,7 +263,7 @@ impl Node {
                 Job::Bring(incoming) => {
                     let id = incoming.edit.target.clone();
                     let vector = write_batch.state().partition(id.partition()).vector.clone();
-                    let seen = Seen::covering(incoming.read.seen.clone());
+                    let seen = WriterContext::covering(incoming.read.seen.clone());
                     let (mut decided, forgotten) = (None, self.checkpointed.known_horizon().time);
                     let written = write_batch
                         .write(&id, self.incarnation, wall_ms, |edit| {
@@ -272,11 +277,11 @@ impl Node {
                     let edit = decided.incoming.edit.id;
                     let count = decided.incoming.count.clone();
                     let (client, fate) = (decided.incoming.client, decided.fate.clone());
-                    answers.push(Answer::DecidedEdit(client, edit, fate));
+                    completions.push(Completion::DecidedEdit(client, edit, fate));
                     self.decided.push(decided);
                     if let Ok(Some(dot)) = written {
-                        answers.push(Answer::Written(id.clone(), dot));
-                        edits.push(Made {
+                        completions.push(Completion::Written(id.clone(), dot));
+                        edits.push(LocalEdit {
                             id,
                             count,
                             offline_edit: Some(edit),
@@ -291,44 +296,44 @@ impl Node {
                     } else {
                         write_batch.apply_as(op, announced, || self.incarnation)
                     };
-                    answers.push(match outcome {
-                        Err(StoreError::BelowFrontier { .. }) => Answer::Refused(ticket),
+                    completions.push(match outcome {
+                        Err(StoreError::BelowFrontier { .. }) => Completion::Refused(ticket),
                         outcome => {
                             let outcome = outcome.expect("rows in memory can be read");
-                            Answer::Applied(ticket, outcome)
+                            Completion::Applied(ticket, outcome)
                         }
                     });
                 }
                 Job::Import(op, announced) => {
                     import(&mut write_batch, op, announced);
-                    answers.push(Answer::Imported);
+                    completions.push(Completion::Imported);
                 }
                 Job::Collect(partition, stable, known) => {
                     let within = stable.meet(known.vector(partition));
                     for (table, stable) in [(Table::Garbage, stable), (Table::Remembered, within)] {
                         collect(&mut write_batch, &self.rows, table, partition, stable);
                     }
-                    answers.push(Answer::Collected(partition));
+                    completions.push(Completion::Collected(partition));
                 }
             }
         }
         if write_batch.is_empty() {
-            return answers;
+            return completions;
         }
         let (group, changes) = write_batch.finish(self.disk.number + 1);
         self.serial += 1;
-        self.staged = Some(Staged {
+        self.staged = Some(StagedGroup {
             serial: self.serial,
             group,
             changes,
-            answers,
+            completions,
             edits,
         });
         Vec::new()
     }
 
-    pub(crate) fn view(&self) -> Published<'_> {
-        Published(&self.state, self.incarnation)
+    pub(crate) fn view(&self) -> NodeView<'_> {
+        NodeView(&self.state, self.incarnation)
     }
 
     /// Returns true if the node is about to add itself to the member list.
@@ -336,11 +341,11 @@ impl Node {
         let id = entry_id(self.incarnation);
         let waits = |job: &Job| matches!(job, Job::Write(written, _) if *written == id);
         let staged = self.staged.iter().flat_map(|staged| &staged.edits);
-        self.jobs.iter().any(waits) || staged.clone().any(|made| made.id == id)
+        self.jobs.iter().any(waits) || staged.clone().any(|edit| edit.id == id)
     }
 
     /// Makes a staged, durable group visible.
-    pub(crate) fn publish(&mut self, group: Group, changes: Changes) {
+    pub(crate) fn publish(&mut self, group: CommitGroup, changes: Changes) {
         self.disk.append(group);
         self.disk.checkpoint_when_long();
         self.rows.apply(changes.rows);
@@ -348,7 +353,7 @@ impl Node {
     }
 
     /// The writes of this incarnation in the group, as pushes carry them.
-    pub(crate) fn records(&self, group: &Group) -> Vec<CommitRecord> {
+    pub(crate) fn records(&self, group: &CommitGroup) -> Vec<CommitRecord> {
         let local = group.ops.iter().filter(|op| is_local(op, self.incarnation));
         local
             .filter_map(|op| match &op.claim {

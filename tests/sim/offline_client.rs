@@ -1,5 +1,5 @@
 //! Offline clients: they fetch changes from any node, edit with timestamps of their own, and send their edits
-//! to any node, again and again until they get an answer.
+//! to any node, again and again until they get a response.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,8 +9,8 @@ use std::{
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, Entity, FieldCell, Rank, Timestamp, VersionVector};
 use grapevine_model::{
-    Collection, Direction, EntityId, EntityVersion, Fate, Meeting, Moment, OfflineEdit, Origin,
-    Since,
+    Collection, Direction, EditOutcome, EntityId, EntityVersion, MergeContext, Moment, OfflineEdit,
+    Origin, Since,
 };
 use grapevine_service::{PositionError, Positions, read_since};
 use grapevine_store::DeltaBudget;
@@ -32,7 +32,7 @@ use crate::{
 const PERIOD_MS: u64 = 300;
 /// The largest clock offset of a client.
 const MAX_SKEW_MS: i64 = 3_600_000;
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 const PATIENCE_MS: u64 = 400;
 /// The largest number of pages in one fetch.
 const MAX_PAGES: usize = 10_000;
@@ -47,17 +47,17 @@ pub(crate) struct OfflineClient {
     given_ms: BTreeMap<(Origin, u64), u64>,
     /// The latest state of each entity that the client received.
     known: BTreeMap<EntityId, Entity>,
-    /// The edits without an answer.
-    pending: Vec<Pending>,
+    /// The edits without a response.
+    pending: Vec<PendingEdit>,
 }
 
 #[derive(Clone, Debug)]
-struct Pending {
+struct PendingEdit {
     edit: Arc<OfflineEdit>,
     count: Option<Count>,
     /// What the client had read when it made the edit.
     read: Arc<Read>,
-    /// The time until which it waits for an answer.
+    /// The time until which it waits for a response.
     waits_until_ms: u64,
 }
 
@@ -71,11 +71,11 @@ pub(crate) struct Read {
 }
 
 impl Read {
-    pub(crate) fn of(entity: &Entity) -> Self {
+    pub(crate) fn from_entity(entity: &Entity) -> Self {
         let cells = entity.digested().map(|(_, cell)| cell);
         let dots = cells.flat_map(|cell| cell.seen.iter().chain([cell.dot]));
         Self {
-            version: EntityVersion::of(entity),
+            version: EntityVersion::from_entity(entity),
             seen: dots.map(|dot| (dot.replica, dot.seq)).collect(),
         }
     }
@@ -89,7 +89,7 @@ pub(crate) struct IncomingEdit {
     pub(crate) count: Option<Count>,
     pub(crate) read: Arc<Read>,
     /// The time of the edit, by the clock of the node.
-    pub(crate) wanted: Timestamp,
+    pub(crate) edit_time: Timestamp,
 }
 
 /// The outcome of an offline edit, and the state that it met.
@@ -103,7 +103,7 @@ pub(crate) struct DecidedEdit {
     pub(crate) dot: Dot,
     pub(crate) time: Timestamp,
     pub(crate) cells: Vec<FieldCell>,
-    pub(crate) fate: Fate,
+    pub(crate) fate: EditOutcome,
 }
 
 impl IncomingEdit {
@@ -115,12 +115,12 @@ impl IncomingEdit {
         fault: Option<Fault>,
     ) -> DecidedEdit {
         let forgotten = Rank::at(forgotten);
-        let wanted = if fault == Some(Fault::RanksByArrival) {
+        let edit_time = if fault == Some(Fault::RanksByArrival) {
             edit.time
         } else {
-            self.wanted
+            self.edit_time
         };
-        let (cells, fate) = self.edit.bring(Meeting {
+        let (cells, fate) = self.edit.bring(MergeContext {
             region: None,
             writer: [0; 2],
             entity: edit.entity,
@@ -130,7 +130,7 @@ impl IncomingEdit {
             time: edit.time,
             own: &BTreeSet::new(),
             forgotten,
-            wanted,
+            edit_time,
             until: Timestamp::MAX,
         });
         DecidedEdit {
@@ -193,10 +193,10 @@ impl World {
             "id": id.to_string(),
             "at": self.offline_client_ms(client),
             "collection": collection.name(),
-            "key": target.shown_key(),
+            "key": target.display_key(),
         });
         let known = self.offline_clients[client].known.get(&target);
-        let read = known.map(Read::of).unwrap_or_default();
+        let read = known.map(Read::from_entity).unwrap_or_default();
         if read.version != EntityVersion::default() {
             edit["version"] = read.version.to_text().into();
         }
@@ -249,7 +249,7 @@ impl World {
         }
         let edit = OfflineEdit::from_json(&edit, SCHEMA).expect("the edit is valid");
         let offline_client = &mut self.offline_clients[client];
-        offline_client.pending.push(Pending {
+        offline_client.pending.push(PendingEdit {
             edit: Arc::new(edit),
             count,
             read: Arc::new(read),
@@ -257,7 +257,7 @@ impl World {
         });
     }
 
-    /// Sends all edits without an answer to a node, in their order.
+    /// Sends all edits without a response to a node, in their order.
     fn bring(&mut self, client: usize, number: usize) {
         let now_ms = self.now_ms;
         // The request takes some time.
@@ -274,8 +274,8 @@ impl World {
             if pending.waits_until_ms > now_ms {
                 return true;
             }
-            let wanted = pending.edit.made_at(ahead_ms, node_ms);
-            if wanted.unix_ms() < made_before_ms {
+            let edit_time = pending.edit.adjusted_time(ahead_ms, node_ms);
+            if edit_time.unix_ms() < made_before_ms {
                 // Nodes would not recognise the edit if it came again.
                 return false;
             }
@@ -285,7 +285,7 @@ impl World {
                 edit: pending.edit.clone(),
                 count: pending.count.clone(),
                 read: pending.read.clone(),
-                wanted,
+                edit_time,
             });
             true
         });
@@ -297,12 +297,12 @@ impl World {
         self.kick(number);
     }
 
-    /// Gives the answer about an edit to its client, unless the answer is lost.
-    pub(crate) fn tell(&mut self, client: usize, edit: Uuid, fate: &Fate) {
+    /// Gives the response about an edit to its client, unless the response is lost.
+    pub(crate) fn tell(&mut self, client: usize, edit: Uuid, fate: &EditOutcome) {
         if self.chaos && self.rng.random_bool(0.4) {
             return;
         }
-        if matches!(fate, Fate::Applied(_)) && !self.history.decided.contains_key(&edit) {
+        if matches!(fate, EditOutcome::Applied(_)) && !self.history.decided.contains_key(&edit) {
             self.complaints
                 .push(format!("{edit} was reported as applied, and is on no disk"));
         }
@@ -392,10 +392,10 @@ impl World {
                 let is_whole = !self.settings.disturbs && self.history.lost.is_empty();
                 if is_young && is_whole {
                     let horizon = self.nodes[number].checkpointed.known_horizon();
-                    let complaint = format!(
+                    let error_message = format!(
                         "at {now_ms} client {client} has to start again at node {number}, with the position {since:?} of {oldest_ms}; {horizon:?}"
                     );
-                    self.complaints.push(complaint);
+                    self.complaints.push(error_message);
                 }
                 true
             }
@@ -403,7 +403,7 @@ impl World {
         }
     }
 
-    /// Returns true if all clients have an answer to all their edits.
+    /// Returns true if all clients have a response to all their edits.
     pub(crate) fn offline_clients_are_done(&self) -> bool {
         self.offline_clients
             .iter()
@@ -428,23 +428,23 @@ impl World {
                     }
                 }
             }
-            let known = shown(self.offline_clients[client].known.iter());
-            let held = self.history.partitions.values();
-            let held: BTreeMap<EntityId, Entity> = held
+            let known = visible_state(self.offline_clients[client].known.iter());
+            let stored = self.history.partitions.values();
+            let stored: BTreeMap<EntityId, Entity> = stored
                 .flat_map(|writes| writes.entities.keys())
                 .filter(|id| is_sent_to_clients(id))
                 .map(|id| (id.clone(), self.entity(0, id)))
                 .collect();
-            let held = shown(held.iter());
-            let differing = held
+            let stored = visible_state(stored.iter());
+            let differing = stored
                 .iter()
                 .find(|(id, cells)| known.get(*id) != Some(cells));
-            let extra = known.iter().find(|(id, _)| !held.contains_key(*id));
+            let extra = known.iter().find(|(id, _)| !stored.contains_key(*id));
             if let Some((id, cells)) = differing.or(extra) {
                 return Err(format!(
                     "client {client} was sent {:?} of {id}, node 0 shows {:?} and not {cells:?}; since {:?}, vector {:?}, GC frontier {:?}",
                     self.offline_clients[client].known.get(id),
-                    held.get(id),
+                    stored.get(id),
                     self.offline_clients[client].since,
                     self.nodes[0].state.partition(id.partition()).vector,
                     self.nodes[0].state.partition(id.partition()).frontier,
@@ -455,7 +455,7 @@ impl World {
     }
 }
 
-fn shown<'a>(
+fn visible_state<'a>(
     entities: impl Iterator<Item = (&'a EntityId, &'a Entity)>,
 ) -> BTreeMap<EntityId, Vec<FieldCell>> {
     let visible = entities.filter(|(_, entity)| entity.is_visible());

@@ -11,19 +11,19 @@ use grapevine_model::{Collection, EntityId, PartitionId};
 use grapevine_store::read_entity;
 
 use crate::{
-    counts::Shown,
-    held::Held,
+    counts::CounterState,
     history::{Writes, seen_by},
+    partition_contents::PartitionContents,
     world::World,
 };
 
-/// Merges the writes for which `kept` is true.
-fn fold(writes: &Writes, kept: impl Fn(Dot) -> bool) -> BTreeMap<EntityId, Entity> {
+/// Merges the writes for which `retain` is true.
+fn fold(writes: &Writes, retain: impl Fn(Dot) -> bool) -> BTreeMap<EntityId, Entity> {
     let entities = writes.entities.iter().map(|(id, of)| {
         let mut entity = Entity::default();
         // Merge backwards, because the writes hardly ever arrived in this order.
-        for (dot, cells) in of.iter().rev().filter(|(dot, _)| kept(**dot)) {
-            let cells = cells.iter().filter(|cell| !seen_by(of, cell).any(&kept));
+        for (dot, cells) in of.iter().rev().filter(|(dot, _)| retain(**dot)) {
+            let cells = cells.iter().filter(|cell| !seen_by(of, cell).any(&retain));
             entity.merge_under(writes.fences[dot].as_ref(), cells.cloned());
         }
         (id.clone(), entity)
@@ -32,7 +32,7 @@ fn fold(writes: &Writes, kept: impl Fn(Dot) -> bool) -> BTreeMap<EntityId, Entit
 }
 
 /// The fields of an entity that users see, with its conflicts.
-fn shown(entity: Option<&Entity>) -> Vec<FieldCell> {
+fn visible_cells(entity: Option<&Entity>) -> Vec<FieldCell> {
     let digested = entity.into_iter().flat_map(Entity::digested);
     let mut cells: Vec<FieldCell> = digested
         .map(|(field, cell)| FieldCell {
@@ -121,7 +121,10 @@ impl World {
         }
         let node = &self.nodes[0];
         let covered = node.state.partition(partition).vector.covers(dot);
-        !covered && !Held::of(&node.rows, partition).log.contains_key(&dot)
+        !covered
+            && !PartitionContents::from_rows(&node.rows, partition)
+                .log
+                .contains_key(&dot)
     }
 
     fn expected(&self, partition: PartitionId) -> BTreeMap<EntityId, Entity> {
@@ -136,10 +139,13 @@ impl World {
         let writes = self.history.partitions.get(&partition).unwrap_or(&nothing);
         for (number, node) in self.nodes.iter().enumerate() {
             let at = |what: &str| format!("node {number}, partition {partition}: {what}");
-            let held = Held::of(&node.rows, partition);
-            let ids: BTreeSet<&EntityId> = expected.keys().chain(held.entities.keys()).collect();
+            let stored = PartitionContents::from_rows(&node.rows, partition);
+            let ids: BTreeSet<&EntityId> = expected.keys().chain(stored.entities.keys()).collect();
             for id in ids {
-                let (is, should) = (shown(held.entities.get(id)), shown(expected.get(id)));
+                let (is, should) = (
+                    visible_cells(stored.entities.get(id)),
+                    visible_cells(expected.get(id)),
+                );
                 let removed = |cell: &FieldCell| {
                     let written = writes.entities.get(id);
                     written.is_some_and(|written| was_removed(written, cell.cell.dot))
@@ -153,13 +159,13 @@ impl World {
                 if is != should && !excused {
                     return Err(at(&format!(
                         "shows {is:?} of {id} instead of {should:?}; it holds {:?}; all that was written is {:?}",
-                        held.entities.get(id),
+                        stored.entities.get(id),
                         writes.entities.get(id),
                     )));
                 }
             }
             let state = node.state.partition(partition);
-            held.check_state(state).map_err(|what| at(&what))?;
+            stored.check_state(state).map_err(|what| at(&what))?;
             if self.history.lost.is_empty() {
                 if state.vector != writes.vector {
                     return Err(at(&format!(
@@ -197,14 +203,15 @@ impl World {
     pub(crate) fn compare_garbage(&self) -> Result<(), String> {
         for partition in PartitionId::all() {
             for (number, node) in self.nodes.iter().enumerate() {
-                let held = Held::of(&node.rows, partition);
-                let mut entities = held.entities.iter();
+                let stored = PartitionContents::from_rows(&node.rows, partition);
+                let mut entities = stored.entities.iter();
                 let hidden = entities.find(|(id, entity)| {
-                    let is_kept = id.collection() == Collection::Counters || !entity.is_garbage();
-                    !is_kept && !entity.is_visible()
+                    let is_retained =
+                        id.collection() == Collection::Counters || !entity.is_garbage();
+                    !is_retained && !entity.is_visible()
                 });
                 if let Some((id, entity)) = hidden {
-                    let by = node.engine.collection(&node.view(), self.now(number));
+                    let by = node.engine.gc_status(&node.view(), self.now(number));
                     return Err(format!(
                         "node {number} still holds {id}: {entity:?}; collection is blocked by {by:?}"
                     ));
@@ -224,9 +231,9 @@ impl World {
             if lost {
                 continue;
             }
-            let held = read_entity(&self.nodes[0].rows, id).expect("rows in memory can be read");
-            let entity = held.unwrap_or_default();
-            let is = Shown {
+            let stored = read_entity(&self.nodes[0].rows, id).expect("rows in memory can be read");
+            let entity = stored.unwrap_or_default();
+            let is = CounterState {
                 value: PnCounter::new(&entity).value(),
                 visible: entity.is_visible(),
             };

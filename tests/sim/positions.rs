@@ -4,9 +4,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{
-    Checkpoint, Cut, EntityId, Horizon, Keeping, Kept, Moment, Origin, PartitionId, Position,
+    Checkpoint, CheckpointKey, CheckpointRetention, Cut, EntityId, Horizon, Moment, Origin,
+    PartitionId, Position,
 };
-use grapevine_service::{Activity, PositionError, Tidying, cut_at, horizon};
+use grapevine_service::{Activity, PositionError, PrunePlan, cut_at, horizon};
 use grapevine_store::read_entity;
 use grapevine_sync::engine::Event;
 use rand::RngExt;
@@ -18,7 +19,7 @@ use crate::{
 };
 
 /// How long positions are valid: long compared with messages and disks, short compared with a run.
-pub(crate) const KEEPING: Keeping = Keeping {
+pub(crate) const KEEPING: CheckpointRetention = CheckpointRetention {
     good_for_ms: 4_000,
     period_ms: 1_000,
 };
@@ -28,7 +29,7 @@ const ACTIVE_FOR_MS: u64 = 4_000;
 
 /// The state of a node's last checkpoint.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Checkpointed {
+pub(crate) struct CheckpointState {
     incarnation: Option<ReplicaId>,
     users: Cut,
     activity: Activity,
@@ -40,7 +41,7 @@ pub(crate) struct Checkpointed {
     steps: u64,
 }
 
-impl Checkpointed {
+impl CheckpointState {
     pub(crate) fn known_horizon(&self) -> Horizon {
         self.horizon.clone()
     }
@@ -59,7 +60,7 @@ impl World {
         self.publish_checkpoint(number);
         let checkpoints = self.nodes[number]
             .state
-            .partition(PartitionId::of_checkpoints());
+            .partition(PartitionId::checkpoints());
         let steps = checkpoints.steps;
         if self.nodes[number].checkpointed.steps != steps {
             self.nodes[number].checkpointed.steps = steps;
@@ -78,10 +79,10 @@ impl World {
             .map(|(incarnation, _)| Origin::from(incarnation))
             .collect();
         let now_ms = self.true_ms();
-        let due = Tidying::due(&node.rows, &node.state, KEEPING, &members, now_ms);
+        let due = PrunePlan::due(&node.rows, &node.state, KEEPING, &members, now_ms);
         let due = due.expect("rows in memory can be read");
         let ours = Horizon::id(Origin::from(node.incarnation));
-        for id in due.needless {
+        for id in due.obsolete {
             self.write(number, id, Change::Forget);
         }
         if let Some(raised) = due.horizon {
@@ -97,31 +98,32 @@ impl World {
             .collect();
         let now_ms = self.true_ms();
         let node = &mut self.nodes[number];
-        let held = node.state.cut();
-        let users = PartitionId::of_users().map(|partition| (partition, held.vector(partition)));
-        let users = Cut::of(users);
+        let current = node.state.cut();
+        let users =
+            PartitionId::user_partitions().map(|partition| (partition, current.vector(partition)));
+        let users = Cut::from_vectors(users);
         let last = node.checkpointed.last.as_ref();
         let last = last.and_then(|id| read_entity(&node.rows, id).expect("rows can be read"));
         // A node that believes that this incarnation is over removes the checkpoints of this incarnation.
-        let is_held = last.map(|last| Checkpoint::read(&last).is_some());
+        let is_stored = last.map(|last| Checkpoint::read(&last).is_some());
         let is_ours = node.checkpointed.incarnation == Some(node.incarnation);
-        if is_ours && is_held == Some(true) {
+        if is_ours && is_stored == Some(true) {
             node.checkpointed.awaited = None;
         }
-        if is_ours && is_held != Some(false) && node.checkpointed.users == users {
+        if is_ours && is_stored != Some(false) && node.checkpointed.users == users {
             return;
         }
         let activity = &mut node.checkpointed.activity;
         activity.note(&node.state, now_ms, ACTIVE_FOR_MS);
         let is_active = |replica| members.contains(&replica) || activity.includes(replica);
-        let checkpoint = Checkpoint::of(&held, is_active);
-        let kept = Kept {
+        let checkpoint = Checkpoint::new(&current, is_active);
+        let key = CheckpointKey {
             group: node.disk.number(),
             unix_ms: now_ms,
         };
-        let id = Checkpoint::id(Origin::from(node.incarnation), kept);
+        let id = Checkpoint::id(Origin::from(node.incarnation), key);
         let checkpointed = &mut node.checkpointed;
-        if !is_ours || is_held == Some(false) || checkpointed.awaited.is_some() {
+        if !is_ours || is_stored == Some(false) || checkpointed.awaited.is_some() {
             checkpointed.awaited = Some(id.clone());
         }
         checkpointed.last = Some(id.clone());
@@ -149,7 +151,7 @@ impl World {
         let has_begun = awaited.is_none_or(|id| read(id).is_some());
         let last = node.checkpointed.last.as_ref().and_then(read);
         let is_taken_away = last.is_some_and(|last| Checkpoint::read(&last).is_none());
-        let checkpoints = node.state.partition(PartitionId::of_checkpoints());
+        let checkpoints = node.state.partition(PartitionId::checkpoints());
         (is_ours && has_begun && !is_taken_away).then(|| Position {
             moment,
             own_writes: node.state.cut().writes_of(node.incarnation),

@@ -13,7 +13,7 @@ use std::{
 
 use grapevine_sync::engine::Event;
 
-use crate::{fault::Fault, invariants::Observed, world::World};
+use crate::{fault::Fault, invariants::Observation, world::World};
 
 const DEFAULT_SEEDS: u64 = 24;
 /// A long run prints its progress each time it has begun this many seeds.
@@ -52,8 +52,8 @@ pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
         for number in 0..world.nodes.len() {
             world.feed(number, Event::ProbeAll);
         }
-        let asked_ms = world.now_ms + MAX_ASKING_MS;
-        while !world.convergence_is_known() && world.step(asked_ms) {}
+        let deadline_ms = world.now_ms + MAX_ASKING_MS;
+        while !world.convergence_is_known() && world.step(deadline_ms) {}
         // Restarted nodes must add themselves to the member list, and every node must learn of them.
         let calm = world.converged() && world.convergence_is_known();
         if calm || world.now_ms + MAX_ASKING_MS >= until_ms || world.is_broken() {
@@ -62,12 +62,12 @@ pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     }
     // Garbage collection goes on in the meantime.
     while !world.converged() && world.step(converged_ms + MAX_ASKING_MS) {}
-    world.check(&Observed::Everything);
+    world.check(&Observation::Everything);
     if let Some((invariant, what)) = world.violations.first() {
         return Err(format!("invariant {invariant:?}: {what}"));
     }
-    if let Some(complaint) = world.complaints.first() {
-        return Err(complaint.clone());
+    if let Some(error_message) = world.complaints.first() {
+        return Err(error_message.clone());
     }
     if !world.converged() {
         return Err(format!(
@@ -97,12 +97,12 @@ fn collect_all(world: &mut World) -> Result<(), String> {
         while world.step(next_ms) {}
         world.now_ms = next_ms;
     }
-    world.check(&Observed::Everything);
+    world.check(&Observation::Everything);
     if let Some((invariant, what)) = world.violations.first() {
         return Err(format!("invariant {invariant:?}: {what}"));
     }
-    if let Some(complaint) = world.complaints.first() {
-        return Err(complaint.clone());
+    if let Some(error_message) = world.complaints.first() {
+        return Err(error_message.clone());
     }
     world.compare_garbage()?;
     world.compare()

@@ -7,7 +7,7 @@ use grapevine_sync::Message;
 use crate::{
     client::Change,
     directed::{ids_in_one_partition, world},
-    directed_collection::put_after_collection_on_one_side,
+    directed_gc::put_after_collection_on_one_side,
     fault::Fault,
     network::Packet,
     node::Disk,
@@ -27,18 +27,22 @@ fn assert_needed(fault: Fault, schedule: Schedule, expected: &[(&str, u32)]) {
     let (mut world, id) = schedule(None);
     world.reunite();
     world.converge();
-    assert!(world.all_show(&id, expected), "{:?}", shown(&world, &id));
+    assert!(
+        world.all_show(&id, expected),
+        "{:?}",
+        visible_fields(&world, &id)
+    );
 
     let (mut world, id) = schedule(Some(fault));
     world.reunite();
     world.come_together();
-    let shown = shown(&world, &id);
-    let mended = !world.violations.is_empty() || world.repairs > 0;
-    let harm = !world.all_show(&id, expected) || mended;
-    assert!(harm, "the fault does no harm: {shown:?}");
+    let visible_fields = visible_fields(&world, &id);
+    let repaired = !world.violations.is_empty() || world.repairs > 0;
+    let harm = !world.all_show(&id, expected) || repaired;
+    assert!(harm, "the fault does no harm: {visible_fields:?}");
 }
 
-fn shown(world: &World, id: &EntityId) -> Vec<Vec<(String, u32)>> {
+fn visible_fields(world: &World, id: &EntityId) -> Vec<Vec<(String, u32)>> {
     let nodes = 0..world.nodes.len();
     nodes.map(|number| world.shows(number, id)).collect()
 }
@@ -448,7 +452,7 @@ fn brought_without_its_base(fault: Option<Fault>) -> (World, EntityId) {
     world.cut_off(&[1]);
     world.write_durably(0, &id, Change::Set("name", 1));
     world.agree();
-    let token = world.held_token(2);
+    let token = world.current_token(2);
     world.write_durably(0, &id, Change::Set("note", 7));
     let bundle = world.export(0, &token).expect("the token is not too old");
     assert_eq!(world.import(1, &bundle), fault.is_some());

@@ -69,7 +69,7 @@ impl Settings {
                 max_parked_records: rng.random_range(0..=64),
                 max_pushes_applying: rng.random_range(1..=64),
                 collect_period_ms: rng.random_range(100..=2_000),
-                max_told_whole: 2,
+                max_full_vector_entries: 2,
                 rules: Rules::default(),
             },
         }
@@ -97,7 +97,7 @@ impl Settings {
                 bytes: 1_000_000,
             },
             engine: EngineConfig {
-                max_told_whole: 0,
+                max_full_vector_entries: 0,
                 ..EngineConfig::default()
             },
         }

@@ -7,7 +7,7 @@ use grapevine_store::read_entity;
 use grapevine_sync::engine::Event;
 
 use crate::{
-    invariants::Observed,
+    invariants::Observation,
     node::Machine,
     world::{SimEvent, World},
 };
@@ -169,7 +169,7 @@ impl World {
             self.tick(2_000);
         }
         self.settle();
-        self.check(&Observed::Everything);
+        self.check(&Observation::Everything);
     }
 
     /// The names and values of an entity that users see on a node.
@@ -182,7 +182,7 @@ impl World {
                 let (FieldKey::Attribute(name) | FieldKey::Register(name)) = key else {
                     return None;
                 };
-                let bytes = field.shown().bytes()?;
+                let bytes = field.winner().bytes()?;
                 let value = bytes.try_into().map(u32::from_be_bytes);
                 Some((name.clone(), value.expect("the value has four bytes")))
             })

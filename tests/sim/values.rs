@@ -118,12 +118,12 @@ pub(crate) fn fence(token: u64) -> Option<Fence> {
 impl ValueChange {
     /// Returns the cells of this edit under a lease, or none if the node knows of a later holder.
     pub(crate) fn decide_under(self, token: u64, edit: &Edit<'_>) -> Vec<FieldCell> {
-        let (fence, held) = (fence(token), edit.entity.fence());
-        if fence.as_ref() < held {
+        let (fence, current) = (fence(token), edit.entity.fence());
+        if fence.as_ref() < current {
             return Vec::new();
         }
         let cells = self.decide(edit);
-        if fence.as_ref() > held
+        if fence.as_ref() > current
             && !matches!(
                 self,
                 Self::Set(_) | Self::Delete | Self::Expire(_) | Self::Sweep

@@ -6,7 +6,7 @@ use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, ReplicaId, Value, VersionVector,
 };
 use grapevine_model::{Claim, EntityCells, Frontier};
-use grapevine_store::{Group, read_entity};
+use grapevine_store::{CommitGroup, read_entity};
 
 use crate::world::World;
 
@@ -14,15 +14,15 @@ impl World {
     /// Returns what a node holds of the watched entity.
     pub(crate) fn watched_at(&self, number: usize) -> Entity {
         let rows = &self.nodes[number].rows;
-        let held = self.watched.as_ref().and_then(|id| {
-            let held = read_entity(rows, id);
-            held.expect("rows in memory can be read")
+        let stored = self.watched.as_ref().and_then(|id| {
+            let stored = read_entity(rows, id);
+            stored.expect("rows in memory can be read")
         });
-        held.unwrap_or_default()
+        stored.unwrap_or_default()
     }
 
     /// Prints how a group changed the watched entity on a node.
-    pub(crate) fn print_watched(&self, number: usize, held: &Entity, group: &Group) {
+    pub(crate) fn print_watched(&self, number: usize, stored: &Entity, group: &CommitGroup) {
         let Some(id) = &self.watched else {
             return;
         };
@@ -57,7 +57,7 @@ impl World {
                     format!("collect {} {}", vector_text(stable), ids.contains(id))
                 }
                 Claim::Rejoin(rejoin) => {
-                    let names = rejoin.held.iter().find(|(held, _)| held == id);
+                    let names = rejoin.stored.iter().find(|(stored, _)| stored == id);
                     let names = names.map(|(_, names)| {
                         names.iter().map(|name| dot(name.dot)).collect::<Vec<_>>()
                     });
@@ -89,8 +89,12 @@ impl World {
             vector_text(&after.vector),
             frontier_text(&after.frontier),
         );
-        if now != *held {
-            eprintln!("        was {}\n        is  {}", entity(held), entity(&now));
+        if now != *stored {
+            eprintln!(
+                "        was {}\n        is  {}",
+                entity(stored),
+                entity(&now)
+            );
         }
     }
 }
@@ -181,19 +185,19 @@ fn cell(cell: &Cell) -> String {
     )
 }
 
-fn field_cell(held: &FieldCell) -> String {
-    format!("{}: {}", key(&held.field), cell(&held.cell))
+fn field_cell(stored: &FieldCell) -> String {
+    format!("{}: {}", key(&stored.field), cell(&stored.cell))
 }
 
 fn entity(entity: &Entity) -> String {
     let cells: Vec<String> = entity
         .cells()
-        .map(|(field, held)| format!("\n            {}: {}", key(field), cell(held)))
+        .map(|(field, stored)| format!("\n            {}: {}", key(field), cell(stored)))
         .collect();
-    let shown = if entity.is_visible() {
+    let visible = if entity.is_visible() {
         "shown"
     } else {
         "hidden"
     };
-    format!("{shown} {}", cells.join(""))
+    format!("{visible} {}", cells.join(""))
 }

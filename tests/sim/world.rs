@@ -18,13 +18,13 @@ use crate::{
     bundles::Bundle,
     client,
     fault::Fault,
-    held::Held,
     history::History,
-    invariants::{Invariant, Observed},
+    invariants::{Invariant, Observation},
     member_list::store_id,
     network::{Network, Packet},
-    node::{Answer, Job, Node, Published},
+    node::{Completion, Job, Node, NodeView},
     offline_client::OfflineClient,
+    partition_contents::PartitionContents,
     settings::Settings,
 };
 
@@ -41,7 +41,7 @@ pub(crate) enum SimEvent {
     /// The group with this serial number reaches the disk of a node, unless it was given up.
     Synced(usize, u64),
     /// Operations that needed no sync are answered.
-    Answered(usize, u64, Vec<Answer>),
+    Completed(usize, u64, Vec<Completion>),
     Arrives(Packet),
     /// A node reads the page that a peer asked for.
     Serves(usize, ReplicaId, ReplicaId, Request),
@@ -225,7 +225,7 @@ impl World {
             | SimEvent::Client
             | SimEvent::OfflineClient(_)
             | SimEvent::Synced(..)
-            | SimEvent::Answered(..)
+            | SimEvent::Completed(..)
             | SimEvent::Serves(..)
             | SimEvent::Compares(..)
             | SimEvent::MemberList(_)
@@ -251,9 +251,9 @@ impl World {
             SimEvent::Client => self.client(),
             SimEvent::OfflineClient(client) => self.offline_client(client),
             SimEvent::Synced(number, serial) => self.synced(number, serial),
-            SimEvent::Answered(number, run, answers) => {
+            SimEvent::Completed(number, run, completions) => {
                 if self.nodes[number].up && self.nodes[number].run == run {
-                    self.answer(number, answers);
+                    self.complete(number, completions);
                     self.kick(number);
                 }
             }
@@ -317,7 +317,7 @@ impl World {
             eprintln!("{:>6} node {number} <- {event:?}", self.now_ms);
         }
         let mut commands = Vec::new();
-        let view = Published(&node.state, node.incarnation);
+        let view = NodeView(&node.state, node.incarnation);
         node.engine
             .step(now, event, &view, &mut self.rng, &mut commands);
         for command in commands {
@@ -332,7 +332,7 @@ impl World {
         match command {
             Command::Send(peer, message) => self.send(number, peer, message),
             Command::Push(peers, records) => {
-                self.check(&Observed::Pushed { records: &records });
+                self.check(&Observation::Pushed { records: &records });
                 let clock = self.nodes[number].state.clock();
                 for peer in peers {
                     let records = records.to_vec();
@@ -451,20 +451,20 @@ impl World {
             return;
         }
         self.nodes[number].rejoin = Some(Rejoin::clone(rejoin));
-        let ours = Held::of(&self.nodes[number].rows, op.partition);
-        let mut held: BTreeMap<EntityId, BTreeSet<CellName>> = rejoin
-            .held
+        let ours = PartitionContents::from_rows(&self.nodes[number].rows, op.partition);
+        let mut stored: BTreeMap<EntityId, BTreeSet<CellName>> = rejoin
+            .stored
             .iter()
             .map(|(id, dots)| (id.clone(), dots.iter().copied().collect()))
             .collect();
         for (id, entity) in &ours.entities {
             for name in CellName::all(entity) {
                 if rejoin.vector.covers(name.dot) == keeps {
-                    held.entry(id.clone()).or_default().insert(name);
+                    stored.entry(id.clone()).or_default().insert(name);
                 }
             }
         }
-        rejoin.held = held
+        rejoin.stored = stored
             .into_iter()
             .map(|(id, dots)| (id, dots.into_iter().collect()))
             .collect();
@@ -477,31 +477,31 @@ impl World {
         let readable = "rows in memory can be read";
         let message = match request {
             Request::Page(request) => self.page(number, &request),
-            Request::State(asked) => {
-                let state = node.state.partition(asked.partition);
-                let (vector, cursor) = (asked.vector(), asked.cursor.as_ref());
-                let page = read_state(rows, asked.partition, state, vector, cursor, budget);
-                asked.answer(clock, state, page.expect(readable))
+            Request::State(requested) => {
+                let state = node.state.partition(requested.partition);
+                let (vector, cursor) = (requested.vector(), requested.cursor.as_ref());
+                let page = read_state(rows, requested.partition, state, vector, cursor, budget);
+                requested.response(clock, state, page.expect(readable))
             }
-            Request::List(asked) => {
-                let cursor = asked.cursor.as_ref();
-                let listing = read_listing(rows, asked.partition, cursor, budget);
+            Request::List(requested) => {
+                let cursor = requested.cursor.as_ref();
+                let listing = read_listing(rows, requested.partition, cursor, budget);
                 Message::Listing {
-                    pull: asked.pull,
-                    page: asked.page,
-                    partition: asked.partition,
+                    pull: requested.pull,
+                    page: requested.page,
+                    partition: requested.partition,
                     listing: listing.expect(readable),
                 }
             }
-            Request::Cells(asked) => {
-                let cells = read_entities(rows, asked.partition, &asked.ids, budget);
-                let (answered, entities) = cells.expect(readable);
+            Request::Cells(requested) => {
+                let cells = read_entities(rows, requested.partition, &requested.ids, budget);
+                let (handled, entities) = cells.expect(readable);
                 Message::Cells {
-                    pull: asked.pull,
-                    page: asked.page,
-                    partition: asked.partition,
+                    pull: requested.pull,
+                    page: requested.page,
+                    partition: requested.partition,
                     clock,
-                    answered: u32::try_from(answered).expect("few entities"),
+                    handled: u32::try_from(handled).expect("few entities"),
                     entities,
                 }
             }
@@ -529,7 +529,7 @@ impl World {
                     .retain(|cell| state.vector.covers(cell.cell.dot));
             }
         }
-        self.check(&Observed::Served {
+        self.check(&Observation::Served {
             node: number,
             request,
             page: &page,
@@ -538,7 +538,7 @@ impl World {
             page.stamp = 0;
         }
         let state = self.nodes[number].state.partition(request.partition);
-        request.answer(clock, state, page)
+        request.response(clock, state, page)
     }
 
     fn compares(&mut self, number: usize, comparison: &Comparison) {
@@ -560,7 +560,7 @@ impl World {
         self.after(next, SimEvent::Client);
     }
 
-    pub(crate) fn check(&mut self, observed: &Observed<'_>) {
+    pub(crate) fn check(&mut self, observed: &Observation<'_>) {
         for invariant in self.checked.clone() {
             if let Err(what) = invariant.check(self, observed) {
                 self.violations.push((invariant, what));
@@ -581,7 +581,7 @@ impl World {
     /// Returns true if every node knows that all others hold the same data.
     pub(crate) fn convergence_is_known(&self) -> bool {
         self.nodes.iter().enumerate().all(|(number, node)| {
-            let view = Published(&node.state, node.incarnation);
+            let view = NodeView(&node.state, node.incarnation);
             let peers = node.engine.peers(&view, self.now(number));
             let up: Vec<_> = peers.iter().filter(|peer| peer.up).collect();
             up.len() + 1 == self.nodes.len()

@@ -1,28 +1,28 @@
-//! The writer of each node: it takes jobs in groups, syncs them, publishes them, and sends the answers.
+//! The writer of each node: it takes jobs in groups, syncs them, publishes them, and sends the completions.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Entity, FieldCell, Timestamp};
 use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId};
-use grapevine_store::{Changes, Group, MemoryRows, State, Table, WriteBatch, read_entity};
+use grapevine_store::{Changes, CommitGroup, MemoryRows, State, Table, WriteBatch, read_entity};
 use grapevine_sync::engine::Event;
 use rand::RngExt;
 
 use crate::{
-    client::{Change, Made},
+    client::{Change, LocalEdit},
     fault::Fault,
-    held::Held,
     history::is_local,
-    invariants::Observed,
-    node::{Answer, Job, Staged},
+    invariants::Observation,
+    node::{Completion, Job, StagedGroup},
+    partition_contents::PartitionContents,
     world::{SimEvent, World},
 };
 
 const MAX_GROUP: usize = 8;
 
 /// The state of the entities and partitions of a group before the group.
-pub(crate) struct Before {
+pub(crate) struct PriorState {
     pub(crate) state: State,
     pub(crate) entities: BTreeMap<EntityId, Entity>,
 }
@@ -45,7 +45,7 @@ impl World {
     /// Lets a node's writer finish all its jobs.
     pub(crate) fn sync(&mut self, number: usize) {
         while self.pick(|what| {
-            matches!(what, SimEvent::Synced(node, _) | SimEvent::Answered(node, _, _)
+            matches!(what, SimEvent::Synced(node, _) | SimEvent::Completed(node, _, _)
                 if *node == number)
         }) {}
     }
@@ -62,11 +62,11 @@ impl World {
         if !node.up || node.staged.is_some() || node.jobs.is_empty() {
             return;
         }
-        let answers = node.stage(size, wall_ms, self.fault);
+        let completions = node.stage(size, wall_ms, self.fault);
         for decided in std::mem::take(&mut self.nodes[number].decided) {
             let partition = decided.incoming.edit.target.partition();
             self.history.offline_edit.insert((partition, decided.dot));
-            self.check(&Observed::DecidedEdit {
+            self.check(&Observation::DecidedEdit {
                 node: number,
                 decided: &decided,
             });
@@ -74,18 +74,18 @@ impl World {
         let node = &self.nodes[number];
         if let Some(staged) = &node.staged {
             let serial = staged.serial;
-            let due_answers: Vec<Answer> = match self.fault {
-                Some(Fault::AcksEarly) => staged.answers.clone(),
+            let due_completions: Vec<Completion> = match self.fault {
+                Some(Fault::AcksEarly) => staged.completions.clone(),
                 _ => Vec::new(),
             };
-            for answer in due_answers {
-                self.acknowledge(number, &answer);
+            for completion in due_completions {
+                self.acknowledge(number, &completion);
             }
             let delay = self.rng.random_range(1..=self.settings.max_sync_ms);
             self.after(delay, SimEvent::Synced(number, serial));
         } else {
             let run = self.nodes[number].run;
-            self.after(0, SimEvent::Answered(number, run, answers));
+            self.after(0, SimEvent::Completed(number, run, completions));
         }
     }
 
@@ -97,7 +97,7 @@ impl World {
         if !node.up || node.staged.is_some() || node.jobs.is_empty() {
             return false;
         }
-        node.clock.look(wall_ms, self.now_ms - node.behind_ms);
+        node.clock.sample(wall_ms, self.now_ms - node.behind_ms);
         node.clock.take_leap() && node.rolled_back && self.fault != Some(Fault::IgnoresLeaps)
     }
 
@@ -118,13 +118,13 @@ impl World {
 
     /// The disk fails in the middle of a commit. No write is acknowledged, the store is opened again, and a
     /// new incarnation begins. The group may be on the disk or not.
-    fn reopen(&mut self, number: usize, staged: Staged) {
+    fn reopen(&mut self, number: usize, staged: StagedGroup) {
         if self.rng.random_bool(0.5) {
             self.durable(number, &staged.group, &staged.edits);
             self.nodes[number].disk.append(staged.group);
         }
         self.nodes[number].read_disk(self.fault);
-        self.fail(number, &staged.answers);
+        self.fail(number, &staged.completions);
         self.new_incarnation(number);
     }
 
@@ -144,39 +144,39 @@ impl World {
             self.disconnect(other, old);
         }
         if let Some(staged) = self.nodes[number].staged.take() {
-            self.fail(number, &staged.answers);
+            self.fail(number, &staged.completions);
         }
         self.kick(number);
     }
 
     /// The disk refuses a group.
-    fn fail(&mut self, number: usize, answers: &[Answer]) {
-        if answers
+    fn fail(&mut self, number: usize, completions: &[Completion]) {
+        if completions
             .iter()
-            .any(|answer| matches!(answer, Answer::Imported))
+            .any(|completion| matches!(completion, Completion::Imported))
         {
             // Data that was not written must not be claimed.
             let jobs = &mut self.nodes[number].jobs;
             jobs.retain(|job| !matches!(job, Job::Import(..)));
         }
-        for answer in answers {
-            match answer {
-                Answer::Written(..) | Answer::DecidedEdit(..) | Answer::Imported => {}
-                Answer::Applied(ticket, _) | Answer::Refused(ticket) => {
+        for completion in completions {
+            match completion {
+                Completion::Written(..) | Completion::DecidedEdit(..) | Completion::Imported => {}
+                Completion::Applied(ticket, _) | Completion::Refused(ticket) => {
                     self.feed(number, Event::ApplyFailed(*ticket));
                 }
-                Answer::Collected(partition) => {
+                Completion::Collected(partition) => {
                     self.feed(number, Event::Collected(*partition, false));
                 }
             }
         }
     }
 
-    fn publish(&mut self, number: usize, staged: Staged) {
-        let Staged {
+    fn publish(&mut self, number: usize, staged: StagedGroup) {
+        let StagedGroup {
             group,
             mut changes,
-            answers,
+            completions,
             edits,
             ..
         } = staged;
@@ -192,25 +192,25 @@ impl World {
         let watched = self.watched_at(number);
         self.nodes[number].publish(group.clone(), changes);
         self.print_watched(number, &watched, &group);
-        self.check(&Observed::Published {
+        self.check(&Observation::Published {
             node: number,
             before: &before,
             group: &group,
         });
         self.commits += 1;
         if self.commits.is_multiple_of(self.settings.full_check_period) {
-            self.check(&Observed::Everything);
+            self.check(&Observation::Everything);
         }
         let records: Arc<[_]> = self.nodes[number].records(&group).into();
-        self.answer(number, answers);
+        self.complete(number, completions);
         if !records.is_empty() {
             self.feed(number, Event::Committed(records));
         }
     }
 
     /// Records a group that is on the disk, whether it is acknowledged or not.
-    pub(crate) fn durable(&mut self, number: usize, group: &Group, edits: &[Made]) {
-        self.check(&Observed::Durable {
+    pub(crate) fn durable(&mut self, number: usize, group: &CommitGroup, edits: &[LocalEdit]) {
+        self.check(&Observation::Durable {
             node: number,
             group,
         });
@@ -218,7 +218,7 @@ impl World {
         let before = self.nodes[number].state.clone();
         self.history.remember(incarnation, &group.ops, &before);
         self.remember_issued(number, group);
-        self.history.remember_made(edits);
+        self.history.record_edits(edits);
         let times = group.ops.iter().filter(|op| is_local(op, incarnation));
         let greatest = times
             .flat_map(|op| &op.entities)
@@ -234,7 +234,7 @@ impl World {
 
     /// Records what the rejoins of a group wrote again. The operations do not say it, so they are applied
     /// once more.
-    fn remember_issued(&mut self, number: usize, group: &Group) {
+    fn remember_issued(&mut self, number: usize, group: &CommitGroup) {
         let rejoins = group.ops.iter().filter_map(|op| match &op.claim {
             Claim::Rejoin(rejoin) => Some((op.partition, rejoin.issue?.replica)),
             Claim::Nothing
@@ -263,7 +263,7 @@ impl World {
                 .vector
                 .get(replica);
             let context = changes.state.partition(partition).vector.clone();
-            for (id, entity) in &Held::of(&rows, partition).entities {
+            for (id, entity) in &PartitionContents::from_rows(&rows, partition).entities {
                 let issued = entity
                     .cells()
                     .filter(|(_, cell)| cell.dot.replica == replica && cell.dot.seq > before);
@@ -286,7 +286,7 @@ impl World {
         }
     }
 
-    fn before(&self, number: usize, group: &Group) -> Before {
+    fn before(&self, number: usize, group: &CommitGroup) -> PriorState {
         let node = &self.nodes[number];
         let ids = group.ops.iter().flat_map(|op| {
             let collected: &[EntityId] = match &op.claim {
@@ -301,17 +301,17 @@ impl World {
             op.entities.iter().map(|entity| &entity.id).chain(collected)
         });
         let entities = ids.map(|id| {
-            let held = read_entity(&node.rows, id).expect("rows in memory can be read");
-            (id.clone(), held.unwrap_or_default())
+            let stored = read_entity(&node.rows, id).expect("rows in memory can be read");
+            (id.clone(), stored.unwrap_or_default())
         });
-        Before {
+        PriorState {
             state: node.state.clone(),
             entities: entities.collect(),
         }
     }
 
     /// Applies the current fault to a commit.
-    fn damage(&mut self, number: usize, group: &Group, changes: &mut Changes) {
+    fn damage(&mut self, number: usize, group: &CommitGroup, changes: &mut Changes) {
         if self.fault == Some(Fault::TearsCommits) && self.rng.random_bool(0.1) {
             changes.rows.clear();
         }
@@ -334,28 +334,28 @@ impl World {
         }
     }
 
-    pub(crate) fn answer(&mut self, number: usize, answers: Vec<Answer>) {
-        for answer in answers {
-            self.acknowledge(number, &answer);
-            match answer {
-                Answer::Written(..) | Answer::Imported => {}
-                Answer::DecidedEdit(client, edit, fate) => self.tell(client, edit, &fate),
-                Answer::Applied(ticket, outcome) => {
+    pub(crate) fn complete(&mut self, number: usize, completions: Vec<Completion>) {
+        for completion in completions {
+            self.acknowledge(number, &completion);
+            match completion {
+                Completion::Written(..) | Completion::Imported => {}
+                Completion::DecidedEdit(client, edit, fate) => self.tell(client, edit, &fate),
+                Completion::Applied(ticket, outcome) => {
                     self.feed(number, Event::Applied(ticket, outcome));
                 }
-                Answer::Refused(ticket) => self.feed(number, Event::ApplyFailed(ticket)),
-                Answer::Collected(partition) => {
+                Completion::Refused(ticket) => self.feed(number, Event::ApplyFailed(ticket)),
+                Completion::Collected(partition) => {
                     self.feed(number, Event::Collected(partition, true));
                 }
             }
         }
     }
 
-    fn acknowledge(&mut self, number: usize, answer: &Answer) {
-        if let Answer::Written(id, dot) = answer {
+    fn acknowledge(&mut self, number: usize, completion: &Completion) {
+        if let Completion::Written(id, dot) = completion {
             let partition: PartitionId = id.partition();
             self.history.acknowledged.insert((partition, *dot));
-            self.check(&Observed::Acknowledged {
+            self.check(&Observation::Acknowledged {
                 node: number,
                 partition,
                 dot: *dot,

@@ -10,7 +10,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The reason why a request did not succeed, as a user's program would see it.
 #[derive(Debug)]
-pub(crate) struct Refused(pub String);
+pub(crate) struct RequestError(pub String);
 
 /// A node, by its address.
 #[derive(Clone, Debug)]
@@ -32,13 +32,13 @@ impl NodeClient {
         }
     }
 
-    /// Sends a request and returns its answer, whatever the status.
+    /// Sends a request and returns its response, whatever the status.
     pub(crate) async fn send(
         &self,
         method: Method,
         path: &str,
         body: Option<(&str, Vec<u8>)>,
-    ) -> Result<Response, Refused> {
+    ) -> Result<Response, RequestError> {
         let mut request = self.http.request(method, format!("{}{path}", self.url));
         if let Some((content_type, bytes)) = body {
             request = request.header("content-type", content_type).body(bytes);
@@ -46,7 +46,7 @@ impl NodeClient {
         request
             .send()
             .await
-            .map_err(|error| Refused(format!("{path}: {error:?}")))
+            .map_err(|error| RequestError(format!("{path}: {error:?}")))
     }
 
     /// Sends a request and returns the body of a successful answer.
@@ -55,18 +55,18 @@ impl NodeClient {
         method: Method,
         path: &str,
         body: Option<(&str, Vec<u8>)>,
-    ) -> Result<Vec<u8>, Refused> {
+    ) -> Result<Vec<u8>, RequestError> {
         let response = self.send(method, path, body).await?;
         let status = response.status();
         let bytes = response
             .bytes()
             .await
-            .map_err(|error| Refused(format!("{path}: {error:?}")))?;
+            .map_err(|error| RequestError(format!("{path}: {error:?}")))?;
         if status.is_success() {
             return Ok(bytes.to_vec());
         }
         let text = String::from_utf8_lossy(&bytes);
-        Err(Refused(format!("{path}: {status}: {text}")))
+        Err(RequestError(format!("{path}: {status}: {text}")))
     }
 
     /// Sends a request with JSON and returns the JSON of a successful answer.
@@ -75,7 +75,7 @@ impl NodeClient {
         method: Method,
         path: &str,
         body: Option<Value>,
-    ) -> Result<Value, Refused> {
+    ) -> Result<Value, RequestError> {
         let merge_patch = method == Method::PATCH;
         let body = body.map(|body| {
             let content_type = if merge_patch {
@@ -86,14 +86,14 @@ impl NodeClient {
             (content_type, body.to_string().into_bytes())
         });
         let bytes = self.bytes(method, path, body).await?;
-        serde_json::from_slice(&bytes).map_err(|error| Refused(format!("{path}: {error}")))
+        serde_json::from_slice(&bytes).map_err(|error| RequestError(format!("{path}: {error}")))
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Result<Value, Refused> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, RequestError> {
         self.json(Method::GET, path, None).await
     }
 
-    pub(crate) async fn put_kv(&self, key: &str, value: &str) -> Result<(), Refused> {
+    pub(crate) async fn put_kv(&self, key: &str, value: &str) -> Result<(), RequestError> {
         let body = Some(("text/plain", value.as_bytes().to_vec()));
         self.bytes(Method::PUT, &format!("/v1/kv/{key}"), body)
             .await
@@ -101,7 +101,7 @@ impl NodeClient {
     }
 
     /// Returns `None` if the key does not exist.
-    pub(crate) async fn get_kv(&self, key: &str) -> Result<Option<String>, Refused> {
+    pub(crate) async fn get_kv(&self, key: &str) -> Result<Option<String>, RequestError> {
         let path = format!("/v1/kv/{key}");
         let response = self.send(Method::GET, &path, None).await?;
         if response.status() == StatusCode::NOT_FOUND {
@@ -109,15 +109,15 @@ impl NodeClient {
         }
         let response = response
             .error_for_status()
-            .map_err(|error| Refused(format!("{path}: {error}")))?;
+            .map_err(|error| RequestError(format!("{path}: {error}")))?;
         let text = response
             .text()
             .await
-            .map_err(|error| Refused(format!("{path}: {error}")))?;
+            .map_err(|error| RequestError(format!("{path}: {error}")))?;
         Ok(Some(text))
     }
 
-    pub(crate) async fn increment(&self, counter: &str, by: u64) -> Result<(), Refused> {
+    pub(crate) async fn increment(&self, counter: &str, by: u64) -> Result<(), RequestError> {
         self.json(
             Method::POST,
             &format!("/v1/counters/{counter}/increment"),
@@ -127,7 +127,7 @@ impl NodeClient {
         .map(drop)
     }
 
-    pub(crate) async fn decrement(&self, counter: &str, by: u64) -> Result<(), Refused> {
+    pub(crate) async fn decrement(&self, counter: &str, by: u64) -> Result<(), RequestError> {
         self.json(
             Method::POST,
             &format!("/v1/counters/{counter}/decrement"),
@@ -143,15 +143,15 @@ impl NodeClient {
         counter: &str,
         key: &str,
         by: u64,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         let path = format!("/v1/counters/{counter}/increment");
         let request = self.http.post(format!("{}{path}", self.url));
         let request = request.header("idempotency-key", key);
-        let answer = request.json(&json!({ "by": by })).send().await;
-        answer
+        let response = request.json(&json!({ "by": by })).send().await;
+        response
             .and_then(Response::error_for_status)
             .map(drop)
-            .map_err(|error| Refused(format!("{path}: {error:?}")))
+            .map_err(|error| RequestError(format!("{path}: {error:?}")))
     }
 
     /// Sets the external count of `writer`.
@@ -160,58 +160,62 @@ impl NodeClient {
         counter: &str,
         writer: &str,
         value: u64,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         let path = format!("/v1/counters/{counter}/tallies/{writer}");
         let body = Some(json!({ "value": value }));
         self.json(Method::PUT, &path, body).await.map(drop)
     }
 
-    pub(crate) async fn reset(&self, counter: &str) -> Result<(), Refused> {
+    pub(crate) async fn reset(&self, counter: &str) -> Result<(), RequestError> {
         let path = format!("/v1/counters/{counter}/reset");
         self.json(Method::POST, &path, None).await.map(drop)
     }
 
-    pub(crate) async fn delete_counter(&self, counter: &str) -> Result<(), Refused> {
+    pub(crate) async fn delete_counter(&self, counter: &str) -> Result<(), RequestError> {
         let path = format!("/v1/counters/{counter}");
         self.bytes(Method::DELETE, &path, None).await.map(drop)
     }
 
-    pub(crate) async fn counter(&self, counter: &str) -> Result<i64, Refused> {
+    pub(crate) async fn counter(&self, counter: &str) -> Result<i64, RequestError> {
         let path = format!("/v1/counters/{counter}");
-        let answer = self.get(&path).await?;
-        answer["value"]
+        let response = self.get(&path).await?;
+        response["value"]
             .as_i64()
-            .ok_or_else(|| Refused(format!("{path}: {answer}")))
+            .ok_or_else(|| RequestError(format!("{path}: {response}")))
     }
 
     /// Creates a contact and returns its id.
-    pub(crate) async fn create_contact(&self, contact: Value) -> Result<String, Refused> {
-        let answer = self
+    pub(crate) async fn create_contact(&self, contact: Value) -> Result<String, RequestError> {
+        let response = self
             .json(Method::POST, "/v1/contacts", Some(contact))
             .await?;
-        answer["id"]
+        response["id"]
             .as_str()
             .map(str::to_owned)
-            .ok_or_else(|| Refused(format!("no id in {answer}")))
+            .ok_or_else(|| RequestError(format!("no id in {response}")))
     }
 
-    pub(crate) async fn patch_contact(&self, id: &str, patch: Value) -> Result<Value, Refused> {
+    pub(crate) async fn patch_contact(
+        &self,
+        id: &str,
+        patch: Value,
+    ) -> Result<Value, RequestError> {
         self.json(Method::PATCH, &format!("/v1/contacts/{id}"), Some(patch))
             .await
     }
 
-    pub(crate) async fn delete_contact(&self, id: &str) -> Result<(), Refused> {
+    pub(crate) async fn delete_contact(&self, id: &str) -> Result<(), RequestError> {
         self.bytes(Method::DELETE, &format!("/v1/contacts/{id}"), None)
             .await
             .map(drop)
     }
 
-    pub(crate) async fn contact(&self, id: &str) -> Result<Value, Refused> {
+    pub(crate) async fn contact(&self, id: &str) -> Result<Value, RequestError> {
         self.get(&format!("/v1/contacts/{id}")).await
     }
 
     /// Returns the items on all pages of a list.
-    pub(crate) async fn whole_list(&self, path: &str) -> Result<Vec<Value>, Refused> {
+    pub(crate) async fn whole_list(&self, path: &str) -> Result<Vec<Value>, RequestError> {
         let mut items = Vec::new();
         let mut cursor: Option<String> = None;
         loop {
@@ -220,12 +224,12 @@ impl NodeClient {
                 Some(cursor) => format!("{path}{separator}cursor={cursor}"),
                 None => path.to_owned(),
             };
-            let answer = self.get(&page).await?;
-            let page = answer["items"]
+            let response = self.get(&page).await?;
+            let page = response["items"]
                 .as_array()
-                .ok_or_else(|| Refused(format!("{path}: no items in {answer}")))?;
+                .ok_or_else(|| RequestError(format!("{path}: no items in {response}")))?;
             items.extend(page.iter().cloned());
-            match answer["next"].as_str() {
+            match response["next"].as_str() {
                 Some(next) => cursor = Some(next.to_owned()),
                 None => return Ok(items),
             }

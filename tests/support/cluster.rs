@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{
-    client::{NodeClient, Refused},
+    client::{NodeClient, RequestError},
     process::{NodeProcess, Start},
     wait::until,
 };
@@ -42,7 +42,7 @@ pub(crate) async fn all_see_all(nodes: &[NodeClient]) {
             if alive(&cluster).count() == nodes.len() {
                 return Ok(());
             }
-            Err(Refused(cluster.to_string()))
+            Err(RequestError(cluster.to_string()))
         })
         .await;
     }
@@ -61,33 +61,33 @@ pub(crate) async fn all_agree(nodes: &[NodeClient]) {
             if agreeing == nodes.len() && alive(&cluster).count() == nodes.len() {
                 return Ok(());
             }
-            Err(Refused(cluster.to_string()))
+            Err(RequestError(cluster.to_string()))
         })
         .await;
     }
 }
 
-/// Checks that all nodes give the same answer to this path, byte for byte, and returns it.
+/// Checks that all nodes give the same response to this path, byte for byte, and returns it.
 pub(crate) async fn same_bytes(nodes: &[NodeClient], path: &str) -> Vec<u8> {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for node in nodes {
         let bytes = node
             .bytes(reqwest::Method::GET, path, None)
             .await
             .expect("every node answers");
-        answers.push(bytes);
+        responses.push(bytes);
     }
-    for answer in &answers[1..] {
+    for response in &responses[1..] {
         assert_eq!(
-            String::from_utf8_lossy(answer),
-            String::from_utf8_lossy(&answers[0]),
+            String::from_utf8_lossy(response),
+            String::from_utf8_lossy(&responses[0]),
             "nodes differ on {path}"
         );
     }
-    answers.swap_remove(0)
+    responses.swap_remove(0)
 }
 
-/// The live members in an answer of `/v1/cluster`.
+/// The live members in a response of `/v1/cluster`.
 fn alive(cluster: &Value) -> impl Iterator<Item = &Value> {
     cluster["members"]
         .as_array()

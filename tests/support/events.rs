@@ -1,4 +1,4 @@
-//! Reads server-sent events from an answer, one by one.
+//! Reads server-sent events from a response, one by one.
 
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
@@ -12,7 +12,7 @@ pub(crate) struct Event {
     pub(crate) data: Value,
 }
 
-/// The events of an answer, and the current position.
+/// The events of a response, and the current position.
 pub(crate) struct Events {
     response: Response,
     text: String,
@@ -26,11 +26,11 @@ impl Events {
     pub(crate) async fn open(request: RequestBuilder) -> Self {
         let response = request.send().await.expect("the server answers");
         assert_eq!(response.status().as_u16(), 200);
-        Self::of(response)
+        Self::from_response(response)
     }
 
     /// Reads events from an existing answer.
-    pub(crate) fn of(response: Response) -> Self {
+    pub(crate) fn from_response(response: Response) -> Self {
         let content_type = &response.headers()["content-type"];
         assert_eq!(content_type, "text/event-stream");
         Self {
@@ -41,7 +41,7 @@ impl Events {
         }
     }
 
-    /// Reads until the answer sends a position.
+    /// Reads until the response sends a position.
     pub(crate) async fn position(&mut self) -> String {
         loop {
             if let Some(id) = &self.last_id {
@@ -58,7 +58,7 @@ impl Events {
         assert_eq!(block, None, "an event came instead of a heartbeat");
     }
 
-    /// Returns the next event, or `None` if the answer ends.
+    /// Returns the next event, or `None` if the response ends.
     pub(crate) async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.block().await? {
@@ -67,7 +67,7 @@ impl Events {
         }
     }
 
-    /// Returns the next event. Panics if the answer ends.
+    /// Returns the next event. Panics if the response ends.
     pub(crate) async fn expect(&mut self) -> Event {
         self.next().await.expect("the stream goes on")
     }

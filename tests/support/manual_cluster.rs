@@ -8,12 +8,12 @@ use grapevine_contacts::SCHEMA;
 use grapevine_crdt::Timestamp;
 use grapevine_http::{HttpLimits, HttpState};
 use grapevine_model::{Claim, Op, PartitionId};
-use grapevine_service::{Checkpoints, Remembering, Service, ServiceOptions};
+use grapevine_service::{Checkpoints, Service, ServiceOptions, TombstoneRetention};
 use grapevine_store::{DeltaBudget, Store, StoreOptions, Table, indexed};
 use grapevine_util::codec;
 
 use super::{
-    answers::{send, token},
+    responses::{send, token},
     server::{FakeCluster, HttpSide, ShiftedClock},
 };
 
@@ -131,7 +131,8 @@ impl ManualCluster {
             clock_offset_ms: None,
         });
         let clock = self.clock.clone();
-        let checkpoints = Checkpoints::new(store.clone(), clock.clone(), Remembering::default());
+        let checkpoints =
+            Checkpoints::new(store.clone(), clock.clone(), TombstoneRetention::default());
         let checkpoints = Arc::new(checkpoints);
         checkpoints.begin().await.expect("the store writes");
         let options = ServiceOptions {

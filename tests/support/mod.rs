@@ -7,7 +7,6 @@
 
 #![allow(dead_code, reason = "each test binary uses its own part of this")]
 
-pub(crate) mod answers;
 pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod events;
@@ -20,5 +19,6 @@ pub(crate) mod program;
 pub(crate) mod proxy;
 pub(crate) mod raw_peer;
 pub(crate) mod redis;
+pub(crate) mod responses;
 pub(crate) mod server;
 pub(crate) mod wait;

@@ -71,12 +71,12 @@ pub(crate) fn nobody() -> String {
 
 /// A server that accepts requests and never answers. It closes the connection, or leaves it open if `silent`.
 #[derive(Debug)]
-pub(crate) struct Mute {
+pub(crate) struct UnresponsiveServer {
     pub(crate) url: String,
     accepting: JoinHandle<()>,
 }
 
-impl Mute {
+impl UnresponsiveServer {
     pub(crate) async fn start(silent: bool) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
             .await
@@ -86,12 +86,12 @@ impl Mute {
             listener.local_addr().expect("the socket is bound")
         );
         let accepting = tokio::spawn(async move {
-            let mut held = Vec::new();
+            let mut connections = Vec::new();
             while let Ok((mut connection, _)) = listener.accept().await {
                 let mut request = [0; 4_096];
                 let _read = connection.read(&mut request).await;
                 if silent {
-                    held.push(connection);
+                    connections.push(connection);
                 }
             }
         });
@@ -99,7 +99,7 @@ impl Mute {
     }
 }
 
-impl Drop for Mute {
+impl Drop for UnresponsiveServer {
     fn drop(&mut self) {
         self.accepting.abort();
     }
@@ -183,7 +183,7 @@ pub(crate) fn get(store: &Store, key: &str) -> Option<Vec<u8>> {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
     let entity = store.snapshot().entity(&id).expect("it can be read")?;
     let field = entity.field(&FieldKey::Register(FIELD.to_owned()))?;
-    field.shown().bytes().map(<[u8]>::to_vec)
+    field.winner().bytes().map(<[u8]>::to_vec)
 }
 
 pub(crate) fn root(node: &Node) -> Root {

@@ -134,7 +134,7 @@ impl NodeProcess {
         &self.start.data
     }
 
-    /// The most memory that the process has taken so far, in MiB.
+    /// Peak memory use of the process so far, in MiB.
     pub(crate) fn largest_memory_mib(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
         let status = status.expect("Linux shows the status of a process");

@@ -25,8 +25,8 @@ pub(crate) fn grapevine_behind(prelude: &str) -> Command {
 
 fn clean(mut command: Command) -> Command {
     for (name, _) in env::vars_os() {
-        let shown = name.to_string_lossy();
-        if shown.starts_with("GRAPEVINE_") || shown == "RUST_LOG" {
+        let text = name.to_string_lossy();
+        if text.starts_with("GRAPEVINE_") || text == "RUST_LOG" {
             command.env_remove(name);
         }
     }
@@ -40,7 +40,7 @@ pub(crate) fn run(command: &mut Command) -> Output {
 }
 
 /// The text on standard error.
-pub(crate) fn complaint(output: &Output) -> String {
+pub(crate) fn error_message(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn text_of(node: &str, arguments: &[&str]) -> String {
 }
 
 pub(crate) fn stdout_of(output: &Output) -> String {
-    assert!(output.status.success(), "{}", complaint(output));
+    assert!(output.status.success(), "{}", error_message(output));
     String::from_utf8(output.stdout.clone()).expect("the text is UTF-8")
 }
 

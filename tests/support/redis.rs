@@ -1,4 +1,4 @@
-//! A small Redis client that shows the bytes of each answer.
+//! A small Redis client that shows the bytes of each reply.
 
 use std::net::SocketAddr;
 
@@ -29,16 +29,16 @@ impl RedisClient {
         sent.expect("the node reads the connection");
     }
 
-    /// Sends a line of words, and returns the bytes of the answer, each as one character.
-    pub(crate) async fn ask(&mut self, command: &str) -> String {
+    /// Sends a line of words, and returns the bytes of the reply, each as one character.
+    pub(crate) async fn request(&mut self, command: &str) -> String {
         self.send(format!("{command}\r\n").as_bytes()).await;
-        self.answer().await
+        self.read_reply().await
     }
 
     /// Returns the next answer.
-    pub(crate) async fn answer(&mut self) -> String {
-        let answer = timeout(DEADLINE, self.read());
-        answer.await.expect("the node answers in time")
+    pub(crate) async fn read_reply(&mut self) -> String {
+        let reply = timeout(DEADLINE, self.read());
+        reply.await.expect("the node answers in time")
     }
 
     async fn read(&mut self) -> String {
@@ -48,7 +48,7 @@ impl RedisClient {
             let mut line = String::new();
             let read = self.stream.read_line(&mut line).await;
             assert!(
-                read.expect("the answer is a text") > 0,
+                read.expect("the reply is a text") > 0,
                 "closed after {text:?}"
             );
             let count = line[1..].trim_end().parse().unwrap_or(0);
@@ -57,7 +57,7 @@ impl RedisClient {
                 "$" | "=" if !line.starts_with("$-1") => {
                     let mut bytes = vec![0; count + 2];
                     let read = self.stream.read_exact(&mut bytes).await;
-                    read.expect("the answer is complete");
+                    read.expect("the reply is complete");
                     text.extend(bytes.into_iter().map(char::from));
                 }
                 "*" | ">" | "~" => missing += count,
@@ -73,7 +73,7 @@ impl RedisClient {
         let mut rest = Vec::new();
         let read = timeout(DEADLINE, self.stream.read_to_end(&mut rest));
         let read = read.await.expect("the node closes the connection in time");
-        read.expect("the answer arrives before the end");
+        read.expect("the reply arrives before the end");
         rest.into_iter().map(char::from).collect()
     }
 }

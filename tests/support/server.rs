@@ -24,7 +24,7 @@ use reqwest::{Method, RequestBuilder, Response};
 use serde_json::Value;
 use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle, time::timeout};
 
-use super::{answers::send, wait::DEADLINE};
+use super::{responses::send, wait::DEADLINE};
 
 pub(crate) const MAX_BODY_BYTES: usize = 256 * 1_024;
 /// The longest time that a node waits for the writes that a session token names.
@@ -207,18 +207,18 @@ impl TestServer {
     }
 
     /// Waits until `requests` requests are under way, not counting its own.
-    pub(crate) async fn is_asked(&self, requests: usize) {
+    pub(crate) async fn wait_for_requests(&self, requests: usize) {
         let under_way = format!("grapevine_http_requests_under_way {}\n", requests + 1);
-        let asked = async {
+        let arrived = async {
             loop {
                 let metrics = self.get("/metrics").await.text().await;
-                if metrics.expect("the answer is text").contains(&under_way) {
+                if metrics.expect("the response is text").contains(&under_way) {
                     return;
                 }
                 tokio::task::yield_now().await;
             }
         };
-        timeout(DEADLINE, asked)
+        timeout(DEADLINE, arrived)
             .await
             .expect("the requests are under way in time");
     }
@@ -240,7 +240,7 @@ pub(crate) struct FakeCluster {
     pub(crate) members: Mutex<Vec<MemberStatus>>,
     pub(crate) health: Mutex<Health>,
     /// How often the peers were asked for their vectors.
-    pub(crate) peers_asked: AtomicUsize,
+    pub(crate) peer_requests: AtomicUsize,
     pub(crate) is_leaving: AtomicBool,
 }
 
@@ -258,8 +258,8 @@ impl ClusterView for FakeCluster {
         }
     }
 
-    fn ask_peers(&self) {
-        self.peers_asked.fetch_add(1, Ordering::SeqCst);
+    fn probe_peers(&self) {
+        self.peer_requests.fetch_add(1, Ordering::SeqCst);
         if let Some(driver) = &self.driver {
             driver.probe_all();
         }
@@ -281,12 +281,12 @@ impl ClusterView for FakeCluster {
 
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError> {
         let mut members = self.members.lock().expect("no holder of the lock panics");
-        let place = members.iter().position(|member| member.replica == replica);
-        let place = place.ok_or(ForgetError::Unknown)?;
-        if members[place].alive {
+        let index = members.iter().position(|member| member.replica == replica);
+        let index = index.ok_or(ForgetError::Unknown)?;
+        if members[index].alive {
             return Err(ForgetError::Alive);
         }
-        members.remove(place);
+        members.remove(index);
         Ok(())
     }
 

@@ -12,15 +12,15 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 /// The pause between two checks of a condition.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Calls `look` until it returns a value, and returns that. The failure at the deadline shows the last error
-/// of `look`.
+/// Calls `poll` until it returns a value, and returns that. The failure at the deadline shows the last error
+/// of `poll`.
 pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
     what: &str,
-    mut look: impl FnMut() -> F,
+    mut poll: impl FnMut() -> F,
 ) -> T {
     let start = Instant::now();
     loop {
-        match look().await {
+        match poll().await {
             Ok(found) => return found,
             Err(seen) => assert!(
                 start.elapsed() < DEADLINE,
@@ -31,13 +31,13 @@ pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
     }
 }
 
-/// Calls `look` until it returns a value, and returns that.
+/// Calls `poll` until it returns a value, and returns that.
 pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
     what: &str,
-    mut look: impl FnMut() -> F,
+    mut poll: impl FnMut() -> F,
 ) -> T {
     until(what, || {
-        let found = look();
+        let found = poll();
         async { found.await.ok_or("nothing") }
     })
     .await

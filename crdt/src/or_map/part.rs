@@ -37,7 +37,7 @@ pub(super) struct Cancellation {
 
 impl Cancellation {
     /// Returns the observation that is cancelled in the field `name`.
-    pub(super) fn of_field(&self, name: &str) -> Option<&Observation> {
+    pub(super) fn for_field(&self, name: &str) -> Option<&Observation> {
         let applies = self.fields.contains(&None) || self.fields.contains(&Some(name.to_owned()));
         applies.then_some(&self.observation)
     }

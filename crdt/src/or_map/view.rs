@@ -135,7 +135,7 @@ impl<'a> OrMap<'a> {
         let observations = |name| {
             self.cancellations
                 .iter()
-                .filter_map(move |it| it.of_field(name))
+                .filter_map(move |it| it.for_field(name))
         };
         (self.cancelled, self.entries) = self.entries.iter().partition(|entry| {
             // The time protects later writes from a version that names dots of the future.
@@ -228,7 +228,7 @@ impl<'a> OrMap<'a> {
         entries.first().is_some_and(|first| {
             self.entity
                 .field(key)
-                .is_some_and(|field| core::ptr::eq(field.shown(), first.cell))
+                .is_some_and(|field| core::ptr::eq(field.winner(), first.cell))
                 && entries
                     .iter()
                     .all(|it| it.generation.deadline <= first.generation.deadline)

@@ -84,7 +84,7 @@ impl<'a> OrMapWrite<'a> {
             .filter_map(|it| {
                 let current = self.map.lifetimes.resolve(it);
                 it.max(current)
-                    .is_live(edit.wanted.unix_ms())
+                    .is_live(edit.edit_time.unix_ms())
                     .then_some(current)
             });
         self.generation = generations.max();
@@ -92,7 +92,7 @@ impl<'a> OrMapWrite<'a> {
         if is_behind && self.map.cancellations.len() < MAX_PENDING_EDITS {
             let mut observation = observation.clone();
             if !observation.dots.is_empty() {
-                observation.time = observation.time.max(edit.wanted);
+                observation.time = observation.time.max(edit.edit_time);
             }
             self.cancellation = Some(Cancellation {
                 observation,
@@ -110,7 +110,7 @@ impl<'a> OrMapWrite<'a> {
             Content::Value(self.new_generation(deadline), bytes).into()
         });
         let (key, nothing) = (register_key(), CausalContext::default());
-        let stored = self.map.entity.field(&key).map(Field::shown);
+        let stored = self.map.entity.field(&key).map(Field::winner);
         let Some(edit) = self.client_edit(stored, &nothing) else {
             self.replace(key, value);
             return None;
@@ -120,7 +120,7 @@ impl<'a> OrMapWrite<'a> {
                 self.cells.push(cell);
                 None
             }
-            Verdict::Held | Verdict::Lost(_) => stored,
+            Verdict::Unchanged | Verdict::Lost(_) => stored,
         }
     }
 
@@ -293,7 +293,9 @@ impl<'a> OrMapWrite<'a> {
             let mut slot = stored.slot.clone();
             let prefix = match self.client {
                 Some((observation, _)) if observation.has_read() => slot.observed_by(observation),
-                Some((_, edit)) if slot.runs.iter().any(|run| run.time >= edit.wanted) => continue,
+                Some((_, edit)) if slot.runs.iter().any(|run| run.time >= edit.edit_time) => {
+                    continue;
+                }
                 Some(_) | None => slot.end(),
             };
             if slot.cancel(prefix) {

@@ -41,7 +41,7 @@ proptest! {
         let context = context(&dots);
         for id in 0..4 {
             for seq in 1..9 {
-                let expected = dots.iter().any(|held| *held >= dot(id, seq) && *held <= dot(id, 9));
+                let expected = dots.iter().any(|stored| *stored >= dot(id, seq) && *stored <= dot(id, 9));
                 prop_assert_eq!(context.covers(dot(id, seq)), expected);
             }
         }

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::{
     cases,
-    world::{COUNTER, Deed, World, counter_steps, dot, request},
+    world::{COUNTER, UserAction, World, counter_steps, dot, request},
 };
 
 proptest! {
@@ -35,7 +35,7 @@ proptest! {
             prop_assert_eq!(value, world.count(replica));
             // Without a reset nothing is forgotten.
             let plain = world.writes.values().all(|write| {
-                !write.is_reset() && !matches!(write.deed, Deed::CountOnce(..) | Deed::Tell(..))
+                !write.is_reset() && !matches!(write.deed, UserAction::CountOnce(..) | UserAction::Tell(..))
             });
             if plain {
                 let counted: i128 = world.writes.values().map(|write| write.deed.counts_each()).sum();
@@ -164,14 +164,14 @@ fn a_sum_that_would_leave_its_range_is_refused_and_one_that_merged_beyond_it_is_
     let mut there = Entity::default();
     add(&mut there, u64::MAX, dot(2, 1));
     here.merge(&there);
-    let most = i128::from(u64::MAX);
-    assert_eq!(PnCounter::new(&here).value(), 2 * most);
+    let max = i128::from(u64::MAX);
+    assert_eq!(PnCounter::new(&here).value(), 2 * max);
     let refused = PnCounter::new(&here).increment(1, dot(3, 1));
     assert_eq!(refused, Err(CounterError::OutOfRange));
     sub(&mut here, 5, dot(3, 1));
     assert_eq!(
         PnCounter::new(&here).value(),
-        2 * most - 5,
+        2 * max - 5,
         "back is possible"
     );
     let mut low = Entity::default();
@@ -408,7 +408,7 @@ fn a_writer_that_used_its_share_of_keys_is_refused_until_they_are_old() {
         let known = PnCounter::new(&entity).count_once(key(7, writer), brief(1), next, now);
         assert_eq!(known, Ok(Vec::new()), "whoever retries it");
     }
-    // A removal of the counter frees all places.
+    // A removal of the counter frees all slots.
     let mut removed = entity.clone();
     let cells = [
         PnCounter::new(&removed).reset(next),
@@ -418,7 +418,7 @@ fn a_writer_that_used_its_share_of_keys_is_refused_until_they_are_old() {
     let after = dot(1, seq + 2);
     let counted = PnCounter::new(&removed).count_once(key(share, 1), brief(1), after, now);
     assert_eq!(counted.map(|cells| cells.len()), Ok(2));
-    // Later, the same writer has places again, and its write forgets the old requests.
+    // Later, the same writer has slots again, and its write forgets the old requests.
     let later = Timestamp::from_unix_ms(10);
     let new = KeyedCount {
         until: Timestamp::from_unix_ms(11),

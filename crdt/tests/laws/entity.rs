@@ -118,13 +118,13 @@ proptest! {
                 let field = entity.field(key).expect("the key has a cell");
                 field.conflicts().iter().any(|lost| lost.value != Value::Tombstone)
             };
-            let shown = |key: &FieldKey| entity.field(key).expect("the key has a cell").shown().dot;
-            let kept = entity.cells().filter(|(key, cell)| {
+            let winner = |key: &FieldKey| entity.field(key).expect("the key has a cell").winner().dot;
+            let retained = entity.cells().filter(|(key, cell)| {
                 (lasting(&cell.value) && !is_record(key))
-                    || (cell.value == Value::Tombstone && cell.dot == shown(key) && hides(key))
+                    || (cell.value == Value::Tombstone && cell.dot == winner(key) && hides(key))
             });
-            let kept = kept.filter(|_| entity.is_visible());
-            prop_assert_eq!(digested, kept.collect::<Vec<_>>());
+            let retained = retained.filter(|_| entity.is_visible());
+            prop_assert_eq!(digested, retained.collect::<Vec<_>>());
         }
     }
 

@@ -66,8 +66,8 @@ proptest! {
         let mut world = World::run(&steps, |_, _| ());
         world.settle();
         let stable: VersionVector = world.replicas[0].vector.clone();
-        for held in &world.replicas[0].entities {
-            let cells = held.delta(&VersionVector::default());
+        for stored in &world.replicas[0].entities {
+            let cells = stored.delta(&VersionVector::default());
             let mut entity = merged([&(fence(2), cells)]);
             let (was_visible, had_cells) = (entity.is_visible(), !entity.is_empty());
             entity.collect(&stable);

@@ -130,9 +130,9 @@ proptest! {
             agree(rule, &cells, &shuffle)?;
         }
         let greatest = cells.iter().map(|cell| (cell.rank, cell.dot)).max();
-        let shown = merged(MergeRule::Latest, &cells);
-        let shown = shown.as_ref().map(Field::shown);
-        prop_assert_eq!(shown.map(|cell| (cell.rank, cell.dot)), greatest);
+        let winner = merged(MergeRule::Latest, &cells);
+        let winner = winner.as_ref().map(Field::winner);
+        prop_assert_eq!(winner.map(|cell| (cell.rank, cell.dot)), greatest);
     }
 
     /// The field keeps the cells that no other cell had seen: the visible one, then the conflicts in
@@ -145,8 +145,8 @@ proptest! {
         let mut expected: Vec<&Cell> = cells.iter().filter(|cell| !seen(cell.dot)).collect();
         expected.sort_by_key(|cell| core::cmp::Reverse((cell.rank, cell.dot)));
         let field = merged(MergeRule::LatestWithMemory, &cells);
-        let kept: Vec<&Cell> = field.iter().flat_map(Field::cells).collect();
-        prop_assert_eq!(kept, expected);
+        let retained: Vec<&Cell> = field.iter().flat_map(Field::cells).collect();
+        prop_assert_eq!(retained, expected);
         if let Some(field) = &field {
             prop_assert!(field.cells().skip(1).eq(field.conflicts()));
         }

@@ -23,38 +23,40 @@ fn with_cells<'a>(cells: impl IntoIterator<Item = &'a FieldCell>) -> Entity {
 fn in_possible_order<'a>(writes: &[&'a Write], keys: &[u32]) -> Vec<&'a FieldCell> {
     let mut keys = keys.iter().cycle();
     // For each write, how many collections came before it, and the first and the last key of its cells.
-    let mut places: BTreeMap<Dot, (usize, u32, u32)> = BTreeMap::new();
-    while places.len() < writes.len() {
+    let mut positions: BTreeMap<Dot, (usize, u32, u32)> = BTreeMap::new();
+    while positions.len() < writes.len() {
         for write in writes {
             let before = writes.iter().map(|other| other.dot);
             let before = before.filter(|dot| write.collected.covers(*dot));
-            let before: Option<Vec<_>> = before.map(|dot| places.get(&dot).copied()).collect();
-            if let (Some(before), false) = (before, places.contains_key(&write.dot)) {
+            let before: Option<Vec<_>> = before.map(|dot| positions.get(&dot).copied()).collect();
+            if let (Some(before), false) = (before, positions.contains_key(&write.dot)) {
                 let depth = before.iter().map(|(depth, ..)| depth + 1).max();
                 let earliest = before.iter().map(|(.., last)| *last).max();
                 let mut key = || *keys.next().expect("there are keys");
                 let (one, other) = (key(), key());
                 let (depth, earliest) = (depth.unwrap_or_default(), earliest.unwrap_or_default());
                 let (first, last) = (one.min(other).max(earliest), one.max(other).max(earliest));
-                places.insert(write.dot, (depth, first, last));
+                positions.insert(write.dot, (depth, first, last));
             }
         }
     }
     let copies = writes.iter().flat_map(|write| {
-        let (depth, first, last) = places[&write.dot];
+        let (depth, first, last) = positions[&write.dot];
         let copy = |key| write.cells.iter().map(move |cell| ((key, depth), cell));
         copy(first).chain(copy(last))
     });
     let mut copies: Vec<_> = copies.collect();
-    copies.sort_by_key(|(place, _)| *place);
+    copies.sort_by_key(|(position, _)| *position);
     copies.into_iter().map(|(_, cell)| cell).collect()
 }
 
-fn shown(entity: &Entity) -> Vec<(&FieldKey, Option<&[u8]>)> {
+fn visible_values(entity: &Entity) -> Vec<(&FieldKey, Option<&[u8]>)> {
     let visible = entity.is_visible();
     let fields = entity.fields().filter(|_| visible);
-    let shown = fields.map(|(key, field)| (key, field.shown().bytes()));
-    shown.filter(|(_, bytes)| bytes.is_some()).collect()
+    let visible_values = fields.map(|(key, field)| (key, field.winner().bytes()));
+    visible_values
+        .filter(|(_, bytes)| bytes.is_some())
+        .collect()
 }
 
 proptest! {
@@ -72,7 +74,7 @@ proptest! {
             for replica in &world.replicas {
                 let other = &replica.entities[entity];
                 prop_assert!(other.digested().eq(first.digested()), "{:?} {:?}", other, first);
-                prop_assert_eq!(shown(other), shown(first));
+                prop_assert_eq!(visible_values(other), visible_values(first));
             }
         }
         // This still holds after every replica has collected.
@@ -84,7 +86,7 @@ proptest! {
         for replica in &world.replicas {
             for (other, first) in replica.entities.iter().zip(&world.replicas[0].entities) {
                 prop_assert!(other.digested().eq(first.digested()));
-                prop_assert_eq!(shown(other), shown(first));
+                prop_assert_eq!(visible_values(other), visible_values(first));
                 prop_assert_eq!(other.has_conflicts(), first.has_conflicts());
             }
         }
@@ -99,7 +101,7 @@ proptest! {
             let gone = world.collect(1, entity);
             let after = &world.replicas[1].entities[entity];
             prop_assert!(after.digested().eq(before.digested()));
-            prop_assert_eq!(shown(after), shown(&before));
+            prop_assert_eq!(visible_values(after), visible_values(&before));
             prop_assert_eq!(gone.len() + after.cells().count(), before.cells().count());
             prop_assert!(before.is_garbage() || gone.is_empty());
             prop_assert!(world.collect(1, entity).is_empty(), "a second collection finds nothing");

@@ -26,11 +26,11 @@ proptest! {
             for (entity, name) in fields {
                 let key = attribute(name);
                 let field = replica.entities[entity].field(&key);
-                let held: BTreeSet<Dot> =
+                let stored: BTreeSet<Dot> =
                     field.iter().flat_map(|field| field.cells()).map(|cell| cell.dot).collect();
-                assert_eq!(held, world.surviving(replica, entity, &key));
-                let greatest = held.iter().max_by_key(|dot| (world.rank(**dot, &key), **dot));
-                assert_eq!(field.map(|field| &field.shown().dot), greatest);
+                assert_eq!(stored, world.surviving(replica, entity, &key));
+                let greatest = stored.iter().max_by_key(|dot| (world.rank(**dot, &key), **dot));
+                assert_eq!(field.map(|field| &field.winner().dot), greatest);
             }
         });
     }
@@ -39,7 +39,7 @@ proptest! {
     fn the_register_shows_the_write_with_the_greatest_rank(steps in steps()) {
         World::run(&steps, |world, replica| {
             let field = replica.entities[REGISTER].field(&FieldKey::Register(String::new()));
-            assert_eq!(field.map(|field| field.shown().dot), world.latest(replica));
+            assert_eq!(field.map(|field| field.winner().dot), world.latest(replica));
         });
     }
 
@@ -48,8 +48,8 @@ proptest! {
         World::run(&steps, |_, replica| {
             for entity in CONTACTS.map(|entity| &replica.entities[entity]) {
                 let map = LwwMap::new(entity);
-                let shown = NAMES.iter().filter_map(|name| Some((*name, map.get(name)?)));
-                assert!(map.iter().eq(shown));
+                let visible = NAMES.iter().filter_map(|name| Some((*name, map.get(name)?)));
+                assert!(map.iter().eq(visible));
                 assert!(entity.is_visible() || map.iter().next().is_none());
                 for name in NAMES {
                     let conflicts = entity.field(&attribute(name)).map(Field::conflicts);

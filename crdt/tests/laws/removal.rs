@@ -208,7 +208,7 @@ fn a_removal_covers_everything_that_earlier_removals_covered() {
     let removal = after
         .field(&key)
         .expect("the contact was just removed")
-        .shown()
+        .winner()
         .clone();
     take(&mut second, |_| {
         vec![FieldCell {

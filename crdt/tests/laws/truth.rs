@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::{Direction, Dot, FieldKey, Value};
 
-use crate::world::{COUNTER, Deed, REGISTER, Replica, World, Write};
+use crate::world::{COUNTER, REGISTER, Replica, UserAction, World, Write};
 
 impl World {
     /// Returns the writes to an attribute that `replica` has seen and that none of the others had seen.
@@ -110,12 +110,12 @@ impl World {
             .map(|(key, _)| key)
             .collect();
         keys.iter().any(|key| {
-            let shown = self
+            let winner = self
                 .surviving(replica, entity, key)
                 .into_iter()
                 .max_by_key(|dot| (self.rank(*dot, key), *dot))
                 .expect("a written attribute has a surviving write");
-            removed.contains(&shown) && !self.is_tombstone(shown, key)
+            removed.contains(&winner) && !self.is_tombstone(winner, key)
         })
     }
 
@@ -145,13 +145,13 @@ impl World {
             .difference(&forgotten)
             .map(|dot| self.writes[dot].deed.counts_each())
             .sum();
-        let (told, reset) = (self.told(had), self.told(&forgotten));
-        let told = told.iter().map(|(writer, most)| {
-            i128::from(most.saturating_sub(*reset.get(writer).unwrap_or(&0)))
-        });
+        let (reported, reset) = (self.reported(had), self.reported(&forgotten));
+        let reported = reported
+            .iter()
+            .map(|(writer, max)| i128::from(max.saturating_sub(*reset.get(writer).unwrap_or(&0))));
         let mut requests: BTreeMap<u8, Vec<(Dot, i128)>> = BTreeMap::new();
         for dot in had {
-            if let Deed::CountOnce(key, direction, by) = self.writes[dot].deed {
+            if let UserAction::CountOnce(key, direction, by) = self.writes[dot].deed {
                 let by = match direction {
                     Direction::Increment => i128::from(by),
                     Direction::Decrement => -i128::from(by),
@@ -159,26 +159,26 @@ impl World {
                 requests.entry(key).or_default().push((*dot, by));
             }
         }
-        let kept = requests
+        let retained = requests
             .values()
             .filter(|counts| counts.iter().all(|(dot, _)| !forgotten.contains(dot)));
-        let once = kept.filter_map(|counts| {
+        let once = retained.filter_map(|counts| {
             let counts = counts.iter().map(|(_, by)| *by);
             counts.max_by_key(|by| (by.unsigned_abs(), *by))
         });
-        each + told.sum::<i128>() + once.sum::<i128>()
+        each + reported.sum::<i128>() + once.sum::<i128>()
     }
 
     /// Returns the greatest count of each external writer.
-    fn told(&self, dots: &BTreeSet<Dot>) -> BTreeMap<usize, u64> {
-        let mut told = BTreeMap::new();
+    fn reported(&self, dots: &BTreeSet<Dot>) -> BTreeMap<usize, u64> {
+        let mut reported = BTreeMap::new();
         for dot in dots {
-            if let Deed::Tell(writer, count) = self.writes[dot].deed {
-                let most = told.entry(writer).or_default();
-                *most = count.max(*most);
+            if let UserAction::Tell(writer, count) = self.writes[dot].deed {
+                let max = reported.entry(writer).or_default();
+                *max = count.max(*max);
             }
         }
-        told
+        reported
     }
 
     /// Returns the write to the register that must be shown.
@@ -200,7 +200,7 @@ impl World {
     }
 }
 
-impl Deed {
+impl UserAction {
     /// Returns what the operation adds, if every operation of its kind counts.
     pub(crate) fn counts_each(&self) -> i128 {
         match self {
@@ -221,10 +221,10 @@ impl Deed {
 
 impl Write {
     fn is_removal(&self) -> bool {
-        matches!(self.deed, Deed::Remove(_) | Deed::Discard)
+        matches!(self.deed, UserAction::Remove(_) | UserAction::Discard)
     }
 
     pub(crate) fn is_reset(&self) -> bool {
-        matches!(self.deed, Deed::Reset | Deed::Discard)
+        matches!(self.deed, UserAction::Reset | UserAction::Discard)
     }
 }

@@ -36,12 +36,12 @@ proptest! {
     #[test]
     fn damaged_bytes_cause_no_panic(
         [entity, other, _] in three_states(),
-        place in any::<prop::sample::Index>(),
+        index in any::<prop::sample::Index>(),
         byte in any::<u8>(),
     ) {
         let mut bytes = encoded(&entity);
-        let place = place.index(bytes.len());
-        bytes[place] = byte;
+        let index = index.index(bytes.len());
+        bytes[index] = byte;
         if let Some(mut entity) = decoded::<Entity>(&bytes) {
             entity.merge(&other);
             let _ = (entity.is_visible(), entity.is_revived(), entity.removal());
@@ -72,7 +72,8 @@ fn a_field_with_unsorted_cells_is_refused() {
         cell(1, 1, 1, Value::Tombstone),
         cell(1, 2, 2, Value::Tombstone),
     );
-    let field = |shown: &Cell, conflicts: &[&Cell]| decoded::<Field>(&encoded((shown, conflicts)));
+    let field =
+        |winner: &Cell, conflicts: &[&Cell]| decoded::<Field>(&encoded((winner, conflicts)));
     assert!(field(&high, &[&low]).is_some());
     assert!(field(&low, &[&high]).is_none());
     assert!(field(&high, &[&high]).is_none(), "a cell is held once");

@@ -22,7 +22,7 @@ pub(crate) const NAMES: [&str; 3] = ["name", "note", "title"];
 
 /// An operation by a user.
 #[derive(Clone, Debug)]
-pub(crate) enum Deed {
+pub(crate) enum UserAction {
     /// Sets or deletes fields of a contact, in one write.
     Edit(usize, BTreeMap<usize, Option<u8>>),
     /// Sets the first field of a contact and deletes its other fields.
@@ -45,7 +45,7 @@ pub(crate) enum Deed {
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     /// A replica writes at its own wall clock, which may jump back.
-    Write(usize, Deed, u64),
+    Write(usize, UserAction, u64),
     /// The second replica receives the next commit of the first's current incarnation, with the cells as
     /// written.
     Push(usize, usize),
@@ -66,7 +66,7 @@ pub(crate) enum Step {
 pub(crate) struct Write {
     pub(crate) dot: Dot,
     pub(crate) entity: usize,
-    pub(crate) deed: Deed,
+    pub(crate) deed: UserAction,
     pub(crate) cells: Vec<FieldCell>,
     /// The writes to the entity that the writer had received, as cells or as what replaced them.
     pub(crate) had: BTreeSet<Dot>,
@@ -182,18 +182,18 @@ impl World {
         }
     }
 
-    fn write(&mut self, index: usize, deed: &Deed, now_ms: u64) {
+    fn write(&mut self, index: usize, deed: &UserAction, now_ms: u64) {
         let replica = &mut self.replicas[index];
         let entity = deed.entity();
         let seq = replica.vector.get(replica.id).next().expect("few writes");
         let dot = Dot::new(replica.id, seq);
-        let held = &replica.entities[entity];
-        let unseen = self.collects && !held.is_visible();
-        if unseen && matches!(deed, Deed::Remove(_)) {
+        let stored = &replica.entities[entity];
+        let unseen = self.collects && !stored.is_visible();
+        if unseen && matches!(deed, UserAction::Remove(_)) {
             return;
         }
         let deed = &match deed {
-            Deed::Edit(..) if unseen => Deed::Replace(entity, 0),
+            UserAction::Edit(..) if unseen => UserAction::Replace(entity, 0),
             _ => deed.clone(),
         };
         let cells = replica.cells(deed, dot, now_ms);
@@ -245,8 +245,8 @@ impl World {
             .map(|replica| replica.vector.clone())
             .collect();
         let replica = &mut self.replicas[index];
-        let held = &mut replica.entities[entity];
-        let all_covered = held.dots().iter().all(|dot| replica.vector.covers(*dot));
+        let stored = &mut replica.entities[entity];
+        let all_covered = stored.dots().iter().all(|dot| replica.vector.covers(*dot));
         let in_full = reports.iter().all(|report| replica.vector.includes(report));
         if !all_covered || !in_full {
             return Vec::new();
@@ -255,9 +255,9 @@ impl World {
             .iter()
             .fold(replica.vector.clone(), |stable, report| stable.meet(report));
         let gone = if entity == COUNTER {
-            held.collect_requests(&stable)
+            stored.collect_requests(&stable)
         } else {
-            held.collect(&stable)
+            stored.collect(&stable)
         };
         for cell in &gone {
             let named = match &cell.cell.value {
@@ -316,12 +316,12 @@ impl Replica {
         }
     }
 
-    fn cells(&mut self, deed: &Deed, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
+    fn cells(&mut self, deed: &UserAction, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
         let time = self.clock.tick(now_ms).expect("far from the end of time");
         let entity = &self.entities[deed.entity()];
         let (map, counter) = (LwwMap::new(entity), PnCounter::new(entity));
         match deed {
-            Deed::Edit(_, values) => {
+            UserAction::Edit(_, values) => {
                 let edit = |(name, value): (&usize, &Option<u8>)| match value {
                     Some(value) => map.set(NAMES[*name], &[*value], dot, time),
                     None => map.unset(NAMES[*name], dot, time),
@@ -329,12 +329,12 @@ impl Replica {
                 let edited = values.iter().flat_map(edit);
                 edited.chain(map.clear(&self.frontier, dot)).collect()
             }
-            Deed::Replace(_, value) => {
+            UserAction::Replace(_, value) => {
                 let set = map.set(NAMES[0], &[*value], dot, time);
                 let others = NAMES[1..].iter().flat_map(|name| {
                     let key = FieldKey::Attribute((*name).to_owned());
-                    let held = entity.field(&key).is_some();
-                    if held {
+                    let stored = entity.field(&key).is_some();
+                    if stored {
                         map.unset(name, dot, time)
                     } else {
                         Vec::new()
@@ -343,23 +343,23 @@ impl Replica {
                 let clearing = map.clear(&self.frontier, dot);
                 set.into_iter().chain(others).chain(clearing).collect()
             }
-            Deed::Remove(_) => map.remove(dot),
-            Deed::Add(by) => vec![counter.increment(*by, dot).expect("small counts")],
-            Deed::Take(by) => vec![counter.decrement(*by, dot).expect("small counts")],
+            UserAction::Remove(_) => map.remove(dot),
+            UserAction::Add(by) => vec![counter.increment(*by, dot).expect("small counts")],
+            UserAction::Take(by) => vec![counter.decrement(*by, dot).expect("small counts")],
             // A key that was used for another count, or is forgotten, is refused, and nothing is written.
-            Deed::CountOnce(key, direction, by) => {
+            UserAction::CountOnce(key, direction, by) => {
                 let count = keyed(*key, *direction, *by);
                 let cells = counter.count_once(request(*key), count, dot, time);
                 cells.unwrap_or_default()
             }
-            Deed::Forget => counter.forget_requests(dot, time).into_iter().collect(),
-            Deed::Tell(writer, count) => {
+            UserAction::Forget => counter.forget_requests(dot, time).into_iter().collect(),
+            UserAction::Tell(writer, count) => {
                 let cell = counter.raise_tally(WRITERS[*writer], *count, dot);
                 cell.expect("few writers").into_iter().collect()
             }
-            Deed::Reset => counter.reset(dot),
-            Deed::Discard => [counter.reset(dot), map.remove(dot)].concat(),
-            Deed::Put(value) => vec![FieldCell {
+            UserAction::Reset => counter.reset(dot),
+            UserAction::Discard => [counter.reset(dot), map.remove(dot)].concat(),
+            UserAction::Put(value) => vec![FieldCell {
                 field: FieldKey::Register(String::new()),
                 cell: Cell {
                     rank: Rank::at(time),
@@ -372,7 +372,7 @@ impl Replica {
     }
 }
 
-impl Deed {
+impl UserAction {
     fn entity(&self) -> usize {
         match self {
             Self::Edit(entity, _) | Self::Replace(entity, _) | Self::Remove(entity) => *entity,
@@ -388,33 +388,33 @@ impl Deed {
     }
 }
 
-fn contact_deed() -> impl Strategy<Value = Deed> {
+fn contact_deed() -> impl Strategy<Value = UserAction> {
     let contact = 0..CONTACTS.len();
     let values = prop::collection::btree_map(0..NAMES.len(), any::<Option<u8>>(), 1..=NAMES.len());
     prop_oneof![
-        5 => (contact.clone(), values).prop_map(|(entity, values)| Deed::Edit(entity, values)),
-        2 => contact.prop_map(Deed::Remove),
+        5 => (contact.clone(), values).prop_map(|(entity, values)| UserAction::Edit(entity, values)),
+        2 => contact.prop_map(UserAction::Remove),
     ]
 }
 
-fn counter_deed() -> impl Strategy<Value = Deed> {
+fn counter_deed() -> impl Strategy<Value = UserAction> {
     prop_oneof![
-        2 => (0..5_u64).prop_map(Deed::Add),
-        2 => (0..5_u64).prop_map(Deed::Take),
-        2 => (0..4_u8, 1..4_u64).prop_map(|(key, by)| Deed::CountOnce(key, Direction::Increment, by)),
-        1 => (0..4_u8, 1..4_u64).prop_map(|(key, by)| Deed::CountOnce(key, Direction::Decrement, by)),
-        1 => Just(Deed::Forget),
-        2 => (0..WRITERS.len(), 0..9_u64).prop_map(|(writer, count)| Deed::Tell(writer, count)),
-        1 => Just(Deed::Reset),
-        1 => Just(Deed::Discard),
+        2 => (0..5_u64).prop_map(UserAction::Add),
+        2 => (0..5_u64).prop_map(UserAction::Take),
+        2 => (0..4_u8, 1..4_u64).prop_map(|(key, by)| UserAction::CountOnce(key, Direction::Increment, by)),
+        1 => (0..4_u8, 1..4_u64).prop_map(|(key, by)| UserAction::CountOnce(key, Direction::Decrement, by)),
+        1 => Just(UserAction::Forget),
+        2 => (0..WRITERS.len(), 0..9_u64).prop_map(|(writer, count)| UserAction::Tell(writer, count)),
+        1 => Just(UserAction::Reset),
+        1 => Just(UserAction::Discard),
     ]
 }
 
-fn any_deed() -> impl Strategy<Value = Deed> {
+fn any_deed() -> impl Strategy<Value = UserAction> {
     prop_oneof![
         4 => contact_deed(),
         3 => counter_deed(),
-        1 => any::<Option<u8>>().prop_map(Deed::Put),
+        1 => any::<Option<u8>>().prop_map(UserAction::Put),
     ]
 }
 
@@ -433,8 +433,8 @@ pub(crate) fn collecting_steps() -> impl Strategy<Value = Vec<Step>> {
     let contact = 0..CONTACTS.len();
     let deed = prop_oneof![
         4 => contact_deed(),
-        3 => (contact, any::<u8>()).prop_map(|(entity, value)| Deed::Replace(entity, value)),
-        1 => any::<Option<u8>>().prop_map(Deed::Put),
+        3 => (contact, any::<u8>()).prop_map(|(entity, value)| UserAction::Replace(entity, value)),
+        1 => any::<Option<u8>>().prop_map(UserAction::Put),
     ];
     let collect =
         (0..REPLICAS, 0..ENTITIES).prop_map(|(index, entity)| Step::Collect(index, entity));
@@ -449,11 +449,11 @@ pub(crate) fn counter_steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-fn steps_of(deed: impl Strategy<Value = Deed>) -> impl Strategy<Value = Vec<Step>> {
+fn steps_of(deed: impl Strategy<Value = UserAction>) -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step_of(deed), 1..60)
 }
 
-fn step_of(deed: impl Strategy<Value = Deed>) -> impl Strategy<Value = Step> {
+fn step_of(deed: impl Strategy<Value = UserAction>) -> impl Strategy<Value = Step> {
     let index = 0..REPLICAS;
     let pair = (index.clone(), index.clone());
     prop_oneof![

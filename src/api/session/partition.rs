@@ -23,25 +23,25 @@ impl PartitionId {
 
     /// Returns the partitions that hold user data, in order.
     #[must_use]
-    pub fn of_users() -> impl DoubleEndedIterator<Item = Self> + ExactSizeIterator {
+    pub fn user_partitions() -> impl DoubleEndedIterator<Item = Self> + ExactSizeIterator {
         Self::all().take(usize::from(USER_PARTITIONS))
     }
 
     /// Returns the partition of the member list.
     #[must_use]
-    pub const fn of_member_list() -> Self {
+    pub const fn member_list() -> Self {
         Self(253)
     }
 
     /// Returns the partition of the access tokens.
     #[must_use]
-    pub const fn of_tokens() -> Self {
+    pub const fn tokens() -> Self {
         Self(254)
     }
 
     /// Returns the partition of the checkpoints.
     #[must_use]
-    pub const fn of_checkpoints() -> Self {
+    pub const fn checkpoints() -> Self {
         Self(255)
     }
 

@@ -86,8 +86,8 @@ impl SessionToken {
 
     /// Adds everything that an incarnation held at a moment.
     pub fn insert_moment(&mut self, moment: Moment) {
-        let held = self.moments.entry(moment.origin).or_insert(moment);
-        held.group = held.group.max(moment.group);
+        let current = self.moments.entry(moment.origin).or_insert(moment);
+        current.group = current.group.max(moment.group);
     }
 
     /// Returns the moments. The node must hold everything that was held at them.
@@ -121,17 +121,17 @@ impl SessionToken {
     /// Counts the named writes to this partition that `vector` does not cover.
     #[must_use]
     pub fn lacking_in(&self, partition: PartitionId, vector: &VersionVector) -> u64 {
-        let wanted = self.writes.get(&partition);
-        wanted.map_or(0, |wanted| vector.lag_behind(wanted))
+        let required = self.writes.get(&partition);
+        required.map_or(0, |required| vector.lag_behind(required))
     }
 
     /// Removes the writes that `vector` covers, because something else in the token covers them.
     pub fn forget<'a>(&mut self, vector: impl Fn(PartitionId) -> &'a VersionVector) {
         for (partition, writes) in &mut self.writes {
-            let held = vector(*partition);
+            let current = vector(*partition);
             *writes = writes
                 .iter()
-                .filter(|(replica, seq)| held.get(*replica) < *seq)
+                .filter(|(replica, seq)| current.get(*replica) < *seq)
                 .collect();
         }
         self.writes.retain(|_, vector| !vector.is_empty());
@@ -191,8 +191,8 @@ mod tests {
         token.insert(PartitionId::new(7), dot(1, 3));
         token.insert(PartitionId::new(7), dot(2, 3));
         token.insert(PartitionId::new(8), dot(1, 1));
-        let held: VersionVector = [(dot(1, 1).replica, Seq::new(5))].into_iter().collect();
-        token.forget(|_| &held);
+        let current: VersionVector = [(dot(1, 1).replica, Seq::new(5))].into_iter().collect();
+        token.forget(|_| &current);
         let mut left = SessionToken::default();
         left.insert(PartitionId::new(7), dot(2, 3));
         assert_eq!(token, left);

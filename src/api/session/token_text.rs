@@ -38,21 +38,21 @@ impl Packed {
     /// Lists each replica once.
     #[must_use]
     pub fn pack(vectors: &Vectors) -> Self {
-        let mut places: BTreeMap<ReplicaId, u32> = BTreeMap::new();
+        let mut indexes: BTreeMap<ReplicaId, u32> = BTreeMap::new();
         for (replica, _) in vectors.values().flat_map(VersionVector::iter) {
-            places.insert(replica, 0);
+            indexes.insert(replica, 0);
         }
-        for (number, place) in (0..).zip(places.values_mut()) {
-            *place = number;
+        for (number, index) in (0..).zip(indexes.values_mut()) {
+            *index = number;
         }
         let entries = |vector: &VersionVector| {
             let entries = vector.iter();
             entries
-                .map(|(replica, seq)| (places[&replica], seq.get()))
+                .map(|(replica, seq)| (indexes[&replica], seq.get()))
                 .collect()
         };
         Self {
-            replicas: places.keys().map(|replica| *replica.as_bytes()).collect(),
+            replicas: indexes.keys().map(|replica| *replica.as_bytes()).collect(),
             partitions: vectors
                 .iter()
                 .map(|(partition, vector)| (partition.get(), entries(vector)))
@@ -65,9 +65,9 @@ impl Packed {
         let mut vectors = Vectors::new();
         for (partition, entries) in self.partitions {
             let mut vector = VersionVector::default();
-            for (place, seq) in entries {
-                let replica = usize::try_from(place).ok();
-                let replica = replica.and_then(|place| self.replicas.get(place));
+            for (index, seq) in entries {
+                let replica = usize::try_from(index).ok();
+                let replica = replica.and_then(|index| self.replicas.get(index));
                 let replica = replica.ok_or(InvalidToken::Unreadable)?;
                 vector.advance(ReplicaId::from_bytes(*replica), Seq::new(seq));
             }

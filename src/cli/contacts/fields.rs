@@ -10,7 +10,7 @@ use grapevine_client::{
 };
 use serde_json::{Map, Value, json};
 
-use super::named::id_of;
+use super::lookup::id_of;
 use crate::kv;
 
 /// How often an edit is tried again after somebody else has changed the contact.
@@ -164,44 +164,44 @@ impl Edit {
     }
 
     fn patch(&self, current: &ContactBody) -> anyhow::Result<Value> {
-        let mut wanted = current.clone();
+        let mut updated = current.clone();
         if self.name.is_some() {
-            wanted.name.clone_from(&self.name);
+            updated.name.clone_from(&self.name);
         }
         for gone in &self.remove_phone {
-            let before = wanted.phones.len();
-            wanted
+            let before = updated.phones.len();
+            updated
                 .phones
                 .retain(|phone| phone.number != *gone && phone.id.as_ref() != Some(gone));
-            missing(before == wanted.phones.len(), "phone", gone)?;
+            missing(before == updated.phones.len(), "phone", gone)?;
         }
         for gone in &self.remove_email {
-            let before = wanted.emails.len();
-            wanted
+            let before = updated.emails.len();
+            updated
                 .emails
                 .retain(|email| email.address != *gone && email.id.as_ref() != Some(gone));
-            missing(before == wanted.emails.len(), "e-mail address", gone)?;
+            missing(before == updated.emails.len(), "e-mail address", gone)?;
         }
         for gone in &self.remove_url {
-            let before = wanted.urls.len();
-            wanted
+            let before = updated.urls.len();
+            updated
                 .urls
                 .retain(|it| it.url != *gone && it.id.as_ref() != Some(gone));
-            missing(before == wanted.urls.len(), "web address", gone)?;
+            missing(before == updated.urls.len(), "web address", gone)?;
         }
         for gone in &self.remove_postal_address {
-            let before = wanted.addresses.len();
-            wanted.addresses.retain(|it| it.id.as_ref() != Some(gone));
-            missing(before == wanted.addresses.len(), "postal address", gone)?;
+            let before = updated.addresses.len();
+            updated.addresses.retain(|it| it.id.as_ref() != Some(gone));
+            missing(before == updated.addresses.len(), "postal address", gone)?;
         }
         for gone in &self.remove_group {
-            let before = wanted.groups.len();
-            wanted.groups.retain(|group| group != gone);
-            missing(before == wanted.groups.len(), "group", gone)?;
+            let before = updated.groups.len();
+            updated.groups.retain(|group| group != gone);
+            missing(before == updated.groups.len(), "group", gone)?;
         }
-        self.parts.put_into(&mut wanted);
-        self.texts.put_into(&mut wanted);
-        changes(current, &wanted)
+        self.parts.put_into(&mut updated);
+        self.texts.put_into(&mut updated);
+        changes(current, &updated)
     }
 }
 
@@ -312,12 +312,12 @@ fn missing(missing: bool, what: &str, gone: &str) -> anyhow::Result<()> {
 }
 
 /// Returns a JSON merge patch (RFC 7396) with the fields that differ.
-fn changes(current: &ContactBody, wanted: &ContactBody) -> anyhow::Result<Value> {
+fn changes(current: &ContactBody, updated: &ContactBody) -> anyhow::Result<Value> {
     let current = serde_json::to_value(current)?;
     let mut patch = Map::new();
-    if let Value::Object(wanted) = serde_json::to_value(wanted)? {
+    if let Value::Object(updated) = serde_json::to_value(updated)? {
         patch.extend(
-            wanted
+            updated
                 .into_iter()
                 .filter(|(field, value)| current[field] != *value),
         );
@@ -336,12 +336,12 @@ mod tests {
             title: Some("Analyst".to_owned()),
             ..ContactBody::default()
         };
-        let wanted = ContactBody {
+        let updated = ContactBody {
             title: None,
             groups: vec!["friends".to_owned()],
             ..current.clone()
         };
-        let patch = changes(&current, &wanted).expect("a contact can be written as JSON");
+        let patch = changes(&current, &updated).expect("a contact can be written as JSON");
         assert_eq!(patch, json!({ "title": null, "groups": ["friends"] }));
     }
 

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::{described, photo};
 use crate::terminal::{
-    listed::{self, ListLimit},
-    output::{Output, shown},
+    list_limit::{self, ListLimit},
+    output::{Output, printable},
 };
 
 /// Prints one line for each change, with the old and new values of its fields.
@@ -18,19 +18,19 @@ pub(crate) async fn list(
 ) -> anyhow::Result<()> {
     let header = ["AT", "BY", "CHANGE", "FIELDS"];
     let changes = client.contacts().history(id);
-    listed::print(output, changes, limit, header, |change| {
+    list_limit::print(output, changes, limit, header, |change| {
         let fields = change.fields.iter().map(|field| {
             let name = match &field.element {
                 Some(element) => format!("{}/{element}", field.field),
                 None => field.field.clone(),
             };
             let (before, after) = (text(&field.before), text(&field.after));
-            format!("{}: {before} -> {after}", shown(&name))
+            format!("{}: {before} -> {after}", printable(&name))
         });
         let by = change.node.as_deref().unwrap_or(&change.replica);
         [
             change.at.clone(),
-            shown(by),
+            printable(by),
             text(&json!(change.change)),
             fields.collect::<Vec<_>>().join("; "),
         ]
@@ -42,17 +42,17 @@ pub(crate) async fn list(
 pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => shown(text),
-        other => photo::summary(other).unwrap_or_else(|| shown(&other.to_string())),
+        Value::String(text) => printable(text),
+        other => photo::summary(other).unwrap_or_else(|| printable(&other.to_string())),
     }
 }
 
 /// Undoes the last change and prints the contact.
 pub(crate) async fn undo(client: &Client, output: &mut Output, id: &str) -> anyhow::Result<()> {
     match client.contacts().undo(id, &Condition::None).await? {
-        Some(contact) => output.answer(&contact.value, described),
-        None => output.answer(&json!({ "id": id, "deleted": true }), |_| {
-            format!("{} is deleted again", shown(id))
+        Some(contact) => output.emit(&contact.value, described),
+        None => output.emit(&json!({ "id": id, "deleted": true }), |_| {
+            format!("{} is deleted again", printable(id))
         }),
     }
 }

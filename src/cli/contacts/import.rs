@@ -9,12 +9,12 @@ use grapevine_client::{CardReport, CardStatus, Client, ContactsFile, ImportRepor
 use crate::{
     kv,
     terminal::{
-        output::{Output, counted, shown},
+        output::{Output, counted, printable},
         progress,
     },
 };
 
-/// The most rejected cards that are printed.
+/// Maximum number of rejected cards that are printed.
 const MAX_NAMED: usize = 1_000;
 
 #[derive(Debug, Args)]
@@ -51,7 +51,7 @@ impl Import {
             content_type = format!("{content_type}; charset={charset}");
         }
         let mut file = if self.file == Path::new("-") {
-            ContactsFile::of(kv::read(&self.file).await?, content_type)
+            ContactsFile::from_bytes(kv::read(&self.file).await?, content_type)
         } else {
             ContactsFile::at(&self.file, content_type)
         };
@@ -75,7 +75,7 @@ impl Import {
             .await;
         bar.finish_and_clear();
         report.counts = imported?;
-        output.answer(&report, |report| {
+        output.emit(&report, |report| {
             let counts = &report.counts;
             let others = [
                 (counts.groups, "group", "groups"),
@@ -99,16 +99,16 @@ impl Import {
         output.flush()?;
         if !report.counts.ignored_columns.is_empty() {
             let columns = report.counts.ignored_columns.join(", ");
-            eprintln!("grapevine: ignored columns: {}", shown(&columns));
+            eprintln!("grapevine: ignored columns: {}", printable(&columns));
         }
         let is_rejected = |card: &&CardReport| card.problem.is_some() || !card.rejected.is_empty();
         for card in report.cards.iter().filter(is_rejected).take(MAX_NAMED) {
-            let name = card.name.as_deref().map(shown).unwrap_or_default();
+            let name = card.name.as_deref().map(printable).unwrap_or_default();
             if let Some(why) = &card.problem {
-                eprintln!("grapevine: card {}: {}", card.index, shown(why));
+                eprintln!("grapevine: card {}: {}", card.index, printable(why));
             }
             for value in &card.rejected {
-                let (property, why) = (shown(&value.property), shown(&value.problem));
+                let (property, why) = (printable(&value.property), printable(&value.problem));
                 eprintln!("grapevine: card {} ({name}): {property}: {why}", card.index);
             }
         }

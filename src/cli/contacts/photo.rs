@@ -12,11 +12,11 @@ use grapevine_client::{Client, Condition, Photo, Tagged};
 use grapevine_contacts::sniffed_image;
 use serde_json::{Value, json};
 
-use super::named::id_of;
+use super::lookup::id_of;
 use crate::{
     kv::read,
     terminal::{
-        output::{Output, counted, shown},
+        output::{Output, counted, printable},
         partial::beside,
     },
 };
@@ -100,16 +100,16 @@ async fn get(client: &Client, output: &mut Output, id: &str, file: &Path) -> any
     if !output.is_json() {
         return Ok(());
     }
-    let mut answer = json!({
+    let mut result = json!({
         "id": id,
         "media_type": photo.media_type,
         "bytes": photo.bytes.len(),
         "etag": tag,
     });
     if is_piped {
-        answer["base64"] = BASE64_STANDARD.encode(&photo.bytes).into();
+        result["base64"] = BASE64_STANDARD.encode(&photo.bytes).into();
     }
-    output.json_line(&answer)
+    output.json_line(&result)
 }
 
 fn write_file(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
@@ -139,7 +139,7 @@ impl Put {
             .contacts()
             .put_photo(&id, &media_type, bytes, &condition)
             .await?;
-        output.answer(&photo.value, |photo| described(photo, &id))
+        output.emit(&photo.value, |photo| described(photo, &id))
     }
 }
 
@@ -161,13 +161,13 @@ fn media_type_of(file: &Path, bytes: &[u8]) -> anyhow::Result<&'static str> {
 /// Describes a photo for people: its type and size, or its address.
 pub(crate) fn described(photo: &Photo, id: &str) -> String {
     match photo {
-        Photo::Unreadable { problem } => format!("cannot be read: {}", shown(problem)),
-        Photo::Elsewhere { uri } => format!("at {}", shown(uri)),
+        Photo::Unreadable { problem } => format!("cannot be read: {}", printable(problem)),
+        Photo::Elsewhere { uri } => format!("at {}", printable(uri)),
         Photo::Held {
             media_type, bytes, ..
         } => {
             let size = sized(media_type, *bytes as u64);
-            format!("{size} (grapevine contacts photo get {})", shown(id))
+            format!("{size} (grapevine contacts photo get {})", printable(id))
         }
     }
 }
@@ -181,7 +181,7 @@ pub(crate) fn summary(value: &Value) -> Option<String> {
 
 fn sized(media_type: &str, bytes: u64) -> String {
     let size = counted(bytes, "byte", "bytes");
-    format!("{}, {size}", shown(media_type))
+    format!("{}, {size}", printable(media_type))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// The version of the format. Dumps of other versions are refused.
 pub(crate) const DUMP_VERSION: u64 = 1;
 
-/// The most bytes of a line. A value of 64 MiB in base64 fits, together with its key.
+/// Maximum number of bytes of a line. A value of 64 MiB in base64 fits, together with its key.
 const MAX_LINE_BYTES: u64 = 96 * 1024 * 1024;
 
 /// The kind of an item.
@@ -64,12 +64,13 @@ impl Counts {
     }
 
     /// Returns true if the last line of a dump has these counts. An earlier version did not know every kind.
-    fn are(&self, told: &Value) -> bool {
+    fn are(&self, reported: &Value) -> bool {
         let mut counts = Kind::ALL.iter().zip(self.0);
         let is_known = |name: &String| Kind::ALL.iter().any(|kind| kind.field() == name);
-        told.as_object()
-            .is_some_and(|told| told.keys().all(is_known))
-            && counts.all(|(kind, count)| told[kind.field()].as_u64().unwrap_or(0) == count)
+        reported
+            .as_object()
+            .is_some_and(|reported| reported.keys().all(is_known))
+            && counts.all(|(kind, count)| reported[kind.field()].as_u64().unwrap_or(0) == count)
     }
 
     pub(crate) fn to_json(&self) -> Value {
@@ -177,8 +178,8 @@ mod tests {
             kinds(DUMP).expect("the dump is complete"),
             [Kind::Counter, Kind::KeyValue]
         );
-        for place in 0..DUMP.len() {
-            assert!(kinds(&DUMP[..place]).is_err(), "cut off at {place}");
+        for index in 0..DUMP.len() {
+            assert!(kinds(&DUMP[..index]).is_err(), "cut off at {index}");
         }
         let lines: Vec<&str> = DUMP.split_inclusive('\n').collect();
         for missing in 0..lines.len() {

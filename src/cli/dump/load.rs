@@ -24,16 +24,16 @@ use super::lines::{Counts, Head, Kind, read};
 use crate::{
     bundle::Node,
     terminal::{
-        output::{Summary, counted, shown},
+        output::{Summary, counted, printable},
         progress,
     },
 };
 
-/// The most concurrent writes.
+/// Maximum number of concurrent writes.
 const MAX_CONCURRENT_WRITES: usize = 32;
-/// The most lines that are read ahead.
+/// Maximum number of lines that are read ahead.
 const LINES_AHEAD: usize = 256;
-/// The most refused items that are printed.
+/// Maximum number of refused items that are printed.
 const MAX_NAMED: usize = 20;
 
 /// Import a dump into a cluster
@@ -66,17 +66,17 @@ impl Load {
             let mut take = |kind, item| Ok(lines.blocking_send((kind, item))?);
             read(open(&file)?, &mut take)
         });
-        let mut loading = Loading::new(client, &head);
+        let mut loader = Loader::new(client, &head);
         while let Some((kind, item)) = items.recv().await {
-            loading.take(kind, item).await?;
+            loader.take(kind, item).await?;
             bar.inc(1);
         }
         reading.await??;
-        let refused = loading.finish().await?;
+        let refused = loader.finish().await?;
         bar.finish_and_clear();
         self.summary.print(&counts.to_json())?;
         for refused in refused.iter().take(MAX_NAMED) {
-            eprintln!("grapevine: {}", shown(refused));
+            eprintln!("grapevine: {}", printable(refused));
         }
         match refused.len() {
             0 => Ok(()),
@@ -103,7 +103,7 @@ async fn checked(file: &Path) -> anyhow::Result<(Head, Counts)> {
 }
 
 /// Writes items with a limited number of concurrent writes.
-struct Loading {
+struct Loader {
     client: Client,
     /// The idempotency key for counts.
     key: String,
@@ -112,7 +112,7 @@ struct Loading {
     refused: Vec<String>,
 }
 
-impl Loading {
+impl Loader {
     fn new(client: Client, head: &Head) -> Self {
         Self {
             client,

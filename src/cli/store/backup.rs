@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::Args;
 use grapevine_contacts::SCHEMA;
 use grapevine_model::rfc3339;
-use grapevine_store::bundle::{Restored, restore};
+use grapevine_store::bundle::{RestoreSummary, restore};
 use grapevine_util::clock::SystemClock;
 use indicatif::ProgressBar;
 use serde_json::json;
@@ -43,8 +43,8 @@ impl Backup {
             node.bundles().backup(file, progress).await
         };
         let verified = save_verified(&self.output, "backing up", written).await?;
-        let answer = json!({ "partitions": verified.partitions, "entities": verified.entities });
-        self.summary.print(&answer)
+        let result = json!({ "partitions": verified.partitions, "entities": verified.entities });
+        self.summary.print(&result)
     }
 }
 
@@ -78,15 +78,15 @@ impl Restore {
             restore(&file, &data, Arc::new(SystemClock), SCHEMA)
                 .with_context(|| format!("cannot restore {}", file.display()))
         };
-        let Restored { header, contents } = spawn_blocking(restoring).await??;
+        let RestoreSummary { header, contents } = spawn_blocking(restoring).await??;
         let at = rfc3339(grapevine_crdt::Timestamp::from_unix_ms(header.unix_ms));
-        let answer = json!({
+        let result = json!({
             "cluster": header.cluster,
             "node": header.node,
             "at": at,
             "partitions": contents.partitions,
             "entities": contents.entities,
         });
-        summary.print(&answer)
+        summary.print(&result)
     }
 }

@@ -90,7 +90,7 @@ impl Stress {
             &verdict,
         );
         let mut output = self.nodes.output();
-        output.answer(&report, Report::text)?;
+        output.emit(&report, Report::text)?;
         output.flush()?;
         judge(&verdict)
     }
@@ -117,8 +117,8 @@ impl Stress {
             let left = self.duration.saturating_sub(begun.elapsed());
             tokio::select! {
                 () = tokio::time::sleep(left.min(DRAW_PERIOD)) => {}
-                asked = stop.requested() => {
-                    asked?;
+                signal = stop.requested() => {
+                    signal?;
                     break;
                 }
             }
@@ -153,9 +153,9 @@ async fn remove(client: &Client, names: &Names, ledger: &Ledger) -> anyhow::Resu
             Err(error) => return Err(error.into()),
         }
     }
-    for place in ledger.values.keys() {
-        let name = names.value(place);
-        let removed = match place.kind {
+    for target in ledger.values.keys() {
+        let name = names.value(target);
+        let removed = match target.kind {
             Kind::Kv => client.kv().delete(&name).await,
             Kind::Contacts => client.contacts().delete(&name).await,
             Kind::Counter | Kind::Topic => Ok(()),

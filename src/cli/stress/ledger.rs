@@ -16,7 +16,7 @@ const SIGNIFICANT_DIGITS: u8 = 3;
 
 /// A key or contact that only one connection writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct Target {
     pub(super) kind: Kind,
     pub(super) connection: u32,
     pub(super) slot: u32,
@@ -24,28 +24,28 @@ pub(super) struct Place {
 
 /// The expected value of a counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counted {
+pub(super) struct ExpectedCount {
     pub(super) acknowledged: i128,
-    /// Increments without an answer. Each may or may not have been counted.
+    /// Increments without a response. Each may or may not have been counted.
     pub(super) unknown: i128,
 }
 
-impl Counted {
+impl ExpectedCount {
     pub(super) fn allows(self, value: i128) -> bool {
         (self.acknowledged..=self.acknowledged + self.unknown).contains(&value)
     }
 }
 
-/// The expected value of a place.
+/// The expected value of a target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct ExpectedValue {
     /// The last acknowledged number.
     pub(super) acknowledged: Option<u64>,
-    /// Numbers without an answer. The place may hold one of them instead.
+    /// Numbers without a response. The target may hold one of them instead.
     pub(super) unknown: Vec<u64>,
 }
 
-impl Held {
+impl ExpectedValue {
     pub(super) fn allows(&self, value: Option<u64>) -> bool {
         value == self.acknowledged || value.is_some_and(|value| self.unknown.contains(&value))
     }
@@ -53,23 +53,23 @@ impl Held {
 
 /// The expected messages of a topic. Their numbers increase.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Posted {
+pub(super) struct ExpectedMessages {
     pub(super) acknowledged: BTreeSet<u64>,
-    /// Messages without an answer. Each may be missing or present.
+    /// Messages without a response. Each may be missing or present.
     pub(super) unknown: BTreeSet<u64>,
 }
 
-impl Posted {
+impl ExpectedMessages {
     /// Returns the error of a topic that lists `numbers` in this order, or `None` if it is right.
     pub(super) fn wrong(&self, numbers: &[u64]) -> Option<String> {
         if !numbers.is_sorted_by(|one, next| one < next) {
             return Some("lists a message twice, or lists messages in the wrong order".to_owned());
         }
-        let held: BTreeSet<u64> = numbers.iter().copied().collect();
-        let missing = self.acknowledged.difference(&held).count();
+        let stored: BTreeSet<u64> = numbers.iter().copied().collect();
+        let missing = self.acknowledged.difference(&stored).count();
         let known =
             |number: &&u64| self.acknowledged.contains(*number) || self.unknown.contains(*number);
-        let unexpected = held.len() - held.iter().filter(known).count();
+        let unexpected = stored.len() - stored.iter().filter(known).count();
         (missing + unexpected > 0).then(|| {
             format!("acknowledged messages that are missing: {missing}; messages that were never posted: {unexpected}")
         })
@@ -79,10 +79,10 @@ impl Posted {
 /// The results of the writes of one connection, or of all connections.
 #[derive(Debug)]
 pub(super) struct Ledger {
-    pub(super) counters: BTreeMap<u32, Counted>,
-    pub(super) values: BTreeMap<Place, Held>,
+    pub(super) counters: BTreeMap<u32, ExpectedCount>,
+    pub(super) values: BTreeMap<Target, ExpectedValue>,
     /// The expected messages by connection number.
-    pub(super) posted: BTreeMap<u32, Posted>,
+    pub(super) posted: BTreeMap<u32, ExpectedMessages>,
     pub(super) acknowledged: u64,
     pub(super) unanswered: u64,
     pub(super) errors: BTreeMap<String, u64>,
@@ -105,35 +105,35 @@ impl Default for Ledger {
 }
 
 impl Ledger {
-    /// Records the answer to an increment.
-    pub(super) fn counted(&mut self, number: u32, answer: &Result<(), ClientError>) {
+    /// Records the response to an increment.
+    pub(super) fn counted(&mut self, number: u32, result: &Result<(), ClientError>) {
         let counted = self.counters.entry(number).or_default();
-        match answer {
+        match result {
             Ok(()) => counted.acknowledged += 1,
             Err(error) if error.may_have_happened() => counted.unknown += 1,
             Err(_) => {}
         }
     }
 
-    /// Records the answer to a write of the value `number`.
-    pub(super) fn put(&mut self, place: Place, number: u64, answer: &Result<(), ClientError>) {
-        let held = self.values.entry(place).or_default();
-        match answer {
-            Ok(()) => held.acknowledged = Some(number),
-            Err(error) if error.may_have_happened() => held.unknown.push(number),
+    /// Records the response to a write of the value `number`.
+    pub(super) fn put(&mut self, target: Target, number: u64, result: &Result<(), ClientError>) {
+        let expected = self.values.entry(target).or_default();
+        match result {
+            Ok(()) => expected.acknowledged = Some(number),
+            Err(error) if error.may_have_happened() => expected.unknown.push(number),
             Err(_) => {}
         }
     }
 
-    /// Records the answer to the message `number`.
+    /// Records the response to the message `number`.
     pub(super) fn posted(
         &mut self,
         connection: u32,
         number: u64,
-        answer: &Result<(), ClientError>,
+        result: &Result<(), ClientError>,
     ) {
         let posted = self.posted.entry(connection).or_default();
-        match answer {
+        match result {
             Ok(()) => posted.acknowledged.insert(number),
             Err(error) if error.may_have_happened() => posted.unknown.insert(number),
             Err(_) => false,
@@ -141,8 +141,8 @@ impl Ledger {
     }
 
     /// Records the latency or the error of any write.
-    pub(super) fn answered(&mut self, answer: &Result<(), ClientError>, after: Duration) {
-        match answer {
+    pub(super) fn record_result(&mut self, result: &Result<(), ClientError>, after: Duration) {
+        match result {
             Ok(()) => {
                 self.acknowledged += 1;
                 let us = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
@@ -178,7 +178,7 @@ fn kind(error: &ClientError) -> String {
         ClientError::Problem(problem) if problem.title.is_empty() => problem.status.to_string(),
         ClientError::Problem(problem) => problem.title.clone(),
         ClientError::Unreachable { .. } => "not reached".to_owned(),
-        ClientError::Unanswered { .. } => "not answered".to_owned(),
+        ClientError::NoResponse { .. } => "not answered".to_owned(),
         other => other.to_string(),
     }
 }
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn lost_doubled_and_shuffled_messages_are_reported() {
-        let posted = Posted {
+        let posted = ExpectedMessages {
             acknowledged: BTreeSet::from([1, 2, 4]),
             unknown: BTreeSet::from([3, 5]),
         };
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn only_unanswered_writes_may_or_may_not_be_present() {
         let unanswered = || {
-            Err(ClientError::Unanswered {
+            Err(ClientError::NoResponse {
                 node: String::new(),
                 why: String::new(),
                 write: true,
@@ -212,26 +212,28 @@ mod tests {
         };
         let unreachable = || Err(ClientError::Unreachable { tried: Vec::new() });
         let mut ledger = Ledger::default();
-        let place = Place {
+        let target = Target {
             kind: Kind::Kv,
             connection: 0,
             slot: 0,
         };
-        for answer in [Ok(()), Ok(()), unreachable(), unanswered()] {
-            ledger.counted(7, &answer);
+        for result in [Ok(()), Ok(()), unreachable(), unanswered()] {
+            ledger.counted(7, &result);
         }
-        for (number, answer) in [Ok(()), Ok(()), unreachable(), unanswered()]
+        for (number, result) in [Ok(()), Ok(()), unreachable(), unanswered()]
             .iter()
             .enumerate()
         {
-            ledger.put(place, number as u64, answer);
+            ledger.put(target, number as u64, result);
         }
         let counted = ledger.counters[&7];
         let allowed: Vec<i128> = (0..=5).filter(|value| counted.allows(*value)).collect();
         assert_eq!(allowed, [2, 3]);
-        let held = &ledger.values[&place];
-        let allowed: Vec<u64> = (0..=5).filter(|value| held.allows(Some(*value))).collect();
+        let expected = &ledger.values[&target];
+        let allowed: Vec<u64> = (0..=5)
+            .filter(|value| expected.allows(Some(*value)))
+            .collect();
         assert_eq!(allowed, [1, 3]);
-        assert!(!held.allows(None));
+        assert!(!expected.allows(None));
     }
 }

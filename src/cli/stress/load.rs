@@ -10,7 +10,7 @@ use tokio::{
 
 use super::{
     kind::Kind,
-    ledger::{Ledger, Place},
+    ledger::{Ledger, Target},
 };
 
 /// The number of counters that the increments are spread over.
@@ -37,9 +37,9 @@ impl Names {
         format!("stress/{}/{counter}", self.run)
     }
 
-    pub(super) fn value(&self, place: &Place) -> String {
-        let (connection, slot) = (place.connection, place.slot);
-        match place.kind {
+    pub(super) fn value(&self, target: &Target) -> String {
+        let (connection, slot) = (target.connection, target.slot);
+        match target.kind {
             Kind::Counter | Kind::Kv => format!("stress/{}/{connection}/{slot}", self.run),
             Kind::Contacts | Kind::Topic => format!("stress-{}-{connection}-{slot}", self.run),
         }
@@ -67,37 +67,38 @@ impl Connection {
         let mut ledger = Ledger::default();
         let mut number = 0_u64;
         while !*ended.borrow() {
-            let turn = u32::try_from(number % u64::from(u32::MAX))
+            let sequence = u32::try_from(number % u64::from(u32::MAX))
                 .expect("the remainder is less than u32::MAX");
-            let kind = self.mix[turn as usize % self.mix.len()];
-            let slot =
-                (turn / u32::try_from(self.mix.len()).expect("there are only a few kinds")) % SLOTS;
-            let place = Place {
+            let kind = self.mix[sequence as usize % self.mix.len()];
+            let slot = (sequence
+                / u32::try_from(self.mix.len()).expect("there are only a few kinds"))
+                % SLOTS;
+            let target = Target {
                 kind,
                 connection: self.number,
                 slot,
             };
-            let asked = Instant::now();
-            let answer = match kind {
+            let started = Instant::now();
+            let result = match kind {
                 Kind::Counter => {
-                    let counter = (self.number.wrapping_add(turn)) % COUNTERS;
-                    let answer = self.count(counter).await;
-                    ledger.counted(counter, &answer);
-                    answer
+                    let counter = (self.number.wrapping_add(sequence)) % COUNTERS;
+                    let result = self.count(counter).await;
+                    ledger.counted(counter, &result);
+                    result
                 }
                 Kind::Topic => {
-                    let answer = self.post(number).await;
-                    ledger.posted(self.number, number, &answer);
-                    answer
+                    let result = self.post(number).await;
+                    ledger.posted(self.number, number, &result);
+                    result
                 }
                 Kind::Kv | Kind::Contacts => {
-                    let answer = self.put(place, number).await;
-                    ledger.put(place, number, &answer);
-                    answer
+                    let result = self.put(target, number).await;
+                    ledger.put(target, number, &result);
+                    result
                 }
             };
-            ledger.answered(&answer, asked.elapsed());
-            if answer.is_err() {
+            ledger.record_result(&result, started.elapsed());
+            if result.is_err() {
                 sleep(ERROR_PAUSE).await;
             }
             number += 1;
@@ -116,11 +117,11 @@ impl Connection {
         topics.post(&topic, "stress", &text).await.map(drop)
     }
 
-    async fn put(&self, place: Place, number: u64) -> Result<(), ClientError> {
-        let name = self.names.value(&place);
-        if place.kind == Kind::Contacts {
+    async fn put(&self, target: Target, number: u64) -> Result<(), ClientError> {
+        let name = self.names.value(&target);
+        if target.kind == Kind::Contacts {
             let contact = ContactBody {
-                name: Some(format!("Stress {}", place.connection)),
+                name: Some(format!("Stress {}", target.connection)),
                 title: Some(number.to_string()),
                 ..ContactBody::default()
             };

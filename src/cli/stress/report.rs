@@ -9,7 +9,7 @@ use std::{
 use serde::Serialize;
 
 use super::{kind::Kind, ledger::Ledger, verify::Verdict};
-use crate::terminal::output::{counted, shown};
+use crate::terminal::output::{counted, printable};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
@@ -114,7 +114,7 @@ impl Report {
         )?;
         for (error, count) in &self.errors {
             let times = counted(*count, "time", "times");
-            writeln!(text, "error     {times}: {}", shown(error))?;
+            writeln!(text, "error     {times}: {}", printable(error))?;
         }
         match self.agreed_after_s {
             Some(after) => writeln!(text, "converged after {after:.2} s")?,
@@ -127,7 +127,7 @@ impl Report {
             self.wrong
         )?;
         for example in &self.examples {
-            write!(text, "\nwrong     {}", shown(example))?;
+            write!(text, "\nwrong     {}", printable(example))?;
         }
         Ok(())
     }

@@ -10,12 +10,12 @@ use tokio::{sync::Semaphore, task::JoinSet};
 
 use super::{
     kind::Kind,
-    ledger::{Counted, Held, Ledger, Place, Posted},
+    ledger::{ExpectedCount, ExpectedMessages, ExpectedValue, Ledger, Target},
     load::Names,
 };
 use crate::terminal::progress;
 
-/// The most errors that the report names.
+/// Maximum number of errors that the report names.
 const MAX_EXAMPLES: usize = 10;
 /// The longest wait for convergence in one request.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -33,10 +33,10 @@ pub(super) struct Verdict {
 }
 
 /// One value to check.
-enum Question {
-    Counter(u32, Counted),
-    Value(Place, Held),
-    Topic(u32, Posted),
+enum Check {
+    Counter(u32, ExpectedCount),
+    Value(Target, ExpectedValue),
+    Topic(u32, ExpectedMessages),
 }
 
 /// Waits at most `settle` until the nodes converge, and then checks all values on each node.
@@ -57,17 +57,16 @@ pub(super) async fn run(
     let mut checks: JoinSet<Result<Option<String>, ClientError>> = JoinSet::new();
     for node in nodes {
         let counters = ledger.counters.iter();
-        let counters = counters.map(|(counter, counted)| Question::Counter(*counter, *counted));
+        let counters = counters.map(|(counter, counted)| Check::Counter(*counter, *counted));
         let values = ledger.values.iter();
-        let values = values.map(|(place, held)| Question::Value(*place, held.clone()));
+        let values = values.map(|(target, expected)| Check::Value(*target, expected.clone()));
         let topics = ledger.posted.iter();
-        let topics =
-            topics.map(|(connection, posted)| Question::Topic(*connection, posted.clone()));
-        for question in counters.chain(values).chain(topics) {
+        let topics = topics.map(|(connection, posted)| Check::Topic(*connection, posted.clone()));
+        for check in counters.chain(values).chain(topics) {
             let permit = permits.clone().acquire_owned().await?;
             let (node, names) = (node.clone(), names.clone());
             checks.spawn(async move {
-                let found = question.answer(&node, &names).await;
+                let found = check.run(&node, &names).await;
                 drop(permit);
                 found
             });
@@ -118,15 +117,15 @@ async fn agreed(nodes: &[Client], settle: Duration) -> Result<Option<Duration>, 
     Ok(Some(begun.elapsed()))
 }
 
-impl Question {
+impl Check {
     /// Reads the value from a node. Returns an error text if the value is wrong.
-    async fn answer(self, node: &Client, names: &Names) -> Result<Option<String>, ClientError> {
+    async fn run(self, node: &Client, names: &Names) -> Result<Option<String>, ClientError> {
         let address = node.nodes().map(ToString::to_string).collect::<String>();
         match self {
             Self::Counter(number, counted) => {
                 let name = names.counter(number);
                 let value = node.counters().get(&name).await?.value.value;
-                let Counted {
+                let ExpectedCount {
                     acknowledged,
                     unknown,
                 } = counted;
@@ -146,17 +145,17 @@ impl Question {
                 let wrong = posted.wrong(&numbers);
                 Ok(wrong.map(|wrong| format!("{address}: {topic} {wrong}")))
             }
-            Self::Value(place, held) => {
-                let name = names.value(&place);
-                let value = read(node, place.kind, &name).await?;
-                Ok((!held.allows(value)).then(|| {
-                    let shown = |value: Option<u64>| {
+            Self::Value(target, expected) => {
+                let name = names.value(&target);
+                let value = read(node, target.kind, &name).await?;
+                Ok((!expected.allows(value)).then(|| {
+                    let describe = |value: Option<u64>| {
                         value.map_or_else(|| "nothing".to_owned(), |value| value.to_string())
                     };
                     format!(
                         "{address}: {name} holds {}; the last acknowledged value is {}",
-                        shown(value),
-                        shown(held.acknowledged)
+                        describe(value),
+                        describe(expected.acknowledged)
                     )
                 }))
             }

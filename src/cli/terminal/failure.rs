@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use grapevine_client::{ClientError, ProblemKind};
 use grapevine_config::ConfigError;
 
-use super::output::{ReaderGone, shown};
+use super::output::{ReaderGone, printable};
 
 /// The exit codes, for the help text.
 pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success, or stopped by the user; 1 the command failed, or a node answered with an error \
@@ -30,7 +30,7 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let line = one_line(error);
-    eprintln!("grapevine: {}{}", shown(&line), advice(error, &line));
+    eprintln!("grapevine: {}{}", printable(&line), advice(error, &line));
     ExitCode::from(code(error))
 }
 
@@ -58,7 +58,7 @@ fn code(error: &anyhow::Error) -> u8 {
             WRONG_SETTINGS
         }
         Some(error) if error.may_have_happened() => UNKNOWN,
-        Some(ClientError::Unreachable { .. } | ClientError::Unanswered { .. }) => NOT_REACHED,
+        Some(ClientError::Unreachable { .. } | ClientError::NoResponse { .. }) => NOT_REACHED,
         Some(_) | None => FAILED,
     }
 }
@@ -95,7 +95,7 @@ mod tests {
     }
     #[test]
     fn a_write_with_an_unknown_result_has_its_own_exit_code() {
-        let unanswered = |write| ClientError::Unanswered {
+        let no_response = |write| ClientError::NoResponse {
             node: "http://ship:7801".to_owned(),
             why: "silence".to_owned(),
             write,
@@ -106,12 +106,12 @@ mod tests {
         };
         let unreachable = ClientError::Unreachable { tried: Vec::new() };
         for (error, expected) in [
-            (anyhow::Error::new(unanswered(true)), UNKNOWN),
+            (anyhow::Error::new(no_response(true)), UNKNOWN),
             (
-                anyhow::Error::new(unanswered(true)).context("importing"),
+                anyhow::Error::new(no_response(true)).context("importing"),
                 UNKNOWN,
             ),
-            (unanswered(false).into(), NOT_REACHED),
+            (no_response(false).into(), NOT_REACHED),
             (unreachable.into(), NOT_REACHED),
             (wrong.into(), WRONG_SETTINGS),
             (anyhow!("no"), FAILED),

@@ -6,7 +6,7 @@ use grapevine_client::{ClientError, Feed, ProblemKind};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
-use super::output::shown;
+use super::output::printable;
 
 /// The first pause before a new attempt when no node answers. Each pause is twice as long as the one before.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
@@ -20,14 +20,14 @@ pub(crate) async fn next<T: DeserializeOwned>(feed: &mut Feed) -> Result<T, Clie
         match feed.next().await {
             Err(error) if feed.has_begun() && error.is_retryable() => {
                 if pause == FIRST_PAUSE {
-                    let error = shown(&error.to_string());
+                    let error = printable(&error.to_string());
                     eprintln!("grapevine: {error}; trying again until a node answers");
                 }
                 sleep(pause).await;
                 pause = (pause * 2).min(MAX_PAUSE);
             }
             Err(error) if feed.has_begun() && error.is(ProblemKind::Gone) => {
-                let error = shown(&error.to_string());
+                let error = printable(&error.to_string());
                 eprintln!("grapevine: {error}; some events may be missing here");
                 feed.restart();
             }

@@ -2,7 +2,7 @@
 
 pub(crate) mod failure;
 pub(crate) mod following;
-pub(crate) mod listed;
+pub(crate) mod list_limit;
 pub(crate) mod new_file;
 pub(crate) mod output;
 pub(crate) mod partial;

@@ -31,7 +31,7 @@ impl Summary {
     /// Prints the members of the JSON object `result`, one on a line, or the whole object as JSON.
     pub(crate) fn print(&self, result: &Value) -> anyhow::Result<()> {
         let mut output = Output::new(self.json);
-        output.answer(result, |result| {
+        output.emit(result, |result| {
             let members = result.as_object().into_iter().flatten();
             let line = |(name, value): (&String, &Value)| match value {
                 Value::String(text) => format!("{name}: {text}"),
@@ -67,7 +67,7 @@ impl Output {
     }
 
     /// Writes `value` as a line of JSON, or as the text that `text` makes of it.
-    pub(crate) fn answer<T: Serialize>(
+    pub(crate) fn emit<T: Serialize>(
         &mut self,
         value: &T,
         text: impl FnOnce(&T) -> String,
@@ -152,16 +152,16 @@ pub(crate) fn counted<N: Copy + Display + PartialEq + From<u8>>(
 }
 
 /// Escapes all control characters in `text`, because text from other people must not control the terminal.
-pub(crate) fn shown(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
+pub(crate) fn printable(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() {
-            shown.extend(character.escape_default());
+            escaped.extend(character.escape_default());
         } else {
-            shown.push(character);
+            escaped.push(character);
         }
     }
-    shown
+    escaped
 }
 
 /// Escapes the control characters in `lines`, except line breaks. It uses JSON escapes, so JSON keeps its
@@ -174,7 +174,7 @@ pub(crate) fn escape_lines(lines: &str) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
-    use super::{escape_lines, shown};
+    use super::{escape_lines, printable};
 
     #[test]
     fn escaped_json_has_no_control_characters_and_the_same_value() {
@@ -192,6 +192,6 @@ mod tests {
 
     #[test]
     fn control_characters_in_text_are_escaped() {
-        assert_eq!(shown("Nguyễn\u{1b}[2J\n"), "Nguyễn\\u{1b}[2J\\n");
+        assert_eq!(printable("Nguyễn\u{1b}[2J\n"), "Nguyễn\\u{1b}[2J\\n");
     }
 }

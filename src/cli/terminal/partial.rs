@@ -7,13 +7,13 @@ use std::{io, path::Path};
 
 use tempfile::{Builder, NamedTempFile};
 
-/// Creates a temporary file beside `place`. [`NamedTempFile::persist`] moves it to `place`; dropping it
+/// Creates a temporary file beside `destination`. [`NamedTempFile::persist`] moves it to `destination`; dropping it
 /// removes it.
-pub(crate) fn beside(place: &Path) -> io::Result<NamedTempFile> {
-    let directory = place
+pub(crate) fn beside(destination: &Path) -> io::Result<NamedTempFile> {
+    let directory = destination
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
-    let mut prefix = place.file_name().unwrap_or_default().to_owned();
+    let mut prefix = destination.file_name().unwrap_or_default().to_owned();
     prefix.push(".");
     Builder::new()
         .prefix(&prefix)
@@ -30,30 +30,32 @@ mod tests {
     #[test]
     fn a_temporary_file_replaces_its_target_and_follows_no_link() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let place = directory.path().join("a");
+        let destination = directory.path().join("a");
         let names = || {
             let entries = fs::read_dir(directory.path()).expect("the directory can be read");
             entries.count()
         };
-        fs::write(&place, "before").expect("the file is written");
-        let mut half = beside(&place).expect("the temporary file is created");
+        fs::write(&destination, "before").expect("the file is written");
+        let mut half = beside(&destination).expect("the temporary file is created");
         half.write_all(b"half").expect("the file is written");
         assert_eq!(names(), 2);
         drop(half);
         assert_eq!(names(), 1);
-        assert_eq!(fs::read(&place).expect("the file exists"), b"before");
+        assert_eq!(fs::read(&destination).expect("the file exists"), b"before");
         #[cfg(unix)]
         {
             let victim = directory.path().join("victim");
-            fs::rename(&place, &victim).expect("the file is renamed");
-            std::os::unix::fs::symlink(&victim, &place).expect("the link is created");
-            let mut whole = beside(&place).expect("the temporary file is created");
+            fs::rename(&destination, &victim).expect("the file is renamed");
+            std::os::unix::fs::symlink(&victim, &destination).expect("the link is created");
+            let mut whole = beside(&destination).expect("the temporary file is created");
             whole.write_all(b"whole").expect("the file is written");
-            whole.persist(&place).expect("the file is moved");
+            whole.persist(&destination).expect("the file is moved");
             assert_eq!(fs::read(&victim).expect("the file exists"), b"before");
-            assert_eq!(fs::read(&place).expect("the file exists"), b"whole");
+            assert_eq!(fs::read(&destination).expect("the file exists"), b"whole");
             let mode = std::os::unix::fs::PermissionsExt::mode(
-                &fs::metadata(&place).expect("the file exists").permissions(),
+                &fs::metadata(&destination)
+                    .expect("the file exists")
+                    .permissions(),
             );
             assert_eq!(mode & 0o777, 0o600);
         }

@@ -43,8 +43,8 @@ impl Stop {
     pub(crate) async fn close(mut self, closing: impl Future<Output = ()>) -> anyhow::Result<()> {
         tokio::select! {
             () = closing => Ok(()),
-            asked = self.requested() => {
-                asked?;
+            signal = self.requested() => {
+                signal?;
                 anyhow::bail!(
                     "stopped by a second signal before everything was closed; no acknowledged write is lost"
                 )

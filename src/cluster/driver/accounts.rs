@@ -13,7 +13,7 @@ use std::{
 
 use crate::transport::{Traffic, TrafficTotals};
 
-/// The most peers that are counted by name.
+/// Maximum number of peers that are counted by name.
 pub const MAX_PEERS_COUNTED: usize = 256;
 
 /// The name for all other peers, and for links that never passed the handshake.
@@ -35,9 +35,9 @@ struct Inner {
 
 /// The traffic counts of a driver.
 #[derive(Debug, Default)]
-pub(super) struct Accounts(Mutex<Inner>);
+pub(super) struct TrafficStats(Mutex<Inner>);
 
-impl Accounts {
+impl TrafficStats {
     /// Returns the counters for a new link.
     pub(super) fn open(&self) -> Arc<Traffic> {
         let traffic = Arc::new(Traffic::default());
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn counts_outlive_their_links_and_the_number_of_names_is_bounded() {
-        let accounts = Accounts::default();
+        let accounts = TrafficStats::default();
         for round in 0..3 {
             let link = accounts.open();
             received(5)(&link);

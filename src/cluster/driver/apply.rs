@@ -12,11 +12,11 @@ use tokio_util::task::TaskTracker;
 
 use super::shared::{MemoryPermits, Shared};
 
-/// The most operations that wait for the store's queue. If there are more, the event loop stops reading from
+/// Maximum number of operations that wait for the store's queue. If there are more, the event loop stops reading from
 /// the links.
 const MAX_STEPS_WAITING: usize = 1_024;
 
-/// The most operations in the store's queue or being committed.
+/// Maximum number of operations in the store's queue or being committed.
 const MAX_STEPS_COMMITTING: usize = 1_024;
 
 /// An operation for the store.
@@ -30,7 +30,7 @@ pub(super) struct PendingOp {
 }
 
 /// An operation in the store's queue, or the error that kept it out.
-struct Committing {
+struct PendingCommit {
     ticket: Ticket,
     outcome: Result<oneshot::Receiver<Result<Outcome, StoreError>>, StoreError>,
     memory: Option<MemoryPermits>,
@@ -53,10 +53,10 @@ pub(super) fn start(
 async fn enqueue(
     shared: Arc<Shared>,
     mut waiting: mpsc::Receiver<PendingOp>,
-    entered: mpsc::Sender<Committing>,
+    entered: mpsc::Sender<PendingCommit>,
 ) {
     while let Some(step) = waiting.recv().await {
-        let committing = Committing {
+        let committing = PendingCommit {
             spans: ApplySpans::begin(&step.op),
             ticket: step.ticket,
             outcome: shared.store.enqueue(step.op, step.announced).await,
@@ -70,10 +70,10 @@ async fn enqueue(
 
 async fn collect(
     shared: Arc<Shared>,
-    mut committing: mpsc::Receiver<Committing>,
+    mut committing: mpsc::Receiver<PendingCommit>,
     applied: mpsc::Sender<Event>,
 ) {
-    while let Some(Committing {
+    while let Some(PendingCommit {
         ticket,
         outcome,
         memory,

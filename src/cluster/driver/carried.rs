@@ -13,10 +13,10 @@ use tokio::sync::mpsc;
 use super::event_loop::EventLoop;
 use crate::transport::Frame;
 
-/// The most bytes of a gossip message that is sent over a link: 1 MiB.
+/// Maximum number of bytes of a gossip message that is sent over a link: 1 MiB.
 pub const MAX_CARRIED_BYTES: usize = 1024 * 1024;
 
-/// The most received gossip messages that wait to be read.
+/// Maximum number of received gossip messages that wait to be read.
 pub(super) const MAX_CARRIED_WAITING: usize = 16;
 
 impl EventLoop {

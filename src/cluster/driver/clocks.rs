@@ -30,16 +30,16 @@ const HEARD_WITHIN_MS: u64 = 3 * 60 * 1_000;
 /// measurements of peers that are away expire soon, so that a machine that slept can write again.
 const COUNTS_AFTER_MOVE_MS: u64 = 10_000;
 
-/// The most peers whose clocks are remembered.
+/// Maximum number of peers whose clocks are remembered.
 const MAX_CLOCKS: usize = 1_024;
 
-/// The most refused peers that are remembered.
+/// Maximum number of refused peers that are remembered.
 pub const MAX_REFUSED: usize = 64;
 
 /// A measurement of a peer's clock.
 #[derive(Clone, Copy, Debug)]
 #[allow(clippy::struct_field_names, reason = "units come last")]
-struct Measured {
+struct ClockSample {
     /// How far the peer's clock was ahead of ours.
     offset_ms: i64,
     /// How far our wall clock was ahead of our monotonic one.
@@ -49,22 +49,22 @@ struct Measured {
 }
 
 #[derive(Debug)]
-struct Refused {
+struct RefusedPeer {
     peer: RefusedStatus,
     heard_ms: u64,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    measured: BTreeMap<String, Measured>,
-    refused: BTreeMap<String, Refused>,
+struct PeerClocks {
+    measured: BTreeMap<String, ClockSample>,
+    refused: BTreeMap<String, RefusedPeer>,
 }
 
 /// The clocks of peers.
 #[derive(Debug)]
 pub(super) struct Clocks {
     max_skew_ms: u64,
-    known: Mutex<Known>,
+    known: Mutex<PeerClocks>,
 }
 
 /// Returns how far the wall clock is ahead of the monotonic one. This changes only if one of them is wrong or
@@ -108,7 +108,7 @@ impl Clocks {
         };
         let address = theirs.peer.clone();
         if is_of_a_clock {
-            let measured = Measured {
+            let measured = ClockSample {
                 offset_ms,
                 base_ms: base_ms(now),
                 until_ms: now.monotonic_ms.saturating_add(HEARD_WITHIN_MS),
@@ -125,7 +125,7 @@ impl Clocks {
                     .refused
                     .get(&address)
                     .map_or(now.unix_ms, |before| before.peer.since_unix_ms);
-                let refused = Refused {
+                let refused = RefusedPeer {
                     peer: RefusedStatus {
                         name: theirs.name.clone(),
                         replica: Some(theirs.replica),
@@ -182,7 +182,7 @@ impl Clocks {
             .values()
             .filter(|measured| measured.until_ms > now.monotonic_ms);
         let agrees =
-            |measured: &Measured| measured.offset_now_ms(now).unsigned_abs() <= self.max_skew_ms;
+            |measured: &ClockSample| measured.offset_now_ms(now).unsigned_abs() <= self.max_skew_ms;
         let (mut agreeing, mut disagreeing, mut nearest) = (0_usize, 0_usize, None);
         for measured in &mut counting {
             if agrees(measured) {
@@ -206,26 +206,26 @@ impl Clocks {
         ))
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, PeerClocks> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Measured {
+impl ClockSample {
     fn offset_now_ms(&self, now: Now) -> i64 {
         let moved = base_ms(now).saturating_sub(self.base_ms);
         self.offset_ms.saturating_sub(moved)
     }
 }
 
-/// Makes room for one more entry: if the map has `most` entries, removes the one with the lowest `time_ms`.
+/// Makes room for one more entry: if the map has `max_len` entries, removes the one with the lowest `time_ms`.
 pub(super) fn make_room<T>(
     map: &mut BTreeMap<String, T>,
-    most: usize,
+    max_len: usize,
     time_ms: impl Fn(&T) -> u64,
 ) {
-    if map.len() >= most {
-        let oldest = map.iter().min_by_key(|(_, held)| time_ms(held));
+    if map.len() >= max_len {
+        let oldest = map.iter().min_by_key(|(_, entry)| time_ms(entry));
         if let Some(address) = oldest.map(|(address, _)| address.clone()) {
             map.remove(&address);
         }

@@ -33,9 +33,9 @@ pub struct DriverConfig {
     pub engine: EngineConfig,
     /// The limits of each link.
     pub link: LinkConfig,
-    /// The time limit for connecting.
+    /// The timeout for connecting.
     pub connect_timeout: Duration,
-    /// The time limit for each part of the handshake: proving the secret, and introducing oneself.
+    /// The timeout for each part of the handshake: proving the secret, and introducing oneself.
     pub handshake_timeout: Duration,
     /// The longest wait before the first retry of an address. It doubles with each retry.
     pub min_redial_period: Duration,

@@ -15,15 +15,15 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     DriverConfig,
-    session::{self, Ending},
+    session::{self, SessionEnd},
     shared::{Shared, UpPeers},
 };
 use crate::transport::{Connector, Role};
 
-/// The most addresses that are tried. If there are more, the first ones in sorted order are tried.
+/// Maximum number of addresses that are tried. If there are more, the first ones in sorted order are tried.
 const MAX_CANDIDATES: usize = 4_096;
 
-/// The most connection attempts at the same time.
+/// Maximum number of connection attempts at the same time.
 const MAX_ATTEMPTS: usize = 64;
 
 /// After a link that lasted this long, the backoff of its address starts again from its minimum.
@@ -50,7 +50,7 @@ struct Candidate {
 /// The result of an attempt.
 enum Attempt {
     Unreachable,
-    Ended(Ending),
+    Ended(SessionEnd),
 }
 
 /// Dials until the driver stops. `addresses` can change at any time.
@@ -64,8 +64,8 @@ pub(super) async fn run(
     let mut up = shared.up.subscribe();
     let mut candidates = BTreeMap::new();
     loop {
-        let wanted = Arc::clone(&addresses.borrow_and_update());
-        keep_wanted(&mut candidates, &wanted, &shared.config);
+        let targets = Arc::clone(&addresses.borrow_and_update());
+        update_candidates(&mut candidates, &targets, &shared.config);
         let connected = Arc::clone(&up.borrow_and_update());
         let now = Instant::now();
         for (address, number) in due(&mut candidates, &connected, now) {
@@ -129,13 +129,13 @@ async fn attempt(
 }
 
 /// Adds new addresses and removes those that are no longer wanted. Their open links stay.
-fn keep_wanted(
+fn update_candidates(
     candidates: &mut BTreeMap<String, Candidate>,
-    wanted: &BTreeSet<String>,
+    targets: &BTreeSet<String>,
     config: &DriverConfig,
 ) {
-    candidates.retain(|address, candidate| candidate.busy || wanted.contains(address));
-    for address in wanted {
+    candidates.retain(|address, candidate| candidate.busy || targets.contains(address));
+    for address in targets {
         if candidates.len() >= MAX_CANDIDATES {
             return;
         }
@@ -194,7 +194,7 @@ impl Candidate {
     fn record(&mut self, attempt: &Attempt, config: &DriverConfig) {
         self.busy = false;
         let wait = match attempt {
-            Attempt::Ended(Ending::Closed { peer, lasted }) => {
+            Attempt::Ended(SessionEnd::Closed { peer, lasted }) => {
                 self.known_as = Some(*peer);
                 self.refused = 0;
                 if *lasted >= GOOD_AFTER {
@@ -202,12 +202,12 @@ impl Candidate {
                 }
                 self.next_wait(config)
             }
-            Attempt::Ended(Ending::Refused) => {
+            Attempt::Ended(SessionEnd::Refused) => {
                 self.refused = self.refused.wrapping_add(1);
                 self.next_wait(config)
             }
             Attempt::Unreachable => self.next_wait(config),
-            Attempt::Ended(Ending::Ourselves) => OURSELVES_RETRIED_AFTER,
+            Attempt::Ended(SessionEnd::Ourselves) => OURSELVES_RETRIED_AFTER,
         };
         self.due = Instant::now() + wait;
     }

@@ -13,7 +13,7 @@ use grapevine_model::{CommitRecord, PartitionId, PartitionState, PartitionSummar
 use grapevine_store::Snapshot;
 use grapevine_sync::{
     Message,
-    engine::{Command, Engine, Event, Evicted, View},
+    engine::{Command, Engine, Event, EvictedStores, View},
 };
 use rand::rngs::StdRng;
 use tokio::{
@@ -22,11 +22,11 @@ use tokio::{
 };
 
 use super::{
-    Health, PeerReport,
+    DriverHealth, PeerReport,
     apply::PendingOp,
     clocks::base_ms,
     peers::Peers,
-    probed::Probed,
+    probes::ProbeState,
     serve::PageRequest,
     shared::{Inbound, MemoryPermits, Shared},
     tasks::{Task, TaskQueue},
@@ -42,7 +42,7 @@ const LEAST_MOVE_MS: u64 = 1_000;
 /// The approximate size of a frame of pushes. A larger group commit is split.
 const PUSH_FRAME_BYTES: usize = 256 * 1024;
 
-/// The most local commits that wait to be pushed, each of at most about 4 MiB. Peers get the others by pulls.
+/// Maximum number of local commits that wait to be pushed, each of at most about 4 MiB. Peers get the others by pulls.
 const MAX_COMMITS_WAITING: usize = 512;
 
 /// Requests from the layers above.
@@ -54,7 +54,7 @@ pub(super) enum Control {
     Carry(SocketAddr, Bytes),
     MemberList(MemberListRead),
     HorizonRose,
-    Health(oneshot::Sender<Health>),
+    Health(oneshot::Sender<DriverHealth>),
 }
 
 /// The content of the member list when it was last read.
@@ -63,7 +63,7 @@ pub struct MemberListRead {
     /// The incarnations in the list.
     pub members: Arc<BTreeSet<ReplicaId>>,
     /// The evicted stores that have not rejoined yet.
-    pub evicted: Arc<Evicted>,
+    pub evicted: Arc<EvictedStores>,
     /// The version vector of the member list's partition at the time of reading.
     pub read: VersionVector,
     /// True if this node has no seeds.
@@ -93,8 +93,8 @@ pub(super) struct EventLoop {
     pub(super) requests: mpsc::Sender<PageRequest>,
     /// The background tasks of the engine that read the store.
     pub(super) tasks: TaskQueue,
-    /// For each peer that is up, its probes and answers.
-    pub(super) probed: BTreeMap<ReplicaId, Probed>,
+    /// For each peer that is up, its probes and replies.
+    pub(super) probed: BTreeMap<ReplicaId, ProbeState>,
     /// Counts how often peers came up.
     pub(super) epochs: u64,
     /// Increases with every change in the state of peers.
@@ -148,9 +148,9 @@ impl EventLoop {
                 Some(event) = sources.applied.recv() => self.step(event, None),
                 Some(event) = sources.done.recv() => self.step(event, None),
                 Some(records) = committed => self.step(Event::Committed(records), None),
-                Ok(place) = steps.reserve(), if !self.backlog.is_empty() => {
+                Ok(permit) = steps.reserve(), if !self.backlog.is_empty() => {
                     if let Some(step) = self.backlog.pop_front() {
-                        place.send(step);
+                        permit.send(step);
                     }
                 }
                 Some(inbound) = sources.inbound.recv(), if self.backlog.is_empty() => {
@@ -205,8 +205,8 @@ impl EventLoop {
 
     fn control(&mut self, control: Control) {
         match control {
-            Control::Peers(answer) => {
-                let _asker_gone = answer.send(self.reports());
+            Control::Peers(reply) => {
+                let _receiver_gone = reply.send(self.reports());
             }
             Control::MemberList(member_list) => {
                 let MemberListRead {
@@ -226,10 +226,10 @@ impl EventLoop {
                 };
                 self.step(event, None);
             }
-            Control::Health(answer) => {
+            Control::Health(reply) => {
                 let (view, now) = (self.view(), self.shared.now());
-                let _asker_gone = answer.send(Health {
-                    collection: self.engine.collection(&view, now),
+                let _receiver_gone = reply.send(DriverHealth {
+                    collection: self.engine.gc_status(&view, now),
                     divergences: self.engine.divergences(now),
                 });
             }
@@ -281,7 +281,7 @@ impl EventLoop {
                     self.commits
                         .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
                     self.epochs += 1;
-                    let probed = Probed::new(self.epochs);
+                    let probed = ProbeState::new(self.epochs);
                     self.probed.insert(replica, probed);
                     tracing::info!(peer = name, %replica, "a peer is connected");
                     self.step(event, None);
@@ -305,14 +305,14 @@ impl EventLoop {
                 if matches!(message, Message::Pull { .. } | Message::InStep { .. })
                     && let Some(sender) = self.peers.sender(replica)
                 {
-                    sender.has_asked();
+                    sender.resume_pushes();
                 }
-                let told = self
+                let reported = self
                     .probed
                     .get_mut(&replica)
                     .is_some_and(|probed| probed.record_received(&message));
                 self.step(Event::Received(replica, message), Some(&memory));
-                if told {
+                if reported {
                     self.changes.send_modify(|number| *number += 1);
                 }
             }

@@ -16,8 +16,7 @@ use grapevine_store::{Edit, Store};
 use grapevine_sync::{
     PeerInfo,
     engine::{
-        CollectionStatus, Divergence, Engine, EngineConfig, Evicting, MAX_CLOCK_AHEAD_MS,
-        PeerStatus,
+        Divergence, Engine, EngineConfig, EvictionId, GcProgress, MAX_CLOCK_AHEAD_MS, PeerStatus,
     },
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
@@ -26,15 +25,14 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    DriverConfig, DriverTotals, MAX_CARRIED_BYTES, Probed,
-    accounts::Accounts,
+    DriverConfig, DriverTotals, MAX_CARRIED_BYTES, ProbeState, accept,
+    accounts::TrafficStats,
     apply,
     carried::MAX_CARRIED_WAITING,
     clocks::Clocks,
     dialer,
     event_loop::{Control, EventLoop, MemberListRead, Sources},
     lease_links::MAX_LEASE_LINKS_WAITING,
-    listening,
     peers::Peers,
     scrub, serve,
     session::MAX_ROOM_OF_ALL_BYTES,
@@ -47,10 +45,10 @@ use crate::{
     transport::{Connector, Link, Listener, TrafficTotals},
 };
 
-/// The most messages, of all links, that wait for the event loop.
+/// Maximum number of messages, of all links, that wait for the event loop.
 const MAX_INBOUND_WAITING: usize = 256;
 
-/// The most requests from the layers above that wait.
+/// Maximum number of requests from the layers above that wait.
 const MAX_CONTROL_WAITING: usize = 256;
 
 /// The state of a peer.
@@ -58,8 +56,8 @@ const MAX_CONTROL_WAITING: usize = 256;
 pub struct PeerReport {
     /// Its introduction; `None` while it is down.
     pub info: Option<PeerInfo>,
-    /// The probes sent to it and its answers; `None` while it is down.
-    pub probed: Option<Probed>,
+    /// The probes sent to it and its replies; `None` while it is down.
+    pub probed: Option<ProbeState>,
     /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` while it is down.
     pub clock_offset_ms: Option<i64>,
     /// The number of bytes that wait to be sent to it.
@@ -70,15 +68,15 @@ pub struct PeerReport {
 
 /// The state of the partitions.
 #[derive(Clone, Debug, Default)]
-pub struct Health {
+pub struct DriverHealth {
     /// The progress of garbage collection.
-    pub collection: CollectionStatus,
+    pub collection: GcProgress,
     /// The partitions that differ from a peer's copy although both have the same writes.
     pub divergences: Vec<Divergence>,
 }
 
 /// Gossip messages that came through links to peers, each with the address of its sender.
-type Carried = mpsc::Receiver<(SocketAddr, Bytes)>;
+type FallbackReceiver = mpsc::Receiver<(SocketAddr, Bytes)>;
 
 /// A running driver. Cheap to clone; all clones share one driver.
 #[derive(Clone)]
@@ -88,7 +86,7 @@ pub struct Driver {
     control: mpsc::Sender<Control>,
     addresses: watch::Sender<Arc<BTreeSet<String>>>,
     changes: watch::Receiver<u64>,
-    carried: Arc<Mutex<Option<Carried>>>,
+    carried: Arc<Mutex<Option<FallbackReceiver>>>,
     lease_links: Arc<Mutex<Option<mpsc::Receiver<Link>>>>,
     pub(super) tasks: TaskTracker,
 }
@@ -106,7 +104,7 @@ impl Driver {
     ) -> Self {
         let (inbound_sender, inbound) = mpsc::channel(MAX_INBOUND_WAITING);
         let (control_sender, control) = mpsc::channel(MAX_CONTROL_WAITING);
-        let (addresses, wanted) = watch::channel(Arc::default());
+        let (addresses, targets) = watch::channel(Arc::default());
         let (changes_sender, changes) = watch::channel(0);
         let (carried_sender, carried) = mpsc::channel(MAX_CARRIED_WAITING);
         let (lease_sender, lease_links) = mpsc::channel(MAX_LEASE_LINKS_WAITING);
@@ -121,7 +119,7 @@ impl Driver {
             store,
             clock,
             started: Instant::now(),
-            accounts: Accounts::default(),
+            accounts: TrafficStats::default(),
             counters: Mutex::default(),
             warnings: Warnings::default(),
             clocks,
@@ -164,16 +162,16 @@ impl Driver {
             done,
         }));
         tasks.spawn(scrub::run(Arc::clone(&shared)));
-        tasks.spawn(listening::run(
+        tasks.spawn(accept::run(
             Arc::clone(&shared),
             listener,
-            wanted.clone(),
+            targets.clone(),
             tasks.clone(),
         ));
         tasks.spawn(dialer::run(
             Arc::clone(&shared),
             Arc::clone(&connector),
-            wanted,
+            targets,
             tasks.clone(),
         ));
         Self {
@@ -191,10 +189,10 @@ impl Driver {
     /// Sets the addresses (`host:port`) at which peers may be. The driver keeps trying them until they are
     /// removed.
     pub fn set_addresses(&self, addresses: BTreeSet<String>) {
-        self.addresses.send_if_modified(|held| {
-            let changed = **held != addresses;
+        self.addresses.send_if_modified(|current| {
+            let changed = **current != addresses;
             if changed {
-                *held = Arc::new(addresses);
+                *current = Arc::new(addresses);
             }
             changed
         });
@@ -220,7 +218,7 @@ impl Driver {
     /// Returns the channel of gossip messages that arrive over links, each with the address at which its
     /// sender listens for peers. Returns `None` after the first call.
     #[must_use]
-    pub fn carried(&self) -> Option<Carried> {
+    pub fn carried(&self) -> Option<FallbackReceiver> {
         let mut carried = self.carried.lock().unwrap_or_else(PoisonError::into_inner);
         carried.take()
     }
@@ -240,8 +238,8 @@ impl Driver {
 
     /// Returns the state of all peers that were up since the start. Empty once the driver has stopped.
     pub async fn peers(&self) -> Vec<PeerReport> {
-        let (answer, reports) = oneshot::channel();
-        if self.control.send(Control::Peers(answer)).await.is_err() {
+        let (reply, reports) = oneshot::channel();
+        if self.control.send(Control::Peers(reply)).await.is_err() {
             return Vec::new();
         }
         reports.await.unwrap_or_default()
@@ -271,15 +269,15 @@ impl Driver {
 
     /// Returns the evictions of this store after which it has rejoined every partition.
     #[must_use]
-    pub fn returned(&self) -> BTreeSet<Evicting> {
+    pub fn returned(&self) -> BTreeSet<EvictionId> {
         self.shared.returned.borrow().clone()
     }
 
     /// Returns the state of the partitions. A stopped driver reports no problems.
-    pub async fn health(&self) -> Health {
-        let (answer, health) = oneshot::channel();
-        if self.control.send(Control::Health(answer)).await.is_err() {
-            return Health::default();
+    pub async fn health(&self) -> DriverHealth {
+        let (reply, health) = oneshot::channel();
+        if self.control.send(Control::Health(reply)).await.is_err() {
+            return DriverHealth::default();
         }
         health.await.unwrap_or_default()
     }
@@ -306,8 +304,8 @@ impl Driver {
     #[must_use]
     pub fn times_fault(&self) -> Option<String> {
         let now = self.shared.now();
-        let held = self.shared.store.snapshot().state().clock();
-        let ahead_ms = held.unix_ms().saturating_sub(now.unix_ms);
+        let stored = self.shared.store.snapshot().state().clock();
+        let ahead_ms = stored.unix_ms().saturating_sub(now.unix_ms);
         let alone = self.shared.up.borrow().is_empty();
         (ahead_ms > MAX_CLOCK_AHEAD_MS && alone && self.shared.clocks.are_known(now)).then(|| {
             format!(

@@ -1,7 +1,7 @@
 //! Accepted connections that have not passed the handshake yet.
 //!
-//! Every new connection gets a place. If no place is free, the connection that has waited longest is closed.
-//! It is probably not a member, because a member needs only a few round trips. Hosts of members have places
+//! Every new connection gets a permit. If no permit is free, the connection that has waited longest is closed.
+//! It is probably not a member, because a member needs only a few round trips. Hosts of members have permits
 //! of their own, so strangers on other hosts cannot push members out.
 //!
 //! Invariants: at most [`MAX_HANDSHAKES`] connections from hosts of strangers wait, at most the same number
@@ -16,11 +16,11 @@ use std::{
 use grapevine_util::network::customer;
 use tokio_util::sync::CancellationToken;
 
-/// The most accepted connections that have not passed the handshake. As many again may come from hosts of
+/// Maximum number of accepted connections that have not passed the handshake. As many again may come from hosts of
 /// members.
 pub const MAX_HANDSHAKES: usize = 64;
 
-/// The most such connections from one host: an IPv4 address, or the first 64 bits of an IPv6 address.
+/// Maximum number of such connections from one host: an IPv4 address, or the first 64 bits of an IPv6 address.
 pub const MAX_HANDSHAKES_OF_ONE: usize = 16;
 
 /// The waiting connections, oldest first.
@@ -34,23 +34,23 @@ struct Entry {
     displaced: CancellationToken,
 }
 
-/// The place of a waiting connection. Dropping it frees the place.
+/// The permit of a waiting connection. Dropping it frees the permit.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct HandshakePermit {
     handshakes: Arc<Handshakes>,
     number: u64,
     displaced: CancellationToken,
 }
 
 impl Handshakes {
-    /// Adds a connection from `remote`. Closes the one that has waited longest if there is no place left.
-    pub(super) fn enter(self: &Arc<Self>, remote: &str, is_of_member: bool) -> Waiting {
+    /// Adds a connection from `remote`. Closes the one that has waited longest if there is no permit left.
+    pub(super) fn enter(self: &Arc<Self>, remote: &str, is_of_member: bool) -> HandshakePermit {
         let host = counted_as(remote);
         let mut entries = self.entries();
-        let oldest = |entries: &BTreeMap<u64, Entry>, most: usize, of: &dyn Fn(&Entry) -> bool| {
+        let oldest = |entries: &BTreeMap<u64, Entry>, limit: usize, of: &dyn Fn(&Entry) -> bool| {
             let mut matching = entries.iter().filter(|(_, entry)| of(entry));
             let oldest = matching.next().map(|(number, _)| *number);
-            oldest.filter(|_| matching.count() + 1 >= most)
+            oldest.filter(|_| matching.count() + 1 >= limit)
         };
         let replaced = oldest(&entries, MAX_HANDSHAKES_OF_ONE, &|entry| entry.host == host)
             .or_else(|| {
@@ -69,7 +69,7 @@ impl Handshakes {
             displaced: displaced.clone(),
         };
         entries.insert(number, entry);
-        Waiting {
+        HandshakePermit {
             handshakes: Arc::clone(self),
             number,
             displaced,
@@ -81,14 +81,14 @@ impl Handshakes {
     }
 }
 
-impl Waiting {
+impl HandshakePermit {
     /// Returns a token that is cancelled when the connection has to make room for another.
     pub(super) fn displaced(&self) -> CancellationToken {
         self.displaced.clone()
     }
 }
 
-impl Drop for Waiting {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
         // A displaced connection is already removed, and a new one may have its number now.
         if !self.displaced.is_cancelled() {
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_connection_gets_a_place_and_the_oldest_one_is_closed() {
+    fn a_new_connection_gets_a_permit_and_the_oldest_one_is_closed() {
         let handshakes = Arc::new(Handshakes::default());
         let enter = |remote: &str| handshakes.enter(remote, false);
         let first: Vec<_> = (0..=MAX_HANDSHAKES_OF_ONE)
@@ -124,8 +124,8 @@ mod tests {
         let others: Vec<_> = (0..1_000)
             .map(|number| enter(&format!("198.51.{}.{}:9", number / 250, number % 250)))
             .collect();
-        let held = others.iter().filter(|of| !of.displaced.is_cancelled());
-        assert_eq!(held.count(), MAX_HANDSHAKES);
+        let remaining = others.iter().filter(|of| !of.displaced.is_cancelled());
+        assert_eq!(remaining.count(), MAX_HANDSHAKES);
         assert!(!member.displaced.is_cancelled());
         drop((first, others, member));
         assert!(handshakes.entries().is_empty());

@@ -2,7 +2,7 @@
 //! alone knows what is said on them.
 //!
 //! They do not depend on the clocks of the two nodes, because leases do not. Both sides send keep-alives often, and end the
-//! connection after a short silence. So their users soon notice a cut network, and can wait for an answer for any time.
+//! connection after a short silence. So their users soon notice a network partition, and can wait for a reply for any time.
 //!
 //! Invariants: at most [`MAX_LEASE_LINKS_WAITING`] of them wait to be taken. They end with the driver, and when the
 //! secret that seals them is no longer accepted.
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::transport::{Frame, Link, LinkSender, Role};
 
-/// The most accepted connections for leases that wait to be taken.
+/// Maximum number of accepted connections for leases that wait to be taken.
 pub(super) const MAX_LEASE_LINKS_WAITING: usize = 64;
 
 const KEEP_ALIVE_PERIOD: Duration = Duration::from_millis(500);

@@ -22,6 +22,7 @@
 //!
 //! This module does not know gossip, the member list, HTTP, or the meaning of messages.
 
+mod accept;
 mod accounts;
 mod apply;
 mod carried;
@@ -33,9 +34,8 @@ mod event_loop;
 mod handle;
 mod handshakes;
 mod lease_links;
-mod listening;
 mod peers;
-mod probed;
+mod probes;
 mod scrub;
 mod serve;
 mod session;
@@ -43,16 +43,16 @@ mod shared;
 mod strangers;
 mod tasks;
 
+pub use accept::MAX_LINKS;
 pub use accounts::MAX_PEERS_COUNTED;
 pub use carried::MAX_CARRIED_BYTES;
 pub use clocks::MAX_REFUSED;
 pub use config::{DriverConfig, LocalPeer};
 pub use counters::DriverTotals;
 pub use event_loop::MemberListRead;
-pub use handle::{Driver, Health, PeerReport};
+pub use handle::{Driver, DriverHealth, PeerReport};
 pub use handshakes::{MAX_HANDSHAKES, MAX_HANDSHAKES_OF_ONE};
-pub use listening::MAX_LINKS;
-pub use probed::Probed;
+pub use probes::ProbeState;
 pub use scrub::MAX_SCRUBBED_A_STEP;
 pub use session::{MAX_ROOM_BYTES, MAX_ROOM_OF_ALL_BYTES};
 pub use tasks::MAX_IDS_A_STEP;

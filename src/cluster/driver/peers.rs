@@ -9,7 +9,7 @@ use grapevine_sync::PeerInfo;
 use super::shared::{LinkId, UpPeers};
 use crate::transport::LinkSender;
 
-/// The most links to one peer. Both sides may have dialled at the same moment.
+/// Maximum number of links to one peer. Both sides may have dialled at the same moment.
 const MAX_LINKS_PER_PEER: usize = 2;
 
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Peers {
     pub(super) fn close(&mut self, link: LinkId) -> Option<ReplicaId> {
         let open = self.links.remove(&link)?;
         let peer = self.peers.get_mut(&open.peer)?;
-        peer.links.retain(|held| *held != link);
+        peer.links.retain(|other| *other != link);
         if !peer.links.is_empty() {
             return None;
         }

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use grapevine_crdt::Timestamp;
 use grapevine_model::{Claim, EntityCells, EntityId, Op, PartitionId};
-use grapevine_store::{Scrubbed, StoreError, scrub};
+use grapevine_store::{ScrubPage, StoreError, scrub};
 use rand::RngExt;
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::shared::Shared;
 
-/// The most entities that one step of the scrub reads.
+/// Maximum number of entities that one step of the scrub reads.
 pub const MAX_SCRUBBED_A_STEP: usize = 1_000;
 
 /// Scrubs partition after partition until the driver stops, unless the scrub is turned off. Begins with a
@@ -45,7 +45,7 @@ async fn scrub_partition(shared: &Arc<Shared>, partition: PartitionId) -> Result
             let snapshot = store.snapshot();
             scrub(&*snapshot, partition, after.as_ref(), MAX_SCRUBBED_A_STEP)
         });
-        let Scrubbed { damaged, next } = read.await.unwrap_or(Err(StoreError::Closed))?;
+        let ScrubPage { damaged, next } = read.await.unwrap_or(Err(StoreError::Closed))?;
         if !damaged.is_empty() {
             recount(shared, partition, damaged).await?;
         }

@@ -29,13 +29,13 @@ const LIST_BUDGET: DeltaBudget = DeltaBudget {
     bytes: 256 * 1024,
 };
 
-/// The most requests that wait. Others are dropped, and the peer repeats them after its pull has timed out.
+/// Maximum number of requests that wait. Others are dropped, and the peer repeats them after its pull has timed out.
 const MAX_REQUESTS_WAITING: usize = 4_096;
 
-/// The most pages that are read at the same time.
+/// Maximum number of pages that are read at the same time.
 const MAX_READERS: usize = 2;
 
-/// A request for a page, and the link for the answer.
+/// A request for a page, and the link for the reply.
 #[derive(Debug)]
 pub(super) struct PageRequest {
     pub(super) request: Request,
@@ -57,7 +57,7 @@ async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>, ta
         };
         let shared = Arc::clone(&shared);
         tasks.spawn_blocking(move || {
-            let damaged = answer(&shared, request);
+            let damaged = respond(&shared, request);
             drop(reader);
             if let Some((partition, damaged)) = damaged {
                 let recounted = scrub::recount(&shared, partition, damaged);
@@ -70,8 +70,8 @@ async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>, ta
 }
 
 /// Sends the page. Returns the damaged entities that were found while reading it.
-fn answer(shared: &Shared, asked: PageRequest) -> Option<(PartitionId, Vec<EntityId>)> {
-    let PageRequest { request, sender } = asked;
+fn respond(shared: &Shared, page_request: PageRequest) -> Option<(PartitionId, Vec<EntityId>)> {
+    let PageRequest { request, sender } = page_request;
     let mut damaged = Vec::new();
     match read_page(shared, request, &mut damaged) {
         Ok(frame) => {
@@ -104,38 +104,38 @@ fn read(
 ) -> anyhow::Result<Message> {
     let clock = snapshot.state().clock();
     Ok(match request {
-        Request::Page(asked) => {
-            let state = snapshot.state().partition(asked.partition);
-            let (partition, cursor) = (asked.partition, asked.cursor);
+        Request::Page(request) => {
+            let state = snapshot.state().partition(request.partition);
+            let (partition, cursor) = (request.partition, request.cursor);
             let page =
-                snapshot.sound_delta(partition, &asked.base, cursor, PAGE_BUDGET, damaged)?;
-            asked.answer(clock, state, page)
+                snapshot.sound_delta(partition, &request.base, cursor, PAGE_BUDGET, damaged)?;
+            request.response(clock, state, page)
         }
-        Request::State(asked) => {
-            let state = snapshot.state().partition(asked.partition);
-            let cursor = asked.cursor.as_ref();
-            let (partition, vector) = (asked.partition, asked.vector());
+        Request::State(request) => {
+            let state = snapshot.state().partition(request.partition);
+            let cursor = request.cursor.as_ref();
+            let (partition, vector) = (request.partition, request.vector());
             let page = read_state(snapshot, partition, state, vector, cursor, LIST_BUDGET)?;
-            asked.answer(clock, state, page)
+            request.response(clock, state, page)
         }
-        Request::List(asked) => {
-            let cursor = asked.cursor.as_ref();
+        Request::List(request) => {
+            let cursor = request.cursor.as_ref();
             Message::Listing {
-                pull: asked.pull,
-                page: asked.page,
-                partition: asked.partition,
-                listing: read_listing(snapshot, asked.partition, cursor, LIST_BUDGET)?,
+                pull: request.pull,
+                page: request.page,
+                partition: request.partition,
+                listing: read_listing(snapshot, request.partition, cursor, LIST_BUDGET)?,
             }
         }
-        Request::Cells(asked) => {
-            let (answered, entities) =
-                read_entities(snapshot, asked.partition, &asked.ids, PAGE_BUDGET)?;
+        Request::Cells(request) => {
+            let (handled, entities) =
+                read_entities(snapshot, request.partition, &request.ids, PAGE_BUDGET)?;
             Message::Cells {
-                pull: asked.pull,
-                page: asked.page,
-                partition: asked.partition,
+                pull: request.pull,
+                page: request.page,
+                partition: request.partition,
                 clock,
-                answered: u32::try_from(answered)?,
+                handled: u32::try_from(handled)?,
                 entities,
             }
         }

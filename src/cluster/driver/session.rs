@@ -19,7 +19,7 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
     clocks::base_ms,
-    handshakes::Waiting,
+    handshakes::HandshakePermit,
     lease_links,
     shared::{Inbound, LinkId, Shared},
     strangers::host,
@@ -29,11 +29,11 @@ use crate::transport::{
     admit,
 };
 
-/// The most bytes of one link's received messages that are not stored yet. A larger frame reserves the whole
+/// Maximum number of bytes of one link's received messages that are not stored yet. A larger frame reserves the whole
 /// amount.
 pub const MAX_ROOM_BYTES: usize = 17 * 1024 * 1024;
 
-/// The most bytes of all links' received messages that are not stored yet: 256 MiB.
+/// Maximum number of bytes of all links' received messages that are not stored yet: 256 MiB.
 pub const MAX_ROOM_OF_ALL_BYTES: usize = 256 * 1024 * 1024;
 
 /// How long a link still receives while this node stops.
@@ -50,7 +50,7 @@ pub(super) enum Purpose {
 
 /// How a session ended.
 #[derive(Debug)]
-pub(super) enum Ending {
+pub(super) enum SessionEnd {
     /// The other side is this node itself.
     Ourselves,
     /// The handshake failed, or the peer was refused.
@@ -84,38 +84,41 @@ pub(super) enum HandshakeError {
     Frame(#[from] FrameError),
 }
 
-/// Runs `connection` until it ends. `waiting` is the place of an accepted connection, held until it has
+/// Runs `connection` until it ends. `waiting` is the permit of an accepted connection, held until it has
 /// passed the handshake.
 pub(super) async fn run(
     shared: &Shared,
     connection: Connection,
     role: Role,
-    waiting: Option<Waiting>,
-) -> Ending {
+    waiting: Option<HandshakePermit>,
+) -> SessionEnd {
     let remote = connection.remote.clone();
     let address = match role {
         Role::Dialled { .. } => &remote,
         Role::Accepted => host(&remote),
     };
-    let displaced = waiting.as_ref().map(Waiting::displaced).unwrap_or_default();
+    let displaced = waiting
+        .as_ref()
+        .map(HandshakePermit::displaced)
+        .unwrap_or_default();
     let handshake = tokio::select! {
-        () = shared.stopping.cancelled() => return Ending::Refused,
+        () = shared.stopping.cancelled() => return SessionEnd::Refused,
         () = displaced.cancelled() => Err(HandshakeError::Displaced),
         handshake = establish(shared, connection, role, Purpose::Data) => handshake,
     };
     let handshake = match handshake {
         Ok(handshake) => handshake,
-        Err(HandshakeError::Refused(Refusal::Ourselves)) => return Ending::Ourselves,
+        Err(HandshakeError::Refused(Refusal::Ourselves)) => return SessionEnd::Ourselves,
         Err(error) => {
             refuse(shared, address, &error);
-            return Ending::Refused;
+            return SessionEnd::Refused;
         }
     };
     if handshake.purpose == Purpose::Leases {
         drop(waiting);
         let (peer, since) = (handshake.theirs.replica, Instant::now());
         lease_links::hand_over(shared, handshake).await;
-        return Ending::Closed {
+        return SessionEnd::Closed {
             peer,
             lasted: since.elapsed(),
         };
@@ -165,7 +168,7 @@ pub(super) async fn run(
         }
     }
     sender.break_off();
-    Ending::Closed {
+    SessionEnd::Closed {
         peer,
         lasted: since.elapsed(),
     }
@@ -294,10 +297,10 @@ async fn exchange_hello(
     receiver: &mut LinkReceiver,
     purpose: Purpose,
 ) -> Result<(PeerInfo, PeerInfo, Purpose, i64), HandshakeError> {
-    let said = shared.hello().ok_or(HandshakeError::NotReady)?;
+    let local_hello = shared.hello().ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
-        Purpose::Data => Message::Hello(said.clone()),
-        Purpose::Leases => Message::LeaseHello(said.clone()),
+        Purpose::Data => Message::Hello(local_hello.clone()),
+        Purpose::Leases => Message::LeaseHello(local_hello.clone()),
     };
     sender.reply(Frame::encode(&hello)?);
     let first = timeout(shared.config.handshake_timeout, receiver.receive())
@@ -313,7 +316,7 @@ async fn exchange_hello(
     let now = shared.now();
     let ours = PeerInfo {
         unix_ms: now.unix_ms,
-        ..said
+        ..local_hello
     };
     let checked = check_hello(&ours, &theirs, shared.config.max_clock_skew_ms);
     if purpose == Purpose::Leases {

@@ -15,14 +15,14 @@ use grapevine_secret::Fingerprint;
 use grapevine_store::Store;
 use grapevine_sync::{
     Message, PROTOCOL_VERSION, PeerInfo,
-    engine::{Evicting, Now},
+    engine::{EvictionId, Now},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    DriverConfig, DriverTotals, accounts::Accounts, clocks::Clocks, handshakes::Handshakes,
+    DriverConfig, DriverTotals, accounts::TrafficStats, clocks::Clocks, handshakes::Handshakes,
     strangers::Strangers,
 };
 use crate::transport::{Link, LinkSender};
@@ -69,7 +69,7 @@ pub(super) struct Shared {
     pub(super) store: Store,
     pub(super) clock: Arc<dyn WallClock>,
     pub(super) started: Instant,
-    pub(super) accounts: Accounts,
+    pub(super) accounts: TrafficStats,
     /// The traffic is counted in `accounts`.
     pub(super) counters: Mutex<DriverTotals>,
     pub(super) warnings: Warnings,
@@ -85,7 +85,7 @@ pub(super) struct Shared {
     pub(super) memory: Arc<Semaphore>,
     pub(super) up: watch::Sender<Arc<UpPeers>>,
     /// The evictions of this store after which it has rejoined every partition.
-    pub(super) returned: watch::Sender<BTreeSet<Evicting>>,
+    pub(super) returned: watch::Sender<BTreeSet<EvictionId>>,
     /// Which deletions by users can be garbage-collected.
     pub(super) horizon: ArcSwap<Horizon>,
     /// For each partition, the writes that were causally stable at its last garbage collection.

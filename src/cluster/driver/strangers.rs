@@ -12,7 +12,7 @@ use grapevine_sync::engine::Now;
 use super::clocks::make_room;
 use crate::RefusedStatus;
 
-/// The most addresses that are remembered.
+/// Maximum number of addresses that are remembered.
 const MAX_STRANGERS: usize = 64;
 
 /// How long a refusal is reported: 3 minutes.
@@ -31,9 +31,9 @@ pub(super) struct Strangers(Mutex<BTreeMap<String, Stranger>>);
 
 impl Strangers {
     /// Records a refused connection.
-    pub(super) fn record_refusal(&self, place: &str, reason: String, now: Now) {
+    pub(super) fn record_refusal(&self, addr: &str, reason: String, now: Now) {
         let mut known = self.known();
-        let before = known.remove(place);
+        let before = known.remove(addr);
         make_room(&mut known, MAX_STRANGERS, |stranger| stranger.heard_ms);
         let stranger = Stranger {
             since_unix_ms: before
@@ -42,12 +42,12 @@ impl Strangers {
             reason,
             heard_ms: now.monotonic_ms,
         };
-        known.insert(place.to_owned(), stranger);
+        known.insert(addr.to_owned(), stranger);
     }
 
     /// Removes an address at which a peer has passed the handshake.
-    pub(super) fn forget(&self, place: &str) {
-        self.known().remove(place);
+    pub(super) fn forget(&self, addr: &str) {
+        self.known().remove(addr);
     }
 
     /// Returns the refusals of the last minutes.
@@ -55,10 +55,10 @@ impl Strangers {
         let known = self.known();
         let recent = known.iter().filter(|(_, stranger)| stranger.is_recent(now));
         recent
-            .map(|(place, stranger)| RefusedStatus {
+            .map(|(addr, stranger)| RefusedStatus {
                 name: String::new(),
                 replica: None,
-                address: place.clone(),
+                address: addr.clone(),
                 reason: stranger.reason.clone(),
                 offset_ms: None,
                 since_unix_ms: stranger.since_unix_ms,
@@ -97,8 +97,8 @@ mod tests {
     fn remembered_refusals_are_bounded_and_expire() {
         let strangers = Strangers::default();
         for number in 0..1_000 {
-            let place = format!("192.0.2.1:{number}");
-            strangers.record_refusal(&place, "no".to_owned(), at(number));
+            let addr = format!("192.0.2.1:{number}");
+            strangers.record_refusal(&addr, "no".to_owned(), at(number));
         }
         assert_eq!(strangers.recent(at(1_000)).len(), MAX_STRANGERS);
         strangers.record_refusal("192.0.2.1:999", "no".to_owned(), at(2_000));

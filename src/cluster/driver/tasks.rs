@@ -16,10 +16,10 @@ use tokio_util::task::TaskTracker;
 
 use super::shared::Shared;
 
-/// The most entities that one step of garbage collection reads.
+/// Maximum number of entities that one step of garbage collection reads.
 pub const MAX_IDS_A_STEP: usize = 1_000;
 
-/// The most tasks that wait. The engine starts one of each kind at a time, but can start a repair before an
+/// Maximum number of tasks that wait. The engine starts one of each kind at a time, but can start a repair before an
 /// abandoned one has ended.
 const MAX_TASKS_WAITING: usize = 64;
 

@@ -42,11 +42,11 @@ fn meet(ann: &mut Sealer, bob: &mut Sealer, text: &[u8]) -> Vec<u8> {
     let Outgoing::AfterToken(greeting) = ann.prepare(BOB, text.to_vec()) else {
         panic!("ann has no token for bob yet");
     };
-    let Ok(Incoming::Unproven(answer)) = bob.take(ANN, &greeting) else {
+    let Ok(Incoming::Unproven(reply)) = bob.take(ANN, &greeting) else {
         panic!("a request for a token has no valid proof");
     };
-    assert!(answer.len() <= greeting.len());
-    let Ok(Incoming::Token(Some((to, datagram)))) = ann.take(BOB, &answer) else {
+    assert!(reply.len() <= greeting.len());
+    let Ok(Incoming::Token(Some((to, datagram)))) = ann.take(BOB, &reply) else {
         panic!("the message waited for this token");
     };
     assert_eq!(to, BOB);
@@ -65,9 +65,9 @@ fn now(outgoing: Outgoing) -> Vec<u8> {
 fn a_first_message_needs_one_extra_round_trip_and_its_answer_none() {
     let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
     meet(&mut ann, &mut bob, b"syn");
-    // The first message brought the token for the answer.
-    let answer = now(bob.prepare(ANN, b"syn-ack".to_vec()));
-    assert_eq!(message(ann.take(BOB, &answer)), b"syn-ack");
+    // The first message brought the token for the reply.
+    let reply = now(bob.prepare(ANN, b"syn-ack".to_vec()));
+    assert_eq!(message(ann.take(BOB, &reply)), b"syn-ack");
     let ack = now(ann.prepare(BOB, b"ack".to_vec()));
     assert_eq!(message(bob.take(ANN, &ack)), b"ack");
 }
@@ -78,7 +78,7 @@ fn a_recorded_datagram_is_refused_by_the_same_another_and_a_restarted_node() {
     let recorded = meet(&mut ann, &mut bob, b"syn");
     assert_eq!(bob.take(ANN, &recorded), Err(SealError::Repeated));
     let refused = |sealer: &mut Sealer, from| match sealer.take(from, &recorded) {
-        Ok(Incoming::Unproven(answer)) => assert!(answer.len() <= recorded.len()),
+        Ok(Incoming::Unproven(reply)) => assert!(reply.len() <= recorded.len()),
         other => panic!("{other:?}"),
     };
     assert_eq!(bob.take(EVE, &recorded), Err(SealError::Repeated));
@@ -92,10 +92,10 @@ fn a_captured_datagram_from_another_address_gets_a_short_answer_only() {
     let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
     meet(&mut ann, &mut bob, b"syn");
     let fresh = now(ann.prepare(BOB, b"syn".repeat(100)));
-    let Ok(Incoming::Unproven(answer)) = bob.take(EVE, &fresh) else {
+    let Ok(Incoming::Unproven(reply)) = bob.take(EVE, &fresh) else {
         panic!("the datagram comes from another address");
     };
-    assert!(answer.len() <= SEALED_EXTRA_BYTES);
+    assert!(reply.len() <= SEALED_EXTRA_BYTES);
     // The message is still accepted from the right address.
     assert_eq!(message(bob.take(ANN, &fresh)), b"syn".repeat(100));
 }
@@ -106,10 +106,10 @@ fn a_restarted_node_is_reachable_after_one_lost_message() {
     meet(&mut ann, &mut bob, b"syn");
     let (mut bob, _b) = sealer(9, &[7]);
     let lost = now(ann.prepare(BOB, b"syn".to_vec()));
-    let Ok(Incoming::Unproven(answer)) = bob.take(ANN, &lost) else {
+    let Ok(Incoming::Unproven(reply)) = bob.take(ANN, &lost) else {
         panic!("the proof is for the earlier process");
     };
-    assert_eq!(ann.take(BOB, &answer), Ok(Incoming::Token(None)));
+    assert_eq!(ann.take(BOB, &reply), Ok(Incoming::Token(None)));
     let next = now(ann.prepare(BOB, b"syn".to_vec()));
     assert_eq!(message(bob.take(ANN, &next)), b"syn");
 }
@@ -134,16 +134,16 @@ fn a_peer_that_answers_from_another_of_its_addresses_is_understood() {
     let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
     // Bob receives at BOB, but sends from EVE.
     meet(&mut ann, &mut bob, b"syn");
-    let answer = now(bob.prepare(ANN, b"syn-ack".to_vec()));
-    let Ok(Incoming::Unproven(token)) = ann.take(EVE, &answer) else {
+    let reply = now(bob.prepare(ANN, b"syn-ack".to_vec()));
+    let Ok(Incoming::Unproven(token)) = ann.take(EVE, &reply) else {
         panic!("the token was for BOB");
     };
     assert_eq!(bob.take(ANN, &token), Ok(Incoming::Token(None)));
     for round in 0..3 {
         let syn = now(ann.prepare(BOB, vec![round]));
         assert_eq!(message(bob.take(ANN, &syn)), [round]);
-        let answer = now(bob.prepare(ANN, b"syn-ack".to_vec()));
-        assert_eq!(message(ann.take(EVE, &answer)), b"syn-ack");
+        let reply = now(bob.prepare(ANN, b"syn-ack".to_vec()));
+        assert_eq!(message(ann.take(EVE, &reply)), b"syn-ack");
     }
 }
 
@@ -186,12 +186,15 @@ fn a_node_without_a_secret_and_one_with_a_secret_refuse_each_other() {
 #[test]
 fn a_message_that_is_too_large_for_a_datagram_is_returned() {
     let ((mut open, _o), (mut sealed, _s)) = (sealer(1, &[]), sealer(2, &[7]));
-    let most = vec![1; MAX_DATAGRAM_BYTES];
-    assert_eq!(now(open.prepare(BOB, most.clone())), most);
-    assert_eq!(sealed.prepare(BOB, most.clone()), Outgoing::TooLarge(most));
+    let largest = vec![1; MAX_DATAGRAM_BYTES];
+    assert_eq!(now(open.prepare(BOB, largest.clone())), largest);
+    assert_eq!(
+        sealed.prepare(BOB, largest.clone()),
+        Outgoing::TooLarge(largest)
+    );
     let ((mut ann, _a), (mut bob, _b)) = (sealer(1, &[7]), sealer(2, &[7]));
-    let most = vec![1; MAX_DATAGRAM_BYTES - SEALED_EXTRA_BYTES];
-    assert_eq!(meet(&mut ann, &mut bob, &most).len(), MAX_DATAGRAM_BYTES);
+    let largest = vec![1; MAX_DATAGRAM_BYTES - SEALED_EXTRA_BYTES];
+    assert_eq!(meet(&mut ann, &mut bob, &largest).len(), MAX_DATAGRAM_BYTES);
 }
 
 #[test]
@@ -240,10 +243,10 @@ fn the_answer_to_a_recorded_greeting_does_not_replace_a_token() {
         panic!("ann has no token for bob yet");
     };
     for from in [ANN, EVE] {
-        let Ok(Incoming::Unproven(answer)) = bob.take(from, &greeting) else {
+        let Ok(Incoming::Unproven(reply)) = bob.take(from, &greeting) else {
             panic!("a greeting is answered");
         };
-        assert_eq!(ann.take(BOB, &answer).is_ok(), from == ANN);
+        assert_eq!(ann.take(BOB, &reply).is_ok(), from == ANN);
     }
     let next = now(ann.prepare(BOB, b"next".to_vec()));
     assert_eq!(message(bob.take(ANN, &next)), b"next");

@@ -42,7 +42,7 @@ pub enum Role {
 
 /// A connection that has passed the admission.
 #[derive(Debug)]
-pub struct Admitted {
+pub struct AdmittedConnection {
     /// The connection. With a secret, its bytes are encrypted and decrypted below this layer.
     pub connection: Connection,
     /// The fingerprint of the secret that encrypts it.
@@ -91,12 +91,12 @@ pub async fn admit(
     role: Role,
     keyring: &Keyring,
     cluster: &str,
-) -> Result<Admitted, AdmissionError> {
+) -> Result<AdmittedConnection, AdmissionError> {
     let keys = keyring.keys();
     match role {
         Role::Dialled { attempt } => {
-            let turn = attempt.checked_rem(keys.len()).unwrap_or_default();
-            let keys = keys.get(turn).and_then(Option::as_ref);
+            let index = attempt.checked_rem(keys.len()).unwrap_or_default();
+            let keys = keys.get(index).and_then(Option::as_ref);
             dial(connection, keys, cluster).await
         }
         Role::Accepted => {
@@ -106,23 +106,23 @@ pub async fn admit(
             let accepts_kind = keys.iter().any(|keys| keys.is_some() == theirs.sealed);
             let sealed = theirs.sealed == accepts_kind;
             if let Err(error) = check(theirs, sealed) {
-                let answer = Preface::ours(sealed, Reply::Incompatible).encode();
-                send(&mut connection, &answer).await?;
+                let response = Preface::ours(sealed, Reply::Incompatible).encode();
+                send(&mut connection, &response).await?;
                 return Err(error);
             }
             if sealed {
-                answer(connection, &keys, cluster).await
+                respond(connection, &keys, cluster).await
             } else {
-                let answer = Preface::ours(false, Reply::Welcome).encode();
-                send(&mut connection, &answer).await?;
+                let response = Preface::ours(false, Reply::Welcome).encode();
+                send(&mut connection, &response).await?;
                 Ok(open(connection))
             }
         }
     }
 }
 
-const fn open(connection: Connection) -> Admitted {
-    Admitted {
+const fn open(connection: Connection) -> AdmittedConnection {
+    AdmittedConnection {
         connection,
         sealed_with: None,
     }
@@ -145,7 +145,7 @@ async fn dial(
     mut connection: Connection,
     keys: Option<&SecretKeys>,
     cluster: &str,
-) -> Result<Admitted, AdmissionError> {
+) -> Result<AdmittedConnection, AdmissionError> {
     let preface = Preface::ours(keys.is_some(), Reply::Welcome).encode();
     let mut outgoing = preface.to_vec();
     let mut noise = None;
@@ -177,11 +177,11 @@ async fn dial(
 }
 
 /// Answers only after the other side has proved that it has one of our secrets.
-async fn answer(
+async fn respond(
     mut connection: Connection,
     keys: &[Option<SecretKeys>],
     cluster: &str,
-) -> Result<Admitted, AdmissionError> {
+) -> Result<AdmittedConnection, AdmissionError> {
     let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
     read(&mut connection, &mut message).await?;
     for keys in keys.iter().flatten() {
@@ -205,9 +205,9 @@ fn seal(
     connection: Connection,
     state: HandshakeState,
     fingerprint: Fingerprint,
-) -> Result<Admitted, AdmissionError> {
+) -> Result<AdmittedConnection, AdmissionError> {
     let state = state.into_stateless_transport_mode().map_err(failed)?;
-    Ok(Admitted {
+    Ok(AdmittedConnection {
         connection: sealed::wrap(connection, state),
         sealed_with: Some(fingerprint),
     })

@@ -16,12 +16,12 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    Connection, Frame, FrameError, LENGTH_BYTES, Reading, Writing,
+    Connection, Frame, FrameError, LENGTH_BYTES, ReadHalf, WriteHalf,
     frame::{announced, decode},
-    outbox::{Bounds, Outbox, Pushed},
+    outbox::{Bounds, Outbox, PushOutcome},
 };
 
-/// The most bytes of the first frame of a connection, while the peer is still unknown: 64 KiB.
+/// Maximum number of bytes of the first frame of a connection, while the peer is still unknown: 64 KiB.
 pub const HELLO_MAX_BYTES: usize = 64 * 1024;
 
 /// How many bytes are read or written at once. The buffer of an incoming frame also grows by this much at a
@@ -40,13 +40,13 @@ pub struct LinkConfig {
     pub silent_after: Duration,
     /// A peer that read no byte for this long is disconnected.
     pub stalled_after: Duration,
-    /// The most pushes in the queue.
+    /// Maximum number of pushes in the queue.
     pub max_push_frames: usize,
-    /// The most bytes of pushes in the queue.
+    /// Maximum number of bytes of pushes in the queue.
     pub max_push_bytes: usize,
-    /// The most replies in the queue.
+    /// Maximum number of replies in the queue.
     pub max_reply_frames: usize,
-    /// The most bytes of replies in the queue.
+    /// Maximum number of bytes of replies in the queue.
     pub max_reply_bytes: usize,
     /// The memory for incoming frames of more than [`LARGE_FRAME_BYTES`]. All links whose settings are clones
     /// of each other share it.
@@ -145,13 +145,13 @@ pub struct LinkSender {
 
 /// The receiving side of a link. Dropping it closes the link.
 pub struct LinkReceiver {
-    reading: Reading,
+    reading: ReadHalf,
     buffer: BytesMut,
     limit: usize,
     silent_after: Duration,
     large: Arc<Semaphore>,
     /// The memory reserved for the large frame that is arriving, and the time of the reservation.
-    turn: Option<(OwnedSemaphorePermit, Instant)>,
+    permit: Option<(OwnedSemaphorePermit, Instant)>,
     broken: CancellationToken,
     traffic: Arc<Traffic>,
     _breaks: DropGuard,
@@ -207,7 +207,7 @@ impl Link {
                 limit: HELLO_MAX_BYTES,
                 silent_after: config.silent_after,
                 large: Arc::clone(&config.large),
-                turn: None,
+                permit: None,
                 broken: broken.clone(),
                 traffic,
                 _breaks: broken.drop_guard(),
@@ -219,23 +219,23 @@ impl Link {
 
 impl LinkSender {
     /// Queues a push, which goes before all replies. Returns false if it was dropped. If the lane is full,
-    /// the peer falls behind, and all further pushes are dropped until [`Self::has_asked`].
+    /// the peer falls behind, and all further pushes are dropped until [`Self::resume_pushes`].
     pub fn push(&self, frame: Frame) -> bool {
         match self.outbox.push(frame) {
-            Pushed::Taken => return true,
-            Pushed::FellBehind => {
+            PushOutcome::Taken => return true,
+            PushOutcome::FellBehind => {
                 add(&mut self.traffic.counts().fell_behind, 1);
                 add(&mut self.traffic.counts().pushes_dropped, 1);
             }
-            Pushed::Dropped => add(&mut self.traffic.counts().pushes_dropped, 1),
+            PushOutcome::Dropped => add(&mut self.traffic.counts().pushes_dropped, 1),
         }
         false
     }
 
     /// Notes that the peer has asked for what it lacks, or has the same data. It gets pushes again once the
     /// queued ones are sent.
-    pub fn has_asked(&self) {
-        self.outbox.has_asked();
+    pub fn resume_pushes(&self) {
+        self.outbox.resume_pushes();
     }
 
     /// Returns the number of bytes in the queue.
@@ -292,7 +292,7 @@ impl LinkReceiver {
             if let Some(received) = self.take_message()? {
                 return Ok(Some(received));
             }
-            if !self.take_turn().await? {
+            if !self.acquire_permit().await? {
                 return Ok(None);
             }
             self.buffer.reserve(CHUNK_BYTES);
@@ -315,26 +315,28 @@ impl LinkReceiver {
 
     /// If the next frame is large, waits until there is memory for it. Returns false if the link was broken
     /// off.
-    async fn take_turn(&mut self) -> Result<bool, FrameError> {
+    async fn acquire_permit(&mut self) -> Result<bool, FrameError> {
         let coming = announced(&self.buffer, self.limit)?;
         let Some(bytes) = coming.filter(|bytes| *bytes > LARGE_FRAME_BYTES) else {
-            if self.turn.take().is_some() {
+            if self.permit.take().is_some() {
                 // Frees the memory of the large frame.
                 self.buffer = BytesMut::from(&self.buffer[..]);
             }
             return Ok(true);
         };
-        if let Some((_, since)) = &self.turn {
+        if let Some((_, since)) = &self.permit {
             if since.elapsed() > LARGE_FRAME_WITHIN {
                 return Err(FrameError::Silent(LARGE_FRAME_WITHIN));
             }
             return Ok(true);
         }
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let turn = Arc::clone(&self.large).acquire_many_owned(bytes);
-        let turn = self.broken.run_until_cancelled(turn).await;
-        self.turn = turn.and_then(Result::ok).map(|turn| (turn, Instant::now()));
-        Ok(self.turn.is_some())
+        let permit = Arc::clone(&self.large).acquire_many_owned(bytes);
+        let permit = self.broken.run_until_cancelled(permit).await;
+        self.permit = permit
+            .and_then(Result::ok)
+            .map(|permit| (permit, Instant::now()));
+        Ok(self.permit.is_some())
     }
 
     /// Takes the message at the start of the buffer, if all of it has arrived.
@@ -366,7 +368,7 @@ impl std::fmt::Debug for LinkReceiver {
 
 /// The writing task of a link.
 struct Writer {
-    writing: Writing,
+    writing: WriteHalf,
     outbox: Arc<Outbox>,
     keep_alive_period: Duration,
     stalled_after: Duration,
@@ -431,7 +433,7 @@ impl Writer {
         }
     }
 
-    /// Writes all of `bytes`. Each partial write has a time limit.
+    /// Writes all of `bytes`. Each partial write has a timeout.
     async fn write(&mut self, mut bytes: &[u8]) -> Result<(), FrameError> {
         while !bytes.is_empty() {
             let chunk = &bytes[..bytes.len().min(CHUNK_BYTES)];

@@ -13,15 +13,15 @@ use super::{Connection, Connector, Listener};
 /// How many bytes each direction holds before the writer has to wait.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// The most connections that wait to be accepted.
+/// Maximum number of connections that wait to be accepted.
 const MAX_BACKLOG: usize = 64;
 
-type Listening = BTreeMap<String, mpsc::Sender<Connection>>;
+type Listeners = BTreeMap<String, mpsc::Sender<Connection>>;
 
 /// A network in memory. Its connectors reach all its listeners.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryNetwork {
-    listening: Arc<Mutex<Listening>>,
+    listening: Arc<Mutex<Listeners>>,
 }
 
 /// Connects inside a [`MemoryNetwork`].
@@ -63,7 +63,7 @@ impl MemoryNetwork {
         }
     }
 
-    fn listening(&self) -> MutexGuard<'_, Listening> {
+    fn listening(&self) -> MutexGuard<'_, Listeners> {
         self.listening.lock().expect("no holder of the lock panics")
     }
 }

@@ -31,7 +31,7 @@ mod sealed;
 mod stream;
 mod tcp;
 
-pub use admission::{AdmissionError, Admitted, HANDSHAKE_MESSAGE_BYTES, Role, admit};
+pub use admission::{AdmissionError, AdmittedConnection, HANDSHAKE_MESSAGE_BYTES, Role, admit};
 pub use frame::{Frame, FrameError, LENGTH_BYTES};
 pub use link::{
     HELLO_MAX_BYTES, Link, LinkConfig, LinkReceiver, LinkSender, Received, Traffic, TrafficTotals,
@@ -39,5 +39,5 @@ pub use link::{
 pub use memory::{MemoryConnector, MemoryListener, MemoryNetwork};
 pub use preface::PREFACE_BYTES;
 pub use sealed::MAX_PLAIN_BYTES;
-pub use stream::{Connection, Connector, Listener, Reading, Writing};
+pub use stream::{Connection, Connector, Listener, ReadHalf, WriteHalf};
 pub use tcp::{TcpConnector, TcpTransport};

@@ -29,7 +29,7 @@ struct Lane {
 
 /// The result of a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pushed {
+pub(super) enum PushOutcome {
     /// It is queued.
     Taken,
     /// The lane was full. The peer is behind from now on.
@@ -102,23 +102,23 @@ impl Outbox {
     }
 
     /// Queues a push, unless the peer is behind.
-    pub(super) fn push(&self, frame: Frame) -> Pushed {
+    pub(super) fn push(&self, frame: Frame) -> PushOutcome {
         let mut lanes = self.lanes();
         if lanes.finished || lanes.behind {
-            return Pushed::Dropped;
+            return PushOutcome::Dropped;
         }
         if lanes.pushes.put(frame) {
             drop(lanes);
             self.changed.notify_one();
-            return Pushed::Taken;
+            return PushOutcome::Taken;
         }
         lanes.behind = true;
-        Pushed::FellBehind
+        PushOutcome::FellBehind
     }
 
     /// Notes that the peer has asked for what it lacks, or has the same data. If it has received all queued
     /// pushes, it is no longer behind.
-    pub(super) fn has_asked(&self) {
+    pub(super) fn resume_pushes(&self) {
         let mut lanes = self.lanes();
         lanes.behind &= !lanes.pushes.frames.is_empty();
     }
@@ -204,7 +204,7 @@ mod tests {
         let (push, reply) = (frame(1), frame(2));
         assert!(outbox.reply(reply.clone()));
         for _ in 0..100 {
-            assert_eq!(outbox.push(push.clone()), Pushed::Taken);
+            assert_eq!(outbox.push(push.clone()), PushOutcome::Taken);
         }
         let before = core::iter::from_fn(|| outbox.try_next())
             .take_while(|next| next.bytes() != reply.bytes())
@@ -221,17 +221,17 @@ mod tests {
         let outbox = Outbox::new(bounds, bounds);
         let message = Message::Probe { root: Root(1) };
         let push = Frame::encode(&message).expect("a short message");
-        assert_eq!(outbox.push(push.clone()), Pushed::Taken);
-        assert_eq!(outbox.push(push.clone()), Pushed::Taken);
-        assert_eq!(outbox.push(push.clone()), Pushed::FellBehind);
+        assert_eq!(outbox.push(push.clone()), PushOutcome::Taken);
+        assert_eq!(outbox.push(push.clone()), PushOutcome::Taken);
+        assert_eq!(outbox.push(push.clone()), PushOutcome::FellBehind);
         assert!(outbox.try_next().is_some());
-        assert_eq!(outbox.push(push.clone()), Pushed::Dropped);
+        assert_eq!(outbox.push(push.clone()), PushOutcome::Dropped);
         // A request that the peer sent before it received all pushes does not count.
-        outbox.has_asked();
-        assert_eq!(outbox.push(push.clone()), Pushed::Dropped);
+        outbox.resume_pushes();
+        assert_eq!(outbox.push(push.clone()), PushOutcome::Dropped);
         assert!(outbox.try_next().is_some());
-        assert_eq!(outbox.push(push.clone()), Pushed::Dropped);
-        outbox.has_asked();
-        assert_eq!(outbox.push(push), Pushed::Taken);
+        assert_eq!(outbox.push(push.clone()), PushOutcome::Dropped);
+        outbox.resume_pushes();
+        assert_eq!(outbox.push(push), PushOutcome::Taken);
     }
 }

@@ -17,15 +17,15 @@ use snow::StatelessTransportState;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
-use super::{Connection, Reading, Writing};
+use super::{Connection, ReadHalf, WriteHalf};
 
-/// The most bytes in one message: 32 KiB.
+/// Maximum number of bytes in one message: 32 KiB.
 pub const MAX_PLAIN_BYTES: usize = 32 * 1024;
 
 const TAG_BYTES: usize = 16;
 const LENGTH_BYTES: usize = 2;
 
-/// The most messages of one direction: 128 TiB if all are full.
+/// Maximum number of messages of one direction: 128 TiB if all are full.
 const MAX_MESSAGES: u64 = 1 << 32;
 
 /// How many bytes are read at once.
@@ -40,7 +40,7 @@ pub(super) fn wrap(connection: Connection, state: StatelessTransportState) -> Co
         remote,
     } = connection;
     Connection {
-        reading: Box::new(SealedReading {
+        reading: Box::new(SealedReader {
             inner: reading,
             state: Arc::clone(&state),
             number: 0,
@@ -48,7 +48,7 @@ pub(super) fn wrap(connection: Connection, state: StatelessTransportState) -> Co
             plain: Vec::new(),
             taken: 0,
         }),
-        writing: Box::new(SealedWriting {
+        writing: Box::new(SealedWriter {
             inner: writing,
             state,
             number: 0,
@@ -60,8 +60,8 @@ pub(super) fn wrap(connection: Connection, state: StatelessTransportState) -> Co
 }
 
 /// Decrypts the bytes from the peer.
-struct SealedReading {
-    inner: Reading,
+struct SealedReader {
+    inner: ReadHalf,
     state: Arc<StatelessTransportState>,
     /// The number of messages received.
     number: u64,
@@ -72,7 +72,7 @@ struct SealedReading {
     taken: usize,
 }
 
-impl SealedReading {
+impl SealedReader {
     /// Decrypts the message at the start of the received bytes. Returns false if it has not arrived
     /// completely.
     fn open_next(&mut self) -> io::Result<bool> {
@@ -102,7 +102,7 @@ impl SealedReading {
     }
 }
 
-impl AsyncRead for SealedReading {
+impl AsyncRead for SealedReader {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -135,8 +135,8 @@ impl AsyncRead for SealedReading {
 }
 
 /// Encrypts the bytes for the peer.
-struct SealedWriting {
-    inner: Writing,
+struct SealedWriter {
+    inner: WriteHalf,
     state: Arc<StatelessTransportState>,
     /// The number of messages encrypted.
     number: u64,
@@ -145,7 +145,7 @@ struct SealedWriting {
     sent: usize,
 }
 
-impl SealedWriting {
+impl SealedWriter {
     fn seal(&mut self, plain: &[u8]) -> io::Result<()> {
         if self.number >= MAX_MESSAGES {
             return Err(exhausted());
@@ -177,7 +177,7 @@ impl SealedWriting {
     }
 }
 
-impl AsyncWrite for SealedWriting {
+impl AsyncWrite for SealedWriter {
     /// Accepted bytes may stay in the buffer until the next flush.
     fn poll_write(
         self: Pin<&mut Self>,

@@ -5,17 +5,17 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The bytes from the peer.
-pub type Reading = Box<dyn AsyncRead + Send + Unpin>;
+pub type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 
 /// The bytes for the peer.
-pub type Writing = Box<dyn AsyncWrite + Send + Unpin>;
+pub type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// Two byte streams between two nodes.
 pub struct Connection {
     /// The bytes from the peer.
-    pub reading: Reading,
+    pub reading: ReadHalf,
     /// The bytes for the peer.
-    pub writing: Writing,
+    pub writing: WriteHalf,
     /// The address of the other side, for logs.
     pub remote: String,
 }

@@ -25,12 +25,12 @@ pub fn name_book(
     name: Option<&str>,
     stamp: WriteStamp<'_>,
 ) -> Result<Vec<FieldCell>, InvalidField> {
-    let mut wanted = Attributes::new();
-    wanted.insert(KIND.to_owned(), b"book".to_vec());
+    let mut target = Attributes::new();
+    target.insert(KIND.to_owned(), b"book".to_vec());
     if let Some(name) = name {
         let checked = TextRule::line(MAX_NAME_CHARS).check_filled(name);
         checked.map_err(|detail| InvalidField::new("displayname", detail))?;
-        wanted.insert(NAME.to_owned(), name.as_bytes().to_vec());
+        target.insert(NAME.to_owned(), name.as_bytes().to_vec());
     }
-    Ok(diff(settings, wanted, stamp).0)
+    Ok(diff(settings, target, stamp).0)
 }

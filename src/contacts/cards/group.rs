@@ -17,12 +17,12 @@ use crate::{
     attributes::{Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, KIND, NAME},
     edits::{Change, WriteStamp, diff},
     identity::{id_of_uid, parse_uuid},
-    kept::KeptProperty,
+    raw_property::RawProperty,
     vcard::{
         convert::line_in,
         groups::{group_name, named},
         lines::RawCards,
-        reading::uid_and_id,
+        parser::uid_and_id,
         text::{escaped, push_line},
         version::CardVersion,
     },
@@ -49,7 +49,7 @@ pub struct SentGroup {
     pub members: BTreeSet<String>,
     /// What the program had read, if the card says it.
     pub tag: Option<CardTag>,
-    kept: Vec<KeptProperty>,
+    raw: Vec<RawProperty>,
 }
 
 impl SentGroup {
@@ -61,7 +61,7 @@ impl SentGroup {
             name: group_name(&lines)?,
             members: BTreeSet::new(),
             tag: None,
-            kept: Vec::new(),
+            raw: Vec::new(),
         };
         let mut named_lines = lines.iter().filter_map(named);
         let version = named_lines.find(|(name, _)| name == "VERSION");
@@ -76,7 +76,7 @@ impl SentGroup {
             } else if property == TAG_PROPERTY {
                 group.tag = CardTag::from_text(value);
             } else if !OWN_PROPERTIES.contains(&property.as_str()) {
-                group.kept.push(KeptProperty {
+                group.raw.push(RawProperty {
                     order,
                     property,
                     version: version.to_owned(),
@@ -89,11 +89,11 @@ impl SentGroup {
     }
 }
 
-/// Returns those of the members `held` that a program removed, which sent the members `sent`. `read` is the tag of the
+/// Returns those of the members `stored` that a program removed, which sent the members `sent`. `read` is the tag of the
 /// group that it had read, and `now` the present one.
 #[must_use]
 pub fn removed_members(
-    held: &BTreeSet<String>,
+    stored: &BTreeSet<String>,
     sent: &BTreeSet<String>,
     read: Option<&CardTag>,
     now: &CardTag,
@@ -101,7 +101,7 @@ pub fn removed_members(
     let had = |id: &&String| {
         read.is_none_or(|read| read.facts.contains(&member(id)) || read.facts == now.facts)
     };
-    held.difference(sent).filter(had).cloned().collect()
+    stored.difference(sent).filter(had).cloned().collect()
 }
 
 /// Returns the name of the group whose card `entity` is; `None` for a contact.
@@ -130,9 +130,9 @@ pub fn uid_of_card(id: &str, entity: &Entity) -> String {
     if let Some(uid) = LwwMap::new(entity).get(CARD_UID) {
         return String::from_utf8_lossy(uid).into_owned();
     }
-    let kept = KeptProperty::shown(entity);
-    let kept = kept.iter().find(|(_, kept)| kept.property == "UID");
-    let uid = kept.and_then(|(_, kept)| uid_and_id(kept));
+    let raw = RawProperty::read_all(entity);
+    let raw = raw.iter().find(|(_, raw)| raw.property == "UID");
+    let uid = raw.and_then(|(_, raw)| uid_and_id(raw));
     uid.filter(|(uid, found)| found == id || uid == id)
         .map_or_else(|| id.to_owned(), |(uid, _)| uid)
 }
@@ -146,22 +146,22 @@ pub fn put_group_card(
     awaited: &[String],
     stamp: WriteStamp<'_>,
 ) -> (Vec<FieldCell>, Change) {
-    let mut wanted = Attributes::new();
-    wanted.insert(KIND.to_owned(), GROUP.to_vec());
-    wanted.insert(NAME.to_owned(), sent.name.clone().into_bytes());
-    wanted.extend(sent.kept.iter().map(|kept| kept.encode(0)));
+    let mut target = Attributes::new();
+    target.insert(KIND.to_owned(), GROUP.to_vec());
+    target.insert(NAME.to_owned(), sent.name.clone().into_bytes());
+    target.extend(sent.raw.iter().map(|raw| raw.encode(0)));
     let awaited = awaited.iter();
-    wanted.extend(awaited.map(|uid| (format!("{AWAITED_PREFIX}{uid}"), Vec::new())));
+    target.extend(awaited.map(|uid| (format!("{AWAITED_PREFIX}{uid}"), Vec::new())));
     if !entity.is_visible() && own_name(id) != name {
-        wanted.insert(CARD_NAME.to_owned(), name.as_bytes().to_vec());
+        target.insert(CARD_NAME.to_owned(), name.as_bytes().to_vec());
     }
-    diff(entity, wanted, stamp)
+    diff(entity, target, stamp)
 }
 
 /// Returns the tag of the card of a group. `members` are the ids of its members.
 #[must_use]
 pub fn group_tag(entity: &Entity, members: &BTreeSet<String>) -> CardTag {
-    let mut tag = CardTag::of(entity);
+    let mut tag = CardTag::from_entity(entity);
     if members.len() <= MAX_TAGGED_MEMBERS {
         tag.facts.extend(members.iter().map(|id| member(id)));
     } else {
@@ -189,7 +189,7 @@ pub fn served_group(
         CardVersion::V3 => "X-ADDRESSBOOKSERVER-",
         CardVersion::V4 => "",
     };
-    let kept = KeptProperty::shown(entity);
+    let raw = RawProperty::read_all(entity);
     let mut lines = vec![
         "BEGIN:VCARD".to_owned(),
         format!("VERSION:{}", version.name()),
@@ -197,10 +197,10 @@ pub fn served_group(
         format!("N:{name};;;;"),
         format!("{apple}KIND:group"),
     ];
-    if kept.iter().all(|(_, kept)| kept.property != "UID") {
+    if raw.iter().all(|(_, raw)| raw.property != "UID") {
         lines.push(format!("UID:{}", escaped(id)));
     }
-    lines.extend(kept.iter().map(|(_, kept)| line_in(kept, version)));
+    lines.extend(raw.iter().map(|(_, raw)| line_in(raw, version)));
     let awaited = awaited_members(entity).filter(|uid| !members.contains_key(&id_of_uid(uid)));
     for uid in members.values().map(String::as_str).chain(awaited) {
         let uid = parse_uuid(uid).map_or(uid, |_| uid.trim_start_matches(URN));
@@ -228,12 +228,12 @@ mod tests {
         };
         let entity = Entity::default();
         let read = group_tag(&entity, &ids(&["a", "b"]));
-        let held = ids(&["a", "b", "c"]);
-        let now = group_tag(&entity, &held);
-        let removed = removed_members(&held, &ids(&["a"]), Some(&read), &now);
+        let stored = ids(&["a", "b", "c"]);
+        let now = group_tag(&entity, &stored);
+        let removed = removed_members(&stored, &ids(&["a"]), Some(&read), &now);
         assert_eq!(removed, ids(&["b"]));
         assert_eq!(
-            removed_members(&held, &ids(&["a"]), None, &now),
+            removed_members(&stored, &ids(&["a"]), None, &now),
             ids(&["b", "c"])
         );
         // The tag of a large group does not name its members, but it still tells whether it is the present one.

@@ -11,7 +11,7 @@ use crate::{
     rules::contact_key,
 };
 
-/// The most bytes of the name of a card.
+/// Maximum number of bytes of the name of a card.
 pub const MAX_CARD_NAME_BYTES: usize = 255;
 
 const SUFFIX: &str = ".vcf";
@@ -38,7 +38,7 @@ pub fn contact_of_card(name: &str) -> Option<String> {
 #[must_use]
 pub fn card_name(id: &str, entity: &Entity) -> String {
     let chosen = entity.field(&FieldKey::Attribute(CARD_NAME.to_owned()));
-    let chosen = chosen.and_then(|field| core::str::from_utf8(field.shown().bytes()?).ok());
+    let chosen = chosen.and_then(|field| core::str::from_utf8(field.winner().bytes()?).ok());
     chosen
         .filter(|name| contact_of_card(name).as_deref() == Some(id))
         .map_or_else(|| own_name(id), str::to_owned)

@@ -26,13 +26,13 @@ use crate::{
         self, Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, is_bookkeeping,
     },
     draft::ContactDraft,
-    edits::{Change, WriteStamp, diff, wanted},
-    element::{Element, ElementDraft, Kind, place},
+    edits::{Change, WriteStamp, diff, draft_attributes},
+    element::{Element, ElementDraft, Kind, arrange},
     identity::id_of_uid,
-    kept::{KEPT_PREFIX, KeptProperty},
     merge::SINGLE,
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::{PHOTO, is_photo},
+    raw_property::{RAW_PREFIX, RawProperty},
     rules::InvalidField,
     vcard::{Card, CardFile},
 };
@@ -73,13 +73,10 @@ impl SentCard {
             let detail = format!("{}: {}", lost.property, lost.problem);
             return Err(invalid(detail));
         }
-        let returned = card
-            .kept
-            .iter()
-            .position(|kept| kept.property == TAG_PROPERTY);
-        let returned = returned.map(|place| card.kept.remove(place));
-        let tag = returned.as_ref().and_then(|kept| {
-            let (_, text) = kept.line.split_once(':')?;
+        let returned = card.raw.iter().position(|raw| raw.property == TAG_PROPERTY);
+        let returned = returned.map(|index| card.raw.remove(index));
+        let tag = returned.as_ref().and_then(|raw| {
+            let (_, text) = raw.line.split_once(':')?;
             CardTag::from_text(text.trim())
         });
         Ok(Self {
@@ -105,43 +102,42 @@ impl SentCard {
     fn would_return(&self, attribute: &str, bytes: &[u8]) -> bool {
         let card = &self.card;
         if attribute.starts_with(GROUP_PREFIX) {
-            let is_apple =
-                |kept: &KeptProperty| kept.property == "PRODID" && kept.line.contains(APPLE);
-            let keeps_all = self.keeps_unknown && !card.kept.iter().any(is_apple);
+            let is_apple = |raw: &RawProperty| raw.property == "PRODID" && raw.line.contains(APPLE);
+            let keeps_all = self.keeps_unknown && !card.raw.iter().any(is_apple);
             return keeps_all || !card.draft.groups.is_empty();
         }
         if attribute == NameParts::FIELD {
             return card.taken_names.iter().any(|name| name == "N");
         }
-        let kept = attribute.starts_with(KEPT_PREFIX);
-        let Some(kept) = kept.then(|| KeptProperty::decode(bytes)).flatten() else {
+        let raw = attribute.starts_with(RAW_PREFIX);
+        let Some(raw) = raw.then(|| RawProperty::decode(bytes)).flatten() else {
             return true;
         };
-        kept.property != "UID"
+        raw.property != "UID"
             && (self.keeps_unknown
-                || kept.field.is_some()
-                || is_photo(&kept)
-                || card.kept.iter().any(|sent| sent.property == kept.property))
+                || raw.field.is_some()
+                || is_photo(&raw)
+                || card.raw.iter().any(|sent| sent.property == raw.property))
     }
 
     /// Returns the attributes of the card, as a contact without any history has them.
     fn attributes(&self, id: &str, region: Option<Region>) -> Attributes {
         let card = &self.card;
-        let mut attributes = wanted(&Entity::default(), &card.draft, region);
+        let mut attributes = draft_attributes(&Entity::default(), &card.draft, region);
         let mut has_photo = false;
-        for (index, kept) in card.kept.iter().enumerate() {
-            if kept.property == "UID" && self.foreign_uid(id).is_some() {
+        for (index, raw) in card.raw.iter().enumerate() {
+            if raw.property == "UID" && self.foreign_uid(id).is_some() {
                 continue;
             }
             // One name for the photo, so that of two photos at the same time one is shown and the other a conflict.
-            if is_photo(kept) && !has_photo {
+            if is_photo(raw) && !has_photo {
                 has_photo = true;
-                attributes.insert(PHOTO.to_owned(), kept.encoded());
+                attributes.insert(PHOTO.to_owned(), raw.encoded());
                 continue;
             }
-            let before = card.kept[..index].iter();
-            let repetition = before.filter(|other| other.line == kept.line).count();
-            let (name, bytes) = kept.encode(repetition as u64);
+            let before = card.raw[..index].iter();
+            let repetition = before.filter(|other| other.line == raw.line).count();
+            let (name, bytes) = raw.encode(repetition as u64);
             attributes.insert(name, bytes);
         }
         attributes
@@ -174,7 +170,7 @@ pub fn put_card(
     stamp: WriteStamp<'_>,
 ) -> (Vec<FieldCell>, Change) {
     let is_new = !entity.is_visible();
-    let mut wanted = if is_new {
+    let mut target = if is_new {
         sent.attributes(id, stamp.region)
     } else {
         merged(id, entity, sent, read, stamp.region)
@@ -182,15 +178,15 @@ pub fn put_card(
     if is_new {
         // Later the name stays, because other programs know the card by it.
         if own_name(id) != name {
-            wanted.insert(CARD_NAME.to_owned(), name.as_bytes().to_vec());
+            target.insert(CARD_NAME.to_owned(), name.as_bytes().to_vec());
         }
         if let Some(uid) = sent.foreign_uid(id) {
-            wanted.insert(CARD_UID.to_owned(), uid.as_bytes().to_vec());
+            target.insert(CARD_UID.to_owned(), uid.as_bytes().to_vec());
             // An import of the same card finds the contact by this id.
-            wanted.insert(format!("{MERGED_PREFIX}{}", id_of_uid(uid)), Vec::new());
+            target.insert(format!("{MERGED_PREFIX}{}", id_of_uid(uid)), Vec::new());
         }
     }
-    let (mut cells, change) = diff(entity, wanted, stamp);
+    let (mut cells, change) = diff(entity, target, stamp);
     if !is_new {
         let seen = match read {
             CardRead::Version(tag) => tag.version.seen(entity),
@@ -205,8 +201,8 @@ pub fn put_card(
 
 /// Lets `cell` replace only the cells in `seen`. The others stay as conflicts.
 fn replace_only(entity: &Entity, cell: &mut FieldCell, seen: &CausalContext) {
-    let held = entity.field(&cell.field).into_iter().flat_map(Field::cells);
-    let (known, unknown): (Vec<_>, Vec<_>) = held.partition(|held| seen.covers(held.dot));
+    let stored = entity.field(&cell.field).into_iter().flat_map(Field::cells);
+    let (known, unknown): (Vec<_>, Vec<_>) = stored.partition(|stored| seen.covers(stored.dot));
     if unknown.is_empty() {
         return;
     }
@@ -225,21 +221,21 @@ fn merged(
     read: &CardRead,
     region: Option<Region>,
 ) -> Attributes {
-    let held = attributes::shown(entity);
-    let held_facts = facts(&held);
+    let stored = attributes::visible(entity);
+    let stored_facts = facts(&stored);
     let seen = match read {
         CardRead::Version(tag) => &tag.facts,
-        CardRead::Unknown => &held_facts,
+        CardRead::Unknown => &stored_facts,
         CardRead::Nothing => &BTreeSet::new(),
     };
     let mut new = sent.attributes(id, region);
-    if is_name_alone(&sent.card.draft) && !held.contains_key(NameParts::FIELD) {
+    if is_name_alone(&sent.card.draft) && !stored.contains_key(NameParts::FIELD) {
         new.remove(NameParts::FIELD);
     }
     let new_facts = facts(&new);
-    let is_element = |name: &str| Kind::of_attribute(name).is_some();
-    let mut wanted = held;
-    wanted.retain(|name, bytes| {
+    let is_element = |name: &str| Kind::from_attribute(name).is_some();
+    let mut target = stored;
+    target.retain(|name, bytes| {
         let is_deleted = |fact: Fact| {
             seen.contains(&fact) && !new_facts.contains(&fact) && sent.would_return(name, bytes)
         };
@@ -248,15 +244,15 @@ fn merged(
     new.retain(|name, bytes| {
         !is_element(name) && fact(name, bytes).is_some_and(|fact| !seen.contains(&fact))
     });
-    leave_out_replaced(&mut wanted, &new);
-    wanted.extend(new);
+    leave_out_replaced(&mut target, &new);
+    target.extend(new);
     for kind in Kind::ALL {
-        let elements = Element::shown(entity, kind);
+        let elements = Element::read_all(entity, kind);
         let list = merged_list(kind, &elements, &sent.card.draft, (seen, &new_facts));
-        let placed = place(&elements, &list, kind, region);
-        wanted.extend(placed.into_iter().map(|element| element.encode(kind)));
+        let arranged = arrange(&elements, &list, kind, region);
+        target.extend(arranged.into_iter().map(|element| element.encode(kind)));
     }
-    wanted
+    target
 }
 
 /// Returns true if the parts of the name say only that the full name is the given name. Programs write that for a
@@ -267,18 +263,18 @@ fn is_name_alone(draft: &ContactDraft) -> bool {
 }
 
 /// Removes the properties that a card can have only once, if `new` has another one.
-fn leave_out_replaced(wanted: &mut Attributes, new: &Attributes) {
+fn leave_out_replaced(target: &mut Attributes, new: &Attributes) {
     let once = |(name, bytes): (&String, &Vec<u8>)| {
-        let kept = name
-            .starts_with(KEPT_PREFIX)
-            .then(|| KeptProperty::decode(bytes))??;
+        let raw = name
+            .starts_with(RAW_PREFIX)
+            .then(|| RawProperty::decode(bytes))??;
         // A photo of somebody else stays, so that it is not lost.
-        let is_single = SINGLE.contains(&kept.property.as_str()) && !is_photo(&kept);
-        is_single.then_some(kept.property)
+        let is_single = SINGLE.contains(&raw.property.as_str()) && !is_photo(&raw);
+        is_single.then_some(raw.property)
     };
     let replaced: BTreeSet<String> = new.iter().filter_map(once).collect();
     if !replaced.is_empty() {
-        wanted.retain(|name, bytes| {
+        target.retain(|name, bytes| {
             is_bookkeeping(name) || !once((name, bytes)).is_some_and(|it| replaced.contains(&it))
         });
     }
@@ -288,7 +284,7 @@ fn leave_out_replaced(wanted: &mut Attributes, new: &Attributes) {
 /// not seen come last.
 fn merged_list(
     kind: Kind,
-    held: &[Element],
+    stored: &[Element],
     draft: &ContactDraft,
     (seen, new): (&BTreeSet<Fact>, &BTreeSet<Fact>),
 ) -> Vec<ElementDraft> {
@@ -296,14 +292,14 @@ fn merged_list(
         let (name, bytes) = element.encode(kind);
         fact(&name, &bytes).unwrap_or_default()
     };
-    let held: Vec<(Fact, &Element)> = held.iter().map(|it| (fact_of(it), it)).collect();
+    let stored: Vec<(Fact, &Element)> = stored.iter().map(|it| (fact_of(it), it)).collect();
     let sent = draft.elements(kind).iter().filter(|draft| {
         let alone = Element::drafted((String::new(), 0), draft, &[], (kind, None));
         let fact = fact_of(&alone);
         // If it was there before and is gone now, somebody else has deleted it.
-        !seen.contains(&fact) || held.iter().any(|(held, _)| *held == fact)
+        !seen.contains(&fact) || stored.iter().any(|(stored, _)| *stored == fact)
     });
-    let unseen = held
+    let unseen = stored
         .iter()
         .filter(|(fact, _)| !seen.contains(fact) && !new.contains(fact));
     let unseen = unseen.map(|(_, element)| ElementDraft {

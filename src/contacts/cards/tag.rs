@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     attributes::{Attributes, is_bookkeeping},
     element::{Element, Kind},
-    kept::{KEPT_PREFIX, KeptProperty},
-    photo::{reading::PhotoReading, view::is_photo},
+    photo::{parser::PhotoSource, view::is_photo},
+    raw_property::{RAW_PREFIX, RawProperty},
     vcard::{convert::line_in, version::CardVersion},
 };
 
@@ -39,11 +39,11 @@ pub struct CardTag {
 impl CardTag {
     /// The tag of the card that `entity` shows now.
     #[must_use]
-    pub fn of(entity: &Entity) -> Self {
-        let shown = LwwMap::new(entity).iter();
+    pub fn from_entity(entity: &Entity) -> Self {
+        let visible = LwwMap::new(entity).iter();
         Self {
-            version: EntityVersion::of(entity),
-            facts: shown
+            version: EntityVersion::from_entity(entity),
+            facts: visible
                 .filter_map(|(name, bytes)| fact(name, bytes))
                 .collect(),
         }
@@ -88,25 +88,25 @@ pub(super) fn fact(attribute: &str, bytes: &[u8]) -> Option<Fact> {
     if is_bookkeeping(attribute) {
         return None;
     }
-    if let Some((kind, id)) = Kind::of_attribute(attribute) {
+    if let Some((kind, id)) = Kind::from_attribute(attribute) {
         let element = Element::decode(id, bytes)?;
         let label = element.label.unwrap_or_default();
         return Some(hash(&[kind.prefix(), &label, &element.content]));
     }
-    if !attribute.starts_with(KEPT_PREFIX) {
+    if !attribute.starts_with(RAW_PREFIX) {
         return Some(hash_bytes(&[attribute.as_bytes(), bytes]));
     }
-    let kept = KeptProperty::decode(bytes)?;
-    if is_photo(&kept) {
-        match PhotoReading::of(&kept) {
-            PhotoReading::Inline { base64, .. } => {
+    let raw = RawProperty::decode(bytes)?;
+    if is_photo(&raw) {
+        match PhotoSource::parse(&raw) {
+            PhotoSource::Inline { base64, .. } => {
                 return Some(hash(&["photo", base64.trim_end_matches('=')]));
             }
-            PhotoReading::Elsewhere(uri) => return Some(hash(&["photo", &uri])),
-            PhotoReading::Unreadable(_) => {}
+            PhotoSource::Elsewhere(uri) => return Some(hash(&["photo", &uri])),
+            PhotoSource::Unreadable(_) => {}
         }
     }
-    Some(hash(&[KEPT_PREFIX, &line_in(&kept, CardVersion::V3)]))
+    Some(hash(&[RAW_PREFIX, &line_in(&raw, CardVersion::V3)]))
 }
 
 pub(super) fn hash(parts: &[&str]) -> Fact {

@@ -21,16 +21,16 @@ const CARD: &str = "BEGIN:VCARD\r\nVERSION:3.0\r\nPRODID:-//Apple Inc.//iPhone O
 
 /// A contact on one node.
 #[derive(Clone, Default)]
-struct Held {
+struct Fixture {
     entity: Entity,
     writes: u64,
 }
 
-impl Held {
-    fn of(card: &str) -> Self {
-        let mut held = Self::default();
-        assert_eq!(held.put(card, &CardRead::Nothing), Change::Created);
-        held
+impl Fixture {
+    fn from_card(card: &str) -> Self {
+        let mut fixture = Self::default();
+        assert_eq!(fixture.put(card, &CardRead::Nothing), Change::Created);
+        fixture
     }
 
     fn stamp(&mut self) -> WriteStamp<'static> {
@@ -68,11 +68,11 @@ impl Held {
     }
 
     fn read(&self) -> CardRead {
-        CardRead::Version(CardTag::of(&self.entity))
+        CardRead::Version(CardTag::from_entity(&self.entity))
     }
 
     fn served(&self, version: CardVersion) -> String {
-        let tag = CardTag::of(&self.entity);
+        let tag = CardTag::from_entity(&self.entity);
         served_card(ID, &self.entity, &tag, version).expect("the contact is visible")
     }
 
@@ -108,10 +108,10 @@ proptest! {
     #[test]
     fn no_edit_is_lost(phone in edits(), others in edits(), is_tagged: bool, is_four: bool) {
         let lines = FIELDS.map(|(_, property)| format!("{property}:old\r\n")).concat();
-        let mut held = Held::of(&CARD.replace("ORG:Engines;\r\n", &lines));
+        let mut fixture = Fixture::from_card(&CARD.replace("ORG:Engines;\r\n", &lines));
         let version = if is_four { CardVersion::V4 } else { CardVersion::V3 };
-        let (read, card) = (held.read(), held.served(version));
-        held.edit(|draft| {
+        let (read, card) = (fixture.read(), fixture.served(version));
+        fixture.edit(|draft| {
             for ((field, _), edit) in FIELDS.into_iter().zip(others) {
                 match edit {
                     Edit::Leave => {}
@@ -129,20 +129,20 @@ proptest! {
                 Edit::Delete => card = card.replace(&line, ""),
             }
         }
-        held.put(&card, &read);
-        let draft = ContactDraft::from(&held.contact());
-        let conflicts = conflicts(&held.entity);
-        for (place, (field, _)) in FIELDS.into_iter().enumerate() {
-            let shown = match (phone[place], others[place]) {
+        fixture.put(&card, &read);
+        let draft = ContactDraft::from(&fixture.contact());
+        let conflicts = conflicts(&fixture.entity);
+        for (index, (field, _)) in FIELDS.into_iter().enumerate() {
+            let expected = match (phone[index], others[index]) {
                 (Edit::Set, _) => Some("phone"),
                 (Edit::Leave, Edit::Leave) => Some("old"),
                 // A deletion does not win over a value that the program had not seen.
                 (Edit::Leave | Edit::Delete, Edit::Set) => Some("other"),
                 (Edit::Delete, _) | (Edit::Leave, Edit::Delete) => None,
             };
-            prop_assert_eq!(draft.scalar(field), shown, "{}", field);
+            prop_assert_eq!(draft.scalar(field), expected, "{}", field);
             let lost = conflicts.iter().any(|it| it.field == field && it.lost.value == "other");
-            prop_assert_eq!(lost, (phone[place], others[place]) == (Edit::Set, Edit::Set));
+            prop_assert_eq!(lost, (phone[index], others[index]) == (Edit::Set, Edit::Set));
         }
     }
 }
@@ -168,49 +168,49 @@ fn without_unknown(card: &str) -> String {
 
 #[test]
 fn a_card_comes_back_with_every_property_that_was_sent() {
-    let held = Held::of(CARD);
-    assert_eq!(lines(&held.served(CardVersion::V3)), lines(CARD));
+    let fixture = Fixture::from_card(CARD);
+    assert_eq!(lines(&fixture.served(CardVersion::V3)), lines(CARD));
     let plain = "BEGIN:VCARD\r\nVERSION:4.0\r\nFN:Ada\r\nKIND:individual\r\nTEL;VALUE=uri;PREF=1:tel:+1-555\r\n\
                  X-FOO;A=\"b;c\":d\r\nRELATED:urn:uuid:1\r\nUID:urn:uuid:9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84\r\nN:;Ada;;;\r\n\
                  END:VCARD\r\n";
-    let held = Held::of(plain);
-    assert_eq!(lines(&held.served(CardVersion::V4)), lines(plain));
+    let fixture = Fixture::from_card(plain);
+    assert_eq!(lines(&fixture.served(CardVersion::V4)), lines(plain));
 }
 
 #[test]
 fn a_card_that_nobody_changed_changes_nothing() {
-    let mut held = Held::of(CARD);
-    held.edit(|draft| draft.note = Some("a note".to_owned()));
+    let mut fixture = Fixture::from_card(CARD);
+    fixture.edit(|draft| draft.note = Some("a note".to_owned()));
     for version in [CardVersion::V3, CardVersion::V4] {
-        let before = held.contact();
-        let card = held.served(version);
+        let before = fixture.contact();
+        let card = fixture.served(version);
         for card in [card.clone(), without_unknown(&card)] {
-            let read = held.read();
-            held.put(&card, &read);
-            let mut after = held.contact();
+            let read = fixture.read();
+            fixture.put(&card, &read);
+            let mut after = fixture.contact();
             (after.version, after.updated_at) = (before.version.clone(), before.updated_at.clone());
             after.vcard.clone_from(&before.vcard);
             assert_eq!(after, before);
-            assert_eq!(conflicts(&held.entity), []);
+            assert_eq!(conflicts(&fixture.entity), []);
         }
     }
 }
 
 #[test]
 fn edits_of_different_fields_by_a_phone_and_by_somebody_else_both_stay() {
-    let mut held = Held::of(CARD);
-    let (read, card) = (held.read(), held.served(CardVersion::V3));
-    held.edit(|draft| {
+    let mut fixture = Fixture::from_card(CARD);
+    let (read, card) = (fixture.read(), fixture.served(CardVersion::V3));
+    fixture.edit(|draft| {
         draft.note = Some("met in London".to_owned());
         draft.organization = None;
         draft.phones[0].content = "+44 1".to_owned();
     });
     let card = card.replace("ada@example.org", "ada@new.example");
-    held.put(&card, &read);
-    let contact = held.contact();
+    fixture.put(&card, &read);
+    let contact = fixture.contact();
     assert_eq!(contact.note.as_deref(), Some("met in London"));
     assert_eq!(contact.organization, None);
-    assert_eq!(held.phones(), ["+44 1"]);
+    assert_eq!(fixture.phones(), ["+44 1"]);
     let emails: Vec<_> = contact
         .emails
         .iter()
@@ -222,9 +222,9 @@ fn edits_of_different_fields_by_a_phone_and_by_somebody_else_both_stay() {
 
 #[test]
 fn a_number_that_the_phone_deleted_goes_and_one_that_it_had_not_seen_stays() {
-    let mut held = Held::of(CARD);
-    let (read, card) = (held.read(), held.served(CardVersion::V4));
-    held.edit(|draft| {
+    let mut fixture = Fixture::from_card(CARD);
+    let (read, card) = (fixture.read(), fixture.served(CardVersion::V4));
+    fixture.edit(|draft| {
         let mut new = draft.phones[0].clone();
         (new.id, new.content) = (None, "+1 555".to_owned());
         draft.phones.push(new);
@@ -233,56 +233,56 @@ fn a_number_that_the_phone_deleted_goes_and_one_that_it_had_not_seen_stays() {
     let card: String = lines
         .filter(|line| !line.contains("+44 20 7946 0000"))
         .collect();
-    held.put(&card, &read);
-    assert_eq!(held.phones(), ["+1 555"]);
+    fixture.put(&card, &read);
+    assert_eq!(fixture.phones(), ["+1 555"]);
 }
 
 #[test]
 fn two_edits_of_one_field_make_a_conflict() {
-    let mut held = Held::of(CARD);
-    let (read, card) = (held.read(), held.served(CardVersion::V3));
-    held.edit(|draft| draft.name = "Ada Byron".to_owned());
-    held.put(&card.replace("FN:Ada Lovelace", "FN:Countess Ada"), &read);
-    assert_eq!(held.contact().name, "Countess Ada");
-    let conflicts = conflicts(&held.entity);
+    let mut fixture = Fixture::from_card(CARD);
+    let (read, card) = (fixture.read(), fixture.served(CardVersion::V3));
+    fixture.edit(|draft| draft.name = "Ada Byron".to_owned());
+    fixture.put(&card.replace("FN:Ada Lovelace", "FN:Countess Ada"), &read);
+    assert_eq!(fixture.contact().name, "Countess Ada");
+    let conflicts = conflicts(&fixture.entity);
     assert_eq!(conflicts.len(), 1, "{conflicts:?}");
     assert_eq!(conflicts[0].lost.value, "Ada Byron");
 }
 
 #[test]
 fn a_program_deletes_only_what_it_keeps() {
-    let mut held = Held::of(CARD);
-    let (read, card) = (held.read(), held.served(CardVersion::V3));
-    held.put(
+    let mut fixture = Fixture::from_card(CARD);
+    let (read, card) = (fixture.read(), fixture.served(CardVersion::V3));
+    fixture.put(
         &without_unknown(&card).replace("ORG:Engines;\r\n", ""),
         &read,
     );
-    let served = held.served(CardVersion::V3);
+    let served = fixture.served(CardVersion::V3);
     assert!(served.contains("X-SOCIALPROFILE") && served.contains("CATEGORIES:friends"));
-    assert_eq!(held.contact().organization, None);
+    assert_eq!(fixture.contact().organization, None);
     // The program returned the tag, so it would have returned the other property too.
-    let read = held.read();
-    held.put(
+    let read = fixture.read();
+    fixture.put(
         &served.replace("X-SOCIALPROFILE;type=x:https://x.example/ada\r\n", ""),
         &read,
     );
-    let served = held.served(CardVersion::V3);
+    let served = fixture.served(CardVersion::V3);
     assert!(!served.contains("X-SOCIALPROFILE"), "{served}");
 }
 
 #[test]
 fn what_a_card_of_an_unknown_version_replaces_becomes_a_conflict() {
-    let mut held = Held::of(CARD);
+    let mut fixture = Fixture::from_card(CARD);
     let card = CARD
         .replace("Ada Lovelace", "Ada B")
         .replace("ORG:Engines;\r\n", "");
-    held.put(&card, &CardRead::Unknown);
-    let contact = held.contact();
+    fixture.put(&card, &CardRead::Unknown);
+    let contact = fixture.contact();
     assert_eq!(
         (contact.name.as_str(), contact.organization),
         ("Ada B", None)
     );
-    let lost: Vec<_> = conflicts(&held.entity)
+    let lost: Vec<_> = conflicts(&fixture.entity)
         .into_iter()
         .map(|it| it.lost.value)
         .collect();
@@ -294,14 +294,14 @@ fn what_a_card_of_an_unknown_version_replaces_becomes_a_conflict() {
 
 #[test]
 fn a_program_that_adds_a_card_again_deletes_nothing() {
-    let mut held = Held::of(CARD);
-    held.edit(|draft| draft.note = Some("a note".to_owned()));
+    let mut fixture = Fixture::from_card(CARD);
+    fixture.edit(|draft| draft.note = Some("a note".to_owned()));
     let card = CARD
         .replace("+44 20 7946 0000", "+44 1")
         .replace("ORG:Engines;\r\n", "");
-    assert_eq!(held.put(&card, &CardRead::Nothing), Change::Updated);
-    assert_eq!(held.phones(), ["+44 1", "+44 20 7946 0000"]);
-    let contact = held.contact();
+    assert_eq!(fixture.put(&card, &CardRead::Nothing), Change::Updated);
+    assert_eq!(fixture.phones(), ["+44 1", "+44 20 7946 0000"]);
+    let contact = fixture.contact();
     assert_eq!(contact.note.as_deref(), Some("a note"));
     assert_eq!(contact.organization.as_deref(), Some("Engines"));
 }
@@ -312,15 +312,23 @@ fn a_card_keeps_a_name_and_a_uid_that_do_not_belong_together() {
     let id = contact_of_card(name).expect("the name is valid");
     let card = CARD.replace("9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84", uid);
     let sent = SentCard::read(card.as_bytes()).expect("the card is valid");
-    let mut held = Held::default();
-    let stamp = held.stamp();
-    for cell in put_card((&id, name), &held.entity, &sent, &CardRead::Nothing, stamp).0 {
-        held.entity.merge_cell(cell);
+    let mut fixture = Fixture::default();
+    let stamp = fixture.stamp();
+    for cell in put_card(
+        (&id, name),
+        &fixture.entity,
+        &sent,
+        &CardRead::Nothing,
+        stamp,
+    )
+    .0
+    {
+        fixture.entity.merge_cell(cell);
     }
-    assert_eq!(card_name(&id, &held.entity), name);
-    assert!(has_uid(&id, &held.entity, uid) && !has_uid(&id, &held.entity, "other"));
-    let tag = CardTag::of(&held.entity);
-    let served = served_card(&id, &held.entity, &tag, CardVersion::V3).expect("it is visible");
+    assert_eq!(card_name(&id, &fixture.entity), name);
+    assert!(has_uid(&id, &fixture.entity, uid) && !has_uid(&id, &fixture.entity, "other"));
+    let tag = CardTag::from_entity(&fixture.entity);
+    let served = served_card(&id, &fixture.entity, &tag, CardVersion::V3).expect("it is visible");
     let uids: Vec<&str> = served
         .lines()
         .filter(|line| line.starts_with("UID"))
@@ -330,7 +338,7 @@ fn a_card_keeps_a_name_and_a_uid_that_do_not_belong_together() {
 
 #[test]
 fn a_tag_is_read_back_and_other_texts_are_none() {
-    let tag = CardTag::of(&Held::of(CARD).entity);
+    let tag = CardTag::from_entity(&Fixture::from_card(CARD).entity);
     let text = tag.to_text();
     assert!(text.len() < 150, "{text}");
     assert_eq!(CardTag::from_text(&text), Some(tag));

@@ -3,9 +3,9 @@
 
 use std::io::{self, BufRead};
 
-/// The most bytes of one row.
+/// Maximum number of bytes of one row.
 pub const MAX_CSV_ROW_BYTES: usize = 1_024 * 1_024;
-/// The most columns of a header.
+/// Maximum number of columns of a header.
 pub const MAX_CSV_COLUMNS: usize = 1_024;
 
 /// The reason why a file is not valid CSV. No state changed.

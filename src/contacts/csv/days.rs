@@ -22,7 +22,7 @@ impl DayOrder {
     }
 
     /// Returns the order of `text` if only one is possible. The whole column has the same order.
-    pub(crate) fn of(text: &str) -> Option<Self> {
+    pub(crate) fn detect(text: &str) -> Option<Self> {
         let [first, second, _] = numbers(text)?;
         let (first, second): (u32, u32) = (first.parse().ok()?, second.parse().ok()?);
         match (first > 12, second > 12) {
@@ -49,7 +49,7 @@ pub(crate) fn read(text: &str, order: Option<DayOrder>) -> Result<Option<String>
         return checked(first, second, year).map(Some);
     }
     let is_dotted = text.contains('.');
-    let order = order.or(DayOrder::of(text));
+    let order = order.or(DayOrder::detect(text));
     let (month, day) = match order.filter(|_| !is_dotted) {
         Some(DayOrder::MonthFirst) => (first, second),
         Some(DayOrder::DayFirst) => (second, first),

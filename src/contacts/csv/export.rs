@@ -102,7 +102,7 @@ pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
                 push_elements(&mut cells, elements, ELEMENTS, |content| vec![content]);
             }
             Kind::Address => push_elements(&mut cells, elements, ADDRESSES, |content| {
-                let parts = AddressParts::of_content(&content).into_parts();
+                let parts = AddressParts::from_content(&content).into_parts();
                 parts.map(Option::unwrap_or_default).into()
             }),
         }
@@ -110,12 +110,12 @@ pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
     Some(line(&cells))
 }
 
-/// Adds the label and the texts of up to `most` elements. The cells of the last one also hold all further
+/// Adds the label and the texts of up to `max` elements. The cells of the last one also hold all further
 /// elements.
 fn push_elements(
     cells: &mut Vec<String>,
     elements: Vec<ElementDraft>,
-    most: usize,
+    max: usize,
     texts: impl Fn(String) -> Vec<String>,
 ) {
     let columns = 1 + texts(String::new()).len();
@@ -125,15 +125,15 @@ fn push_elements(
         row
     });
     let mut rows: Vec<Vec<String>> = rows.collect();
-    if rows.len() > most {
-        let rest = rows.split_off(most - 1);
-        let column = |place: usize| {
-            let texts = rest.iter().map(|row| row[place].as_str());
+    if rows.len() > max {
+        let rest = rows.split_off(max - 1);
+        let column = |index: usize| {
+            let texts = rest.iter().map(|row| row[index].as_str());
             texts.collect::<Vec<_>>().join(SEPARATOR)
         };
         rows.push((0..columns).map(column).collect());
     }
-    rows.resize(most, vec![String::new(); columns]);
+    rows.resize(max, vec![String::new(); columns]);
     cells.extend(rows.into_iter().flatten());
 }
 

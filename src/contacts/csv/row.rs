@@ -79,9 +79,9 @@ impl Row {
                 Ok(day) => self.draft.birthday = day,
                 Err(problem) => self.reject(name, problem),
             },
-            Column::BirthdayPart(place) => self.birthday[*place] = Some(text.to_owned()),
-            Column::NamePart(place) => {
-                self.name_parts[*place] = self.fit(name, TextRule::line(MAX_LINE_CHARS), text);
+            Column::BirthdayPart(index) => self.birthday[*index] = Some(text.to_owned()),
+            Column::NamePart(index) => {
+                self.name_parts[*index] = self.fit(name, TextRule::line(MAX_LINE_CHARS), text);
             }
             Column::Address(slot, part) => self.address(name, slot, *part, text),
             Column::Groups => self.groups(name, text),
@@ -130,7 +130,7 @@ impl Row {
 
     fn address(&mut self, column: &str, slot: &str, part: Option<usize>, text: &str) {
         let known = self.addresses.iter().position(|it| it.slot == slot);
-        let place = known.unwrap_or_else(|| {
+        let index = known.unwrap_or_else(|| {
             self.addresses.push(Address {
                 slot: slot.to_owned(),
                 column: column.to_owned(),
@@ -139,10 +139,10 @@ impl Row {
             });
             self.addresses.len() - 1
         });
-        let address = &mut self.addresses[place];
-        let held = part.map_or(&mut address.whole, |part| &mut address.parts[part]);
-        *held = Some(match held.take() {
-            Some(held) => format!("{held}\n{text}"),
+        let address = &mut self.addresses[index];
+        let stored = part.map_or(&mut address.whole, |part| &mut address.parts[part]);
+        *stored = Some(match stored.take() {
+            Some(stored) => format!("{stored}\n{text}"),
             None => text.to_owned(),
         });
     }
@@ -181,7 +181,7 @@ impl Row {
                 Err(problem) => self.reject("Birth Day", problem),
             }
         }
-        self.draft.name_parts = NameParts::of(std::mem::take(&mut self.name_parts));
+        self.draft.name_parts = NameParts::from_parts(std::mem::take(&mut self.name_parts));
         if self.draft.name.is_empty() {
             let Some(name) = self.fallback_name() else {
                 return Err(RejectedCard {
@@ -195,11 +195,11 @@ impl Row {
             self.draft.name = name;
         }
         Ok(Card {
-            identity: cells.of_row(self.id.as_deref(), &self.draft),
+            identity: cells.row_identity(self.id.as_deref(), &self.draft),
             uid: None,
             form: CardForm::Row,
             draft: self.draft,
-            kept: Vec::new(),
+            raw: Vec::new(),
             taken_names: self.used,
             rejected: self.rejected,
         })
@@ -211,9 +211,9 @@ impl Row {
             let label = label.or_else(|| element.label.clone()).unwrap_or_default();
             let contents: Vec<&str> = element.content.split(SEPARATOR).collect();
             let labels: Vec<&str> = label.split(SEPARATOR).collect();
-            for (place, content) in contents.iter().enumerate() {
+            for (index, content) in contents.iter().enumerate() {
                 let own = if labels.len() == contents.len() {
-                    labels[place]
+                    labels[index]
                 } else {
                     label.as_str()
                 };
@@ -249,12 +249,12 @@ impl Row {
                 self.whole_address(&address);
             }
             let label = self.label_of(&address);
-            for place in 0..count {
+            for index in 0..count {
                 let rule = TextRule::lines(MAX_ADDRESS_PART_CHARS);
-                let part = |part: &Option<String>| rule.fit(pieces(part.as_deref()?).nth(place)?);
+                let part = |part: &Option<String>| rule.fit(pieces(part.as_deref()?).nth(index)?);
                 let own = pieces(&label).count() == count;
-                let own = own.then(|| pieces(&label).nth(place)).flatten();
-                let parts = AddressParts::of(address.parts.each_ref().map(part));
+                let own = own.then(|| pieces(&label).nth(index)).flatten();
+                let parts = AddressParts::from_parts(address.parts.each_ref().map(part));
                 if let Some(parts) = parts {
                     let label = own.unwrap_or(&label);
                     self.put_element(Kind::Address, &address.column, label, &parts.content());
@@ -282,7 +282,7 @@ impl Row {
         }
         let mut parts = [const { None }; AddressParts::COUNT];
         parts[AddressParts::STREET] = Some(whole.to_owned());
-        if let Some(parts) = AddressParts::of(parts) {
+        if let Some(parts) = AddressParts::from_parts(parts) {
             let label = self.label_of(address);
             self.put_element(Kind::Address, &address.column, &label, &parts.content());
         }

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     element::Kind,
     identity::CardText,
-    vcard::{Card, RejectedCard, decoded::decoded},
+    vcard::{Card, RejectedCard, decoder::decoded},
 };
 
 /// Reads a CSV file of any length, row by row.
@@ -91,14 +91,14 @@ impl<'a> RowReader<'a> {
     /// if the rows disagree.
     pub fn day_order(mut self) -> io::Result<Option<DayOrder>> {
         let is_birthday = |column: &Option<Column>| matches!(column, Some(Column::Birthday(None)));
-        let Some(place) = self.columns.iter().position(is_birthday) else {
+        let Some(index) = self.columns.iter().position(is_birthday) else {
             return Ok(None);
         };
         let mut record = ByteRecord::new();
         let mut found = None;
         while self.rows.read_byte_record(&mut record)? {
-            let cell = record.get(place).map(core::str::from_utf8);
-            let Some(order) = cell.and_then(Result::ok).and_then(DayOrder::of) else {
+            let cell = record.get(index).map(core::str::from_utf8);
+            let Some(order) = cell.and_then(Result::ok).and_then(DayOrder::detect) else {
                 continue;
             };
             if found.is_some_and(|found| found != order) {
@@ -161,9 +161,9 @@ impl<'a> RowReader<'a> {
         }
         let mut row = Row::in_order(self.days);
         let mut cells = CardText::default();
-        for (place, (name, cell)) in self.header.iter().zip(record).enumerate() {
+        for (index, (name, cell)) in self.header.iter().zip(record).enumerate() {
             let text = core::str::from_utf8(cell).map_err(|_| {
-                let column = place + 1;
+                let column = index + 1;
                 refused(format!(
                     "line {line}, column {column} ({name}) is not UTF-8: declare the charset of the file"
                 ))
@@ -173,7 +173,7 @@ impl<'a> RowReader<'a> {
                 continue;
             }
             self.add_cell(&mut cells, name, text);
-            if let Some(column) = &self.columns[place] {
+            if let Some(column) = &self.columns[index] {
                 row.take(name, column, text);
             }
         }

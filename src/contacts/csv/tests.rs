@@ -126,9 +126,9 @@ fn the_columns_of_google_are_known() {
         (Some("Blog"), "https://a.example/")
     );
     assert_eq!(card.draft.address, None, "the address has parts");
-    let shown = Kind::Address.shown(None, &card.draft.addresses[0].content);
+    let visible = Kind::Address.to_json(None, &card.draft.addresses[0].content);
     assert_eq!(
-        (&shown["street"], &shown["locality"]),
+        (&visible["street"], &visible["locality"]),
         (&json!("x"), &Value::Null)
     );
     assert_eq!(card.draft.birthday.as_deref(), Some("1815-12-10"));
@@ -150,7 +150,7 @@ fn the_columns_of_outlook_are_known_and_an_unclear_date_is_reported() {
     assert_eq!(card.draft.title.as_deref(), Some("Manager"));
     let addresses = card.draft.addresses.iter();
     let addresses =
-        addresses.map(|it| Value::Object(Kind::Address.shown(it.label.as_deref(), &it.content)));
+        addresses.map(|it| Value::Object(Kind::Address.to_json(it.label.as_deref(), &it.content)));
     let addresses: Vec<Value> = addresses.collect();
     assert_eq!(
         (

@@ -1,6 +1,6 @@
 //! Image types: reads their names (RFC 6838), and recognizes images by their first bytes.
 
-/// The most characters of the name of a subtype.
+/// Maximum number of characters of the name of a subtype.
 const MAX_SUBTYPE_CHARS: usize = 127;
 
 /// Returns the media type `text` in lower case, if it is that of an image and has no parameters.

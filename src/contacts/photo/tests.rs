@@ -72,20 +72,20 @@ fn with_card(lines: &str) -> Entity {
     entity
 }
 
-fn shown_photo(entity: &Entity) -> Value {
+fn visible_photo(entity: &Entity) -> Value {
     let contact = read_contact(ID, entity).expect("the contact is visible");
     serde_json::to_value(contact.photo).expect("a photo is JSON")
 }
 
 fn bytes_of(entity: &Entity) -> Option<(String, Vec<u8>)> {
     match content(entity)? {
-        PhotoContent::Held { media_type, bytes } => Some((media_type, bytes)),
+        PhotoContent::Inline { media_type, bytes } => Some((media_type, bytes)),
         PhotoContent::Elsewhere(_) | PhotoContent::Unreadable(_) => None,
     }
 }
 
 fn read(version: &str, line: &str) -> (Value, Option<PhotoContent>) {
-    let kept = KeptProperty {
+    let raw = RawProperty {
         order: 3,
         property: PROPERTY.to_owned(),
         version: version.to_owned(),
@@ -93,11 +93,11 @@ fn read(version: &str, line: &str) -> (Value, Option<PhotoContent>) {
         field: None,
     };
     let mut entity = ada();
-    let (name, bytes) = kept.encode(0);
+    let (name, bytes) = raw.encode(0);
     let at = stamp(1, 2);
     let cells = LwwMap::new(&entity).set(&name, &bytes, at.dot, at.time);
     merge(&mut entity, cells);
-    (shown_photo(&entity), content(&entity))
+    (visible_photo(&entity), content(&entity))
 }
 
 #[test]
@@ -162,19 +162,19 @@ fn photos_are_read_as_different_programs_write_them() {
             "image/png",
         ),
     ] {
-        let (shown, held) = read(version, &line);
-        let wanted =
+        let (visible, stored) = read(version, &line);
+        let expected =
             json!({"media_type": media_type, "bytes": PNG.len(), "href": "/v1/contacts/ada/photo"});
-        assert_eq!(shown, wanted, "{line}");
-        let wanted = PhotoContent::Held {
+        assert_eq!(visible, expected, "{line}");
+        let expected = PhotoContent::Inline {
             media_type: media_type.to_owned(),
             bytes: PNG.to_vec(),
         };
-        assert_eq!(held, Some(wanted), "{line}");
+        assert_eq!(stored, Some(expected), "{line}");
     }
     let html = BASE64_STANDARD.encode("<script>alert(1)</script>");
-    let (shown, _) = read("4.0", &format!("PHOTO:data:text/html;base64,{html}"));
-    assert_eq!(shown["media_type"], "application/octet-stream");
+    let (visible, _) = read("4.0", &format!("PHOTO:data:text/html;base64,{html}"));
+    assert_eq!(visible["media_type"], "application/octet-stream");
 }
 
 #[test]
@@ -189,9 +189,9 @@ fn a_photo_on_the_web_is_shown_by_its_uri() {
         ("4.0", "PHOTO:https://a.example/a.png"),
     ] {
         let uri = "https://a.example/a.png".to_owned();
-        let (shown, held) = read(version, line);
-        assert_eq!(shown, json!({"uri": uri}), "{line}");
-        assert_eq!(held, Some(PhotoContent::Elsewhere(uri)), "{line}");
+        let (visible, stored) = read(version, line);
+        assert_eq!(visible, json!({"uri": uri}), "{line}");
+        assert_eq!(stored, Some(PhotoContent::Elsewhere(uri)), "{line}");
     }
 }
 
@@ -216,10 +216,10 @@ fn a_photo_that_cannot_be_read_is_shown_with_the_reason() {
         ),
         ("PHOTO:\u{e9}\u{e9}\u{e9}", "scheme"),
     ] {
-        let (shown, held) = read("4.0", line);
-        let problem = shown["problem"].as_str().unwrap_or_default().to_owned();
-        assert!(problem.contains(why), "{line}: {shown}");
-        assert_eq!(held, Some(PhotoContent::Unreadable(problem)), "{line}");
+        let (visible, stored) = read("4.0", line);
+        let problem = visible["problem"].as_str().unwrap_or_default().to_owned();
+        assert!(problem.contains(why), "{line}: {visible}");
+        assert_eq!(stored, Some(PhotoContent::Unreadable(problem)), "{line}");
     }
 }
 
@@ -228,7 +228,7 @@ fn the_photo_of_a_client_or_else_the_first_readable_one_is_shown() {
     let mut entity = with_card(
         "PHOTO;ENCODING=b:broken*\nPHOTO;ENCODING=b;TYPE=GIF:AAAA\nPHOTO:https://a.example/",
     );
-    assert_eq!(shown_photo(&entity)["media_type"], "image/gif");
+    assert_eq!(visible_photo(&entity)["media_type"], "image/gif");
     let mut other = entity.clone();
     set_on(&mut other, "image/png", PNG, stamp(2, 1));
     assert_eq!(photos(&other).collect::<Vec<_>>(), [PHOTO]);
@@ -237,12 +237,12 @@ fn the_photo_of_a_client_or_else_the_first_readable_one_is_shown() {
     import_on(&mut entity, &text, stamp(1, 2));
     let both = merged(&entity, &other);
     assert_eq!(both, merged(&other, &entity));
-    assert_eq!(shown_photo(&both)["media_type"], "image/png");
+    assert_eq!(visible_photo(&both)["media_type"], "image/png");
     assert_eq!(photos(&both).count(), 2);
     let text = export_card(ID, &both, CardVersion::V3).expect("the contact is visible");
     let mut back = Entity::default();
     import_on(&mut back, &text, stamp(3, 1));
-    assert_eq!(shown_photo(&back), shown_photo(&both));
+    assert_eq!(visible_photo(&back), visible_photo(&both));
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn two_photos_set_at_the_same_time_are_a_conflict() {
         json!({"media_type": media_type, "bytes": bytes.len(), "uri": uri})
     };
     assert_eq!(found[0].lost.value, value("image/png", b"one"));
-    assert_eq!(found[0].shown.value, value("image/gif", b"two"));
+    assert_eq!(found[0].winner.value, value("image/gif", b"two"));
     let at = stamp(1, 9);
     let cells = settle(&both, &found[0].id, Settlement::Choose, at.dot, at.time);
     let mut chosen = both.clone();
@@ -312,14 +312,14 @@ fn a_photo_that_an_unseen_deletion_removed_is_listed_as_a_conflict() {
     let cells = remove(&two, stamp(3, 4)).expect("the contact has a photo");
     merge(&mut two, cells);
     assert_eq!(
-        (shown_photo(&two), remove(&two, stamp(3, 5))),
+        (visible_photo(&two), remove(&two, stamp(3, 5))),
         (Value::Null, None)
     );
     let both = merged(&one, &two);
-    assert_eq!(shown_photo(&both), Value::Null);
+    assert_eq!(visible_photo(&both), Value::Null);
     let found = conflicts(&both);
     assert_eq!(found.len(), 1);
-    assert!(found[0].shown.deleted);
+    assert!(found[0].winner.deleted);
     assert_eq!(found[0].lost.value["bytes"], 3);
 }
 
@@ -327,7 +327,7 @@ fn a_photo_that_an_unseen_deletion_removed_is_listed_as_a_conflict() {
 fn edits_of_other_fields_and_cards_without_a_photo_keep_the_photo() {
     let mut entity = ada();
     set_on(&mut entity, "image/png", PNG, stamp(1, 2));
-    let photo = shown_photo(&entity);
+    let photo = visible_photo(&entity);
     for json in [
         json!({"name": "Ada", "note": "new"}),
         json!({"name": "Ada", "photo": null}),
@@ -336,17 +336,17 @@ fn edits_of_other_fields_and_cards_without_a_photo_keep_the_photo() {
         let draft = ContactDraft::from_json(Some(ID), &json).expect("the contact is valid");
         let cells = put(&entity, &draft, stamp(1, 3)).0;
         merge(&mut entity, cells);
-        assert_eq!(shown_photo(&entity), photo);
+        assert_eq!(visible_photo(&entity), photo);
     }
     import_on(&mut entity, &card("X-LIKES:figs"), stamp(1, 4));
-    assert_eq!(shown_photo(&entity), photo);
+    assert_eq!(visible_photo(&entity), photo);
     import_on(&mut entity, &card("X-LIKES:plums"), stamp(1, 5));
     let contact = read_contact(ID, &entity).expect("the contact is visible");
     assert_eq!(contact.vcard, ["PHOTO", "X-LIKES"]);
     // A card with a photo replaces it.
     let text = card("PHOTO:https://a.example/");
     import_on(&mut entity, &text, stamp(1, 6));
-    assert_eq!(shown_photo(&entity), json!({"uri": "https://a.example/"}));
+    assert_eq!(visible_photo(&entity), json!({"uri": "https://a.example/"}));
     assert_eq!(photos(&entity).count(), 1);
 }
 
@@ -399,7 +399,7 @@ fn a_replaced_photo_can_be_restored() {
         .undo(&after, stamp(1, 3))
         .expect("this is the last change");
     merge(&mut after, cells);
-    assert_eq!(shown_photo(&after), shown_photo(&before));
+    assert_eq!(visible_photo(&after), visible_photo(&before));
     assert_eq!(photos(&after).count(), 1);
 }
 
@@ -409,7 +409,7 @@ fn a_photo_has_a_type_and_a_size_limit() {
     let largest = vec![7; MAX_PHOTO_BYTES + 1];
     let long = format!("image/{}", "x".repeat(127));
     let photo = NewPhoto::new(&long, &largest[1..]).expect("the photo is within the limit");
-    assert!(photo.0.line.len() <= MAX_KEPT_PROPERTY_BYTES);
+    assert!(photo.0.line.len() <= MAX_RAW_PROPERTY_BYTES);
     let refused = |media_type, bytes| NewPhoto::new(media_type, bytes).err();
     assert_eq!(refused("image/png", &largest), Some(InvalidPhoto::TooLarge));
     assert_eq!(refused("image/png", b""), Some(InvalidPhoto::Empty));
@@ -424,15 +424,12 @@ fn a_photo_has_a_type_and_a_size_limit() {
         import_on(&mut Entity::default(), &text, stamp(1, 1));
     }
     // The properties of an imported card count too.
-    let line = "A".repeat(MAX_KEPT_BYTES / 4 - 9);
+    let line = "A".repeat(MAX_RAW_BYTES / 4 - 9);
     let lines = (0..4).fold(String::new(), |lines, n| {
         format!("{lines}X-BLOB-{n}:{line}\n")
     });
     let full = with_card(lines.trim_end());
     let error = set(&full, &photo, stamp(1, 2)).expect_err("the contact has too many properties");
     assert_eq!(error.field, FIELD);
-    assert!(
-        error.detail.contains(&MAX_KEPT_BYTES.to_string()),
-        "{error}"
-    );
+    assert!(error.detail.contains(&MAX_RAW_BYTES.to_string()), "{error}");
 }

@@ -4,8 +4,8 @@ use grapevine_api::Photo;
 use grapevine_crdt::Entity;
 use serde_json::{Value, json};
 
-use super::reading::{BROKEN, PhotoReading as Reading, decode};
-use crate::kept::KeptProperty;
+use super::parser::{BROKEN, PhotoSource, decode};
+use crate::raw_property::RawProperty;
 
 /// The attribute of a photo that a client set.
 pub(crate) const PHOTO: &str = "vcard/photo";
@@ -17,7 +17,7 @@ pub(super) const PROPERTY: &str = "PHOTO";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PhotoContent {
     /// The server has the photo.
-    Held {
+    Inline {
         /// The media type.
         media_type: String,
         /// The image.
@@ -29,18 +29,18 @@ pub enum PhotoContent {
     Unreadable(String),
 }
 
-/// Returns the photo of the contact `id`. `kept` is the result of [`KeptProperty::shown`].
-pub(crate) fn shown_photo(id: &str, kept: &[(String, KeptProperty)]) -> Option<Photo> {
-    Some(match shown(kept)? {
-        Reading::Inline {
+/// Returns the photo of the contact `id`. `raw` is the result of [`RawProperty::read_all`].
+pub(crate) fn visible_photo(id: &str, raw: &[(String, RawProperty)]) -> Option<Photo> {
+    Some(match visible(raw)? {
+        PhotoSource::Inline {
             media_type, bytes, ..
         } => Photo::Held {
             media_type,
             bytes,
             href: format!("/v1/contacts/{id}/photo"),
         },
-        Reading::Elsewhere(uri) => Photo::Elsewhere { uri },
-        Reading::Unreadable(problem) => Photo::Unreadable {
+        PhotoSource::Elsewhere(uri) => Photo::Elsewhere { uri },
+        PhotoSource::Unreadable(problem) => Photo::Unreadable {
             problem: problem.to_owned(),
         },
     })
@@ -49,15 +49,15 @@ pub(crate) fn shown_photo(id: &str, kept: &[(String, KeptProperty)]) -> Option<P
 /// Returns the photo of the contact that `entity` shows.
 #[must_use]
 pub fn content(entity: &Entity) -> Option<PhotoContent> {
-    Some(match shown(&KeptProperty::shown(entity))? {
-        Reading::Inline {
+    Some(match visible(&RawProperty::read_all(entity))? {
+        PhotoSource::Inline {
             media_type, base64, ..
         } => match decode(&base64) {
-            Some(bytes) => PhotoContent::Held { media_type, bytes },
+            Some(bytes) => PhotoContent::Inline { media_type, bytes },
             None => PhotoContent::Unreadable(BROKEN.to_owned()),
         },
-        Reading::Elsewhere(uri) => PhotoContent::Elsewhere(uri),
-        Reading::Unreadable(problem) => PhotoContent::Unreadable(problem.to_owned()),
+        PhotoSource::Elsewhere(uri) => PhotoContent::Elsewhere(uri),
+        PhotoSource::Unreadable(problem) => PhotoContent::Unreadable(problem.to_owned()),
     })
 }
 
@@ -69,19 +69,18 @@ pub fn has_photo(entity: &Entity) -> bool {
 
 /// Returns the names of the attributes that are photos.
 pub(crate) fn photos(entity: &Entity) -> impl Iterator<Item = String> {
-    let kept = KeptProperty::shown(entity).into_iter();
-    kept.filter(|(_, kept)| is_photo(kept))
-        .map(|(name, _)| name)
+    let raw = RawProperty::read_all(entity).into_iter();
+    raw.filter(|(_, raw)| is_photo(raw)).map(|(name, _)| name)
 }
 
-pub(crate) fn is_photo(kept: &KeptProperty) -> bool {
-    kept.property == PROPERTY
+pub(crate) fn is_photo(raw: &RawProperty) -> bool {
+    raw.property == PROPERTY
 }
 
 /// The value of a photo in a conflict. It includes the image, because the user must see it to choose.
-pub(crate) fn value(kept: &KeptProperty) -> Value {
-    match Reading::of(kept) {
-        Reading::Inline {
+pub(crate) fn value(raw: &RawProperty) -> Value {
+    match PhotoSource::parse(raw) {
+        PhotoSource::Inline {
             media_type,
             base64,
             bytes,
@@ -89,7 +88,7 @@ pub(crate) fn value(kept: &KeptProperty) -> Value {
             let uri = format!("data:{media_type};base64,{base64}");
             json!({"media_type": media_type, "bytes": bytes, "uri": uri})
         }
-        Reading::Elsewhere(_) | Reading::Unreadable(_) => Value::String(kept.line.clone()),
+        PhotoSource::Elsewhere(_) | PhotoSource::Unreadable(_) => Value::String(raw.line.clone()),
     }
 }
 
@@ -102,17 +101,19 @@ pub(crate) fn brief(mut value: Value) -> Value {
 }
 
 /// Returns the photo to show.
-fn shown(kept: &[(String, KeptProperty)]) -> Option<Reading<'_>> {
-    let (set, imported): (Vec<_>, Vec<_>) = kept
+fn visible(raw: &[(String, RawProperty)]) -> Option<PhotoSource<'_>> {
+    let (set, imported): (Vec<_>, Vec<_>) = raw
         .iter()
-        .filter(|(_, kept)| is_photo(kept))
+        .filter(|(_, raw)| is_photo(raw))
         .partition(|(name, _)| name == PHOTO);
     let mut first = None;
-    for (_, kept) in set.into_iter().chain(imported) {
-        match Reading::of(kept) {
-            Reading::Unreadable(problem) => first = first.or(Some(problem)),
-            readable @ (Reading::Inline { .. } | Reading::Elsewhere(_)) => return Some(readable),
+    for (_, raw) in set.into_iter().chain(imported) {
+        match PhotoSource::parse(raw) {
+            PhotoSource::Unreadable(problem) => first = first.or(Some(problem)),
+            readable @ (PhotoSource::Inline { .. } | PhotoSource::Elsewhere(_)) => {
+                return Some(readable);
+            }
         }
     }
-    first.map(Reading::Unreadable)
+    first.map(PhotoSource::Unreadable)
 }

@@ -1,4 +1,4 @@
-//! Converts kept lines to the vCard version of an export.
+//! Converts raw lines to the vCard version of an export.
 //!
 //! A line of the same version stays as it is. In other lines, only those things change that the new version
 //! writes differently: quoted-printable, charsets, types without a name (vCard 2.1), and data (`ENCODING=b`,
@@ -12,7 +12,7 @@ use super::{
     text::{escaped, readable, split_unquoted},
     version::CardVersion,
 };
-use crate::kept::KeptProperty;
+use crate::raw_property::RawProperty;
 
 /// Parameters of vCard 2.1 that are written without a name and are not types.
 const BARE_VALUES: [&str; 4] = ["INLINE", "URL", "CID", "CONTENT-ID"];
@@ -23,10 +23,10 @@ const DATA: [&str; 4] = ["PHOTO", "LOGO", "SOUND", "KEY"];
 /// Properties that hold a date or a time.
 const TIMES: [&str; 4] = ["BDAY", "ANNIVERSARY", "DEATHDATE", "REV"];
 
-/// Returns the unfolded line of `kept`, converted to `version`.
-pub(crate) fn line_in(kept: &KeptProperty, version: CardVersion) -> String {
-    let line = text_in(kept, version);
-    if kept.version == version.name() {
+/// Returns the unfolded line of `raw`, converted to `version`.
+pub(crate) fn line_in(raw: &RawProperty, version: CardVersion) -> String {
+    let line = text_in(raw, version);
+    if raw.version == version.name() {
         return line;
     }
     let Some(head) = head(line.as_bytes()) else {
@@ -34,8 +34,8 @@ pub(crate) fn line_in(kept: &KeptProperty, version: CardVersion) -> String {
     };
     let (head, value) = (&line[..head.len()], &line[head.len() + 1..]);
     let head = preferred(head, version);
-    match kept.property.as_str() {
-        "GEO" => format!("{head}:{}", place_in(value, version)),
+    match raw.property.as_str() {
+        "GEO" => format!("{head}:{}", geo_in(value, version)),
         name if TIMES.contains(&name) => {
             time_line(&head, value, version).unwrap_or_else(|| format!("{head}:{value}"))
         }
@@ -83,7 +83,7 @@ fn preferred(head: &str, version: CardVersion) -> String {
 }
 
 /// Converts latitude and longitude, in degrees: a pair in vCard 3.0, a URI in 4.0 (RFC 5870).
-fn place_in(value: &str, version: CardVersion) -> String {
+fn geo_in(value: &str, version: CardVersion) -> String {
     let bare = value.trim().trim_start_matches("geo:").replace("\\,", ",");
     match (version, bare.split_once([';', ','])) {
         (_, None) => value.to_owned(),
@@ -132,9 +132,9 @@ fn time_line(head: &str, value: &str, version: CardVersion) -> Option<String> {
     })
 }
 
-/// Returns the line of `kept`, with encoded text and data written as in `version`.
-fn text_in(kept: &KeptProperty, version: CardVersion) -> String {
-    let line = kept.line.as_str();
+/// Returns the line of `raw`, with encoded text and data written as in `version`.
+fn text_in(raw: &RawProperty, version: CardVersion) -> String {
+    let line = raw.line.as_str();
     let Some(head_text) = head(line.as_bytes()).and_then(|head| core::str::from_utf8(head).ok())
     else {
         return one_line(line);
@@ -146,8 +146,8 @@ fn text_in(kept: &KeptProperty, version: CardVersion) -> String {
     if name.trim().eq_ignore_ascii_case("AGENT") {
         return one_line(line);
     }
-    let is_old = kept.version == "2.1";
-    let is_data = DATA.contains(&kept.property.as_str());
+    let is_old = raw.version == "2.1";
+    let is_data = DATA.contains(&raw.property.as_str());
     // Some programs declare a URI as base64. It stays a URI.
     let is_base64 = encoded.base64 && !value.contains(':');
     let to_data = is_data && is_base64 && version == CardVersion::V4;
@@ -162,7 +162,7 @@ fn text_in(kept: &KeptProperty, version: CardVersion) -> String {
     let mut media_type = None;
     for parameter in parts {
         let parameter = parameter.trim();
-        let Some(parameter) = kept_parameter(parameter, is_old) else {
+        let Some(parameter) = convert_parameter(parameter, is_old) else {
             continue;
         };
         if to_data && let Some(found) = media_type_of(&parameter) {
@@ -196,7 +196,7 @@ fn text_in(kept: &KeptProperty, version: CardVersion) -> String {
     };
     let written = one_line(&format!("{written}:{value}"));
     // A line whose meaning would change, such as one with invalid quoted-printable, stays as it is.
-    if is_data || reads_as(line, &kept.version) == reads_as(&written, version.name()) {
+    if is_data || reads_as(line, &raw.version) == reads_as(&written, version.name()) {
         written
     } else {
         one_line(line)
@@ -221,7 +221,7 @@ pub(crate) fn data(value: &str) -> Option<(&str, &str)> {
 }
 
 /// Converts a parameter; `None` if it only described the encoding, because the text is decoded now.
-fn kept_parameter(parameter: &str, is_old: bool) -> Option<String> {
+fn convert_parameter(parameter: &str, is_old: bool) -> Option<String> {
     let upper = parameter.to_ascii_uppercase();
     let of_bytes = upper.starts_with("CHARSET=")
         || upper.starts_with("ENCODING=")
@@ -264,8 +264,8 @@ fn one_line(line: &str) -> String {
 mod tests {
     use super::*;
 
-    fn kept(version: &str, line: &str) -> KeptProperty {
-        KeptProperty {
+    fn raw(version: &str, line: &str) -> RawProperty {
+        RawProperty {
             order: 0,
             property: line.split([';', ':']).next().unwrap_or_default().to_owned(),
             version: version.to_owned(),
@@ -275,7 +275,7 @@ mod tests {
     }
 
     fn in_three(line: &str) -> String {
-        line_in(&kept("2.1", line), CardVersion::V3)
+        line_in(&raw("2.1", line), CardVersion::V3)
     }
 
     #[test]
@@ -304,16 +304,16 @@ mod tests {
 
     #[test]
     fn data_is_converted_between_versions() {
-        let three = kept("3.0", "PHOTO;X-A=1;ENCODING=b;TYPE=PNG:AAAA");
-        let four = kept("4.0", "PHOTO;X-A=1:data:image/png;base64,AAAA");
+        let three = raw("3.0", "PHOTO;X-A=1;ENCODING=b;TYPE=PNG:AAAA");
+        let four = raw("4.0", "PHOTO;X-A=1:data:image/png;base64,AAAA");
         assert_eq!(line_in(&three, CardVersion::V4), four.line);
         assert_eq!(line_in(&three, CardVersion::V3), three.line);
         assert_eq!(line_in(&four, CardVersion::V3), three.line);
         assert_eq!(line_in(&four, CardVersion::V4), four.line);
         // Declared as base64 twice.
-        let odd = kept("3.0", "PHOTO;ENCODING=b:data:image/png;base64,AAAA");
+        let odd = raw("3.0", "PHOTO;ENCODING=b:data:image/png;base64,AAAA");
         assert_eq!(line_in(&odd, CardVersion::V4), odd.line);
-        let plain = kept("4.0", "KEY:data:text/plain,hello");
+        let plain = raw("4.0", "KEY:data:text/plain,hello");
         assert_eq!(line_in(&plain, CardVersion::V3), plain.line);
     }
 
@@ -331,22 +331,22 @@ mod tests {
             ("TEL;TYPE=home;TYPE=pref:1", "TEL;TYPE=home;PREF=1:1"),
             ("BDAY:circa 1800", "BDAY:circa 1800"),
         ] {
-            assert_eq!(line_in(&kept("3.0", three), CardVersion::V4), four);
-            assert_eq!(line_in(&kept("4.0", four), CardVersion::V3), three);
-            assert_eq!(line_in(&kept("3.0", three), CardVersion::V3), three);
+            assert_eq!(line_in(&raw("3.0", three), CardVersion::V4), four);
+            assert_eq!(line_in(&raw("4.0", four), CardVersion::V3), three);
+            assert_eq!(line_in(&raw("3.0", three), CardVersion::V3), three);
         }
         for (odd, four) in [
             ("BDAY;VALUE=date:1975-3-4", "BDAY:19750304"),
             ("BDAY:1975-03-04T", "BDAY:19750304"),
             ("TEL;TYPE=\"CELL,PREF\":1", "TEL;TYPE=CELL;PREF=1:1"),
         ] {
-            assert_eq!(line_in(&kept("3.0", odd), CardVersion::V4), four);
+            assert_eq!(line_in(&raw("3.0", odd), CardVersion::V4), four);
         }
     }
 
     #[test]
     fn a_decoded_line_is_exported_without_its_charset() {
-        let line = kept("3.0", "TITLE;LANGUAGE=fr;CHARSET=ISO-8859-1:Caf\u{e9}");
+        let line = raw("3.0", "TITLE;LANGUAGE=fr;CHARSET=ISO-8859-1:Caf\u{e9}");
         assert_eq!(
             line_in(&line, CardVersion::V3),
             "TITLE;LANGUAGE=fr:Caf\u{e9}"

@@ -8,29 +8,29 @@ use crate::{
     attributes::{Attributes, MERGED_PREFIX, REQUEST, SOURCE},
     contact::Contact,
     draft::ContactDraft,
-    edits::{Change, WriteStamp, diff, keep, wanted},
+    edits::{Change, WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
     identity::{Source, is_among, was_last},
-    kept::{KEPT_PREFIX, KeptProperty, MAX_KEPT_BYTES, MAX_KEPT_PROPERTIES},
     merge::SINGLE,
     photo::view::{is_photo, photos},
+    raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
     read_contact,
     rules::InvalidField,
 };
 
 /// The contact that a card belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct CardOwner {
     /// The id of the contact.
     pub id: String,
     /// If the card belongs to a contact that was merged into this one: the id of that contact.
     pub merged: Option<String>,
 }
 
-impl Holder {
+impl CardOwner {
     /// The contact `id`, without a merge.
     #[must_use]
-    pub const fn of(id: String) -> Self {
+    pub const fn new(id: String) -> Self {
         Self { id, merged: None }
     }
 
@@ -47,15 +47,15 @@ impl Holder {
     /// nothing.
     #[must_use]
     pub fn has_all(&self, entity: &Entity, source: &Source) -> bool {
-        let held = LwwMap::new(entity).get(&self.attribute());
-        held.is_some_and(|held| source.joined(held).is_none())
+        let stored = LwwMap::new(entity).get(&self.attribute());
+        stored.is_some_and(|stored| source.joined(stored).is_none())
     }
 
     /// Whether the text of `card` was imported into the contact `entity` before.
     #[must_use]
     pub fn knows(&self, entity: &Entity, card: &Card) -> bool {
-        let held = LwwMap::new(entity).get(&self.attribute());
-        held.is_some_and(|held| is_among(held, &card.identity))
+        let stored = LwwMap::new(entity).get(&self.attribute());
+        stored.is_some_and(|stored| is_among(stored, &card.identity))
     }
 }
 
@@ -79,44 +79,44 @@ impl Holder {
 pub fn import(
     entity: &Entity,
     card: &Card,
-    (holder, source): (&Holder, &Source),
+    (holder, source): (&CardOwner, &Source),
     stamp: WriteStamp<'_>,
 ) -> Result<(Vec<FieldCell>, Change), InvalidField> {
     let attribute = holder.attribute();
-    let held = LwwMap::new(entity).get(&attribute).unwrap_or_default();
-    let Some(sources) = source.joined(held) else {
+    let stored = LwwMap::new(entity).get(&attribute).unwrap_or_default();
+    let Some(sources) = source.joined(stored) else {
         return Ok((Vec::new(), Change::Unchanged));
     };
-    let repaired = was_last(held, &card.identity).then(|| without(entity, &attribute));
+    let repaired = was_last(stored, &card.identity).then(|| without(entity, &attribute));
     let base = repaired.as_ref().unwrap_or(entity);
     let current = read_contact(&holder.id, base);
     let joined = current.map(|current| joined(&current, &card.draft, holder.merged.is_some()));
     let joined = joined.transpose()?;
     let draft = joined.as_ref().unwrap_or(&card.draft);
-    let mut wanted = wanted(entity, draft, stamp.region);
-    for (index, kept) in card.kept.iter().enumerate() {
-        let before = card.kept[..index].iter();
-        let repetition = before.filter(|other| other.line == kept.line).count();
-        let (name, bytes) = kept.encode(repetition as u64);
-        wanted.insert(name, bytes);
+    let mut target = draft_attributes(entity, draft, stamp.region);
+    for (index, raw) in card.raw.iter().enumerate() {
+        let before = card.raw[..index].iter();
+        let repetition = before.filter(|other| other.line == raw.line).count();
+        let (name, bytes) = raw.encode(repetition as u64);
+        target.insert(name, bytes);
     }
-    wanted.insert(attribute, sources);
+    target.insert(attribute, sources);
     if let Some(text_id) = card.identity.remembered_text() {
-        wanted.insert(format!("{MERGED_PREFIX}{text_id}"), Vec::new());
+        target.insert(format!("{MERGED_PREFIX}{text_id}"), Vec::new());
     }
-    keep(entity, &mut wanted, &[REQUEST, SOURCE]);
+    keep(entity, &mut target, &[REQUEST, SOURCE]);
     let joins = holder.merged.is_some() || source.has_others(&card.identity);
     if card.form == CardForm::Row {
-        keep(entity, &mut wanted, &[KEPT_PREFIX]);
+        keep(entity, &mut target, &[RAW_PREFIX]);
     } else if joins {
-        join_kept(entity, card, &mut wanted);
-    } else if !card.kept.iter().any(is_photo) {
+        merge_raw(entity, card, &mut target);
+    } else if !card.raw.iter().any(is_photo) {
         // Users see the photo, so it stays.
         for photo in photos(entity) {
-            keep(entity, &mut wanted, &[&photo]);
+            keep(entity, &mut target, &[&photo]);
         }
     }
-    let (cells, change) = diff(entity, wanted, stamp);
+    let (cells, change) = diff(entity, target, stamp);
     if change == Change::Updated && is_same_for_users(&holder.id, entity, &cells, card) {
         return Ok((Vec::new(), Change::Unchanged));
     }
@@ -124,24 +124,24 @@ pub fn import(
 }
 
 /// Keeps the export properties of other cards, as long as they and those of `card` stay within the limits.
-fn join_kept(entity: &Entity, card: &Card, wanted: &mut Attributes) {
-    let size = |kept: &KeptProperty| kept.line.len();
-    let mut bytes: usize = card.kept.iter().map(size).sum();
-    let mut lines = card.kept.len();
-    for (name, kept) in KeptProperty::shown(entity) {
-        let replaced = SINGLE.contains(&kept.property.as_str())
-            && card.kept.iter().any(|it| it.property == kept.property);
-        bytes += size(&kept);
+fn merge_raw(entity: &Entity, card: &Card, target: &mut Attributes) {
+    let size = |raw: &RawProperty| raw.line.len();
+    let mut bytes: usize = card.raw.iter().map(size).sum();
+    let mut lines = card.raw.len();
+    for (name, raw) in RawProperty::read_all(entity) {
+        let replaced = SINGLE.contains(&raw.property.as_str())
+            && card.raw.iter().any(|it| it.property == raw.property);
+        bytes += size(&raw);
         lines += 1;
-        if !replaced && bytes <= MAX_KEPT_BYTES && lines <= MAX_KEPT_PROPERTIES {
-            keep(entity, wanted, &[&name]);
+        if !replaced && bytes <= MAX_RAW_BYTES && lines <= MAX_RAW_PROPERTIES {
+            keep(entity, target, &[&name]);
         }
     }
 }
 
 /// Returns `entity` without the cells of the write that wrote `attribute`.
 fn without(entity: &Entity, attribute: &str) -> Entity {
-    let dot_of = |key: &FieldKey| entity.field(key).map(|field| field.shown().dot);
+    let dot_of = |key: &FieldKey| entity.field(key).map(|field| field.winner().dot);
     let import = dot_of(&FieldKey::Attribute(attribute.to_owned()));
     let mut rest = entity.clone();
     rest.retain(|key, _| dot_of(key) != import);
@@ -182,26 +182,26 @@ fn joined(
     Ok(draft)
 }
 
-/// Returns `held` and the elements of `new` that it lacks. Elements are compared by content, so a label that a user has
+/// Returns `stored` and the elements of `new` that it lacks. Elements are compared by content, so a label that a user has
 /// changed stays.
-fn with_new(mut held: Vec<ElementDraft>, new: &[ElementDraft]) -> Vec<ElementDraft> {
-    let mut free: Vec<bool> = vec![true; held.len()];
+fn with_new(mut stored: Vec<ElementDraft>, new: &[ElementDraft]) -> Vec<ElementDraft> {
+    let mut free: Vec<bool> = vec![true; stored.len()];
     let mut missing: Vec<&ElementDraft> = new.iter().collect();
     for same_label in [true, false] {
         missing.retain(|draft| {
-            let like = held.iter().zip(&free).position(|(element, free)| {
+            let like = stored.iter().zip(&free).position(|(element, free)| {
                 *free
                     && element.content == draft.content
                     && (!same_label || element.label == draft.label)
             });
-            if let Some(place) = like {
-                free[place] = false;
+            if let Some(index) = like {
+                free[index] = false;
             }
             like.is_none()
         });
     }
-    held.extend(missing.into_iter().cloned());
-    held
+    stored.extend(missing.into_iter().cloned());
+    stored
 }
 
 /// Like [`import`], for a file with a single card. The card belongs to the contact with the same id.
@@ -212,6 +212,6 @@ pub fn import_alone(
 ) -> Result<(Vec<FieldCell>, Change), InvalidField> {
     let mut source = Source::default();
     source.add(&card.identity);
-    let holder = Holder::of(card.identity.id.clone());
+    let holder = CardOwner::new(card.identity.id.clone());
     import(entity, card, (&holder, &source), stamp)
 }

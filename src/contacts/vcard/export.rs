@@ -1,7 +1,7 @@
 //! Writes a contact as a vCard (3.0 or 4.0).
 //!
 //! Law: an export loses nothing that an import read or kept. Importing it into an empty contact makes the
-//! same contact. A kept line that became a field is written as long as the field still has the same value.
+//! same contact. A raw line that became a field is written as long as the field still has the same value.
 //! Otherwise the field is written. Elements are written in the order in which the contact shows them.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use grapevine_crdt::{Entity, LwwMap};
 use super::{
     convert::{data, line_in},
     fields::{WHOLE_ADDRESS, WHOLE_NAME, address_text, day_line, label_of_types},
-    reading::{OWN_ID, kept_labels, reread, reread_all, uid_and_id},
+    parser::{OWN_ID, raw_labels, reread, reread_all, uid_and_id},
     text::{escaped, push_line, structured},
     version::CardVersion,
 };
@@ -20,8 +20,8 @@ use crate::{
     attributes::{CARD_UID, SCALARS},
     draft::ContactDraft,
     element::{ElementDraft, Kind},
-    kept::KeptProperty,
     name_parts::{NameParts, NamePartsExt as _},
+    raw_property::RawProperty,
     read_contact,
 };
 
@@ -29,16 +29,16 @@ use crate::{
 #[must_use]
 pub fn export_card(id: &str, entity: &Entity, version: CardVersion) -> Option<String> {
     let contact = ContactDraft::from(&read_contact(id, entity)?);
-    let kept: Vec<KeptProperty> = KeptProperty::shown(entity)
+    let raw: Vec<RawProperty> = RawProperty::read_all(entity)
         .into_iter()
-        .map(|(_, kept)| kept)
+        .map(|(_, raw)| raw)
         .collect();
     let uid = LwwMap::new(entity).get(CARD_UID);
     let uid = uid.map(String::from_utf8_lossy);
-    let mut export = Export::new((id, uid.as_deref()), &contact, &kept, version);
+    let mut export = Export::new((id, uid.as_deref()), &contact, &raw, version);
     export.begin();
-    for (index, kept) in kept.iter().enumerate() {
-        export.kept(index, kept);
+    for (index, raw) in raw.iter().enumerate() {
+        export.raw_line(index, raw);
     }
     export.line("END:VCARD");
     Some(export.text)
@@ -56,7 +56,7 @@ const ONCE: [&str; 8] = [
     "UID",
 ];
 
-/// The relation of a kept line to the current contact.
+/// The relation of a raw line to the current contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LineRole {
     /// No field holds the information of the line, so it is written.
@@ -70,7 +70,7 @@ enum LineRole {
 }
 
 impl LineRole {
-    const fn of_field(is_current: bool) -> Self {
+    const fn for_field(is_current: bool) -> Self {
         if is_current {
             Self::Field
         } else {
@@ -82,7 +82,7 @@ impl LineRole {
 struct List {
     kind: Kind,
     items: Vec<ElementDraft>,
-    /// The index of the kept line of each item, if it has one.
+    /// The index of the raw line of each item, if it has one.
     lines: Vec<Option<usize>>,
     /// The number of items that are written.
     written: usize,
@@ -93,17 +93,17 @@ struct Export<'a> {
     /// The `UID`, if the id does not follow from it.
     uid: Option<&'a str>,
     contact: &'a ContactDraft,
-    kept: &'a [KeptProperty],
+    raw: &'a [RawProperty],
     version: CardVersion,
     roles: Vec<LineRole>,
     lists: Vec<List>,
-    /// Scalars, and the parts of the name, that a kept line covers.
+    /// Scalars, and the parts of the name, that a raw line covers.
     covered: BTreeSet<&'static str>,
-    /// Scalars whose value is joined from several kept lines.
+    /// Scalars whose value is joined from several raw lines.
     joined: BTreeSet<&'static str>,
     /// The properties of [`ONCE`] that are already written.
     once: BTreeSet<&'static str>,
-    /// Groups that a kept line covers.
+    /// Groups that a raw line covers.
     covered_groups: BTreeSet<String>,
     /// The names of line groups that are in use, such as `item1`.
     line_groups: BTreeSet<String>,
@@ -114,26 +114,26 @@ impl<'a> Export<'a> {
     fn new(
         (id, uid): (&'a str, Option<&'a str>),
         contact: &'a ContactDraft,
-        kept: &'a [KeptProperty],
+        raw: &'a [RawProperty],
         version: CardVersion,
     ) -> Self {
         let mut export = Self {
             id,
             uid,
             contact,
-            kept,
+            raw,
             version,
-            roles: Vec::with_capacity(kept.len()),
-            lists: Kind::ALL.map(|kind| List::of(contact, kind)).into(),
+            roles: Vec::with_capacity(raw.len()),
+            lists: Kind::ALL.map(|kind| List::new(contact, kind)).into(),
             covered: BTreeSet::new(),
-            joined: joined(contact, kept),
+            joined: joined(contact, raw),
             once: BTreeSet::new(),
             covered_groups: BTreeSet::new(),
-            line_groups: kept.iter().filter_map(line_group).collect(),
+            line_groups: raw.iter().filter_map(line_group).collect(),
             text: String::new(),
         };
-        let labels = kept_labels(kept);
-        for (index, line) in kept.iter().enumerate() {
+        let labels = raw_labels(raw);
+        for (index, line) in raw.iter().enumerate() {
             let role = export.role_of(index, line, &labels);
             export.roles.push(role);
         }
@@ -143,20 +143,20 @@ impl<'a> Export<'a> {
     fn role_of(
         &mut self,
         index: usize,
-        kept: &KeptProperty,
+        raw: &RawProperty,
         labels: &[(String, String)],
     ) -> LineRole {
-        let Some(field) = &kept.field else {
-            return if kept.property == "UID" {
-                self.role_of_id(kept)
+        let Some(field) = &raw.field else {
+            return if raw.property == "UID" {
+                self.role_of_id(raw)
             } else {
                 LineRole::Extra
             };
         };
         if field == "id" {
-            return self.role_of_id(kept);
+            return self.role_of_id(raw);
         }
-        let Some(draft) = reread(kept, labels) else {
+        let Some(draft) = reread(raw, labels) else {
             return LineRole::Outdated;
         };
         if let Some(scalar) = SCALARS.into_iter().find(|scalar| scalar == field) {
@@ -166,25 +166,25 @@ impl<'a> Export<'a> {
             }
             let current = self.contact.scalar(scalar);
             // Older versions stored the parts of an address as one text.
-            let whole = (scalar == "address").then(|| address_text(kept)).flatten();
+            let whole = (scalar == "address").then(|| address_text(raw)).flatten();
             let is_current = [draft.scalar(scalar), whole.as_deref()].contains(&current);
             let is_covered = current.is_some() && is_current && self.covered.insert(scalar);
-            return LineRole::of_field(is_covered);
+            return LineRole::for_field(is_covered);
         }
         if field == NameParts::FIELD {
             let is_covered = draft.name_parts == self.contact.name_parts
                 && self.covered.insert(NameParts::FIELD);
-            return LineRole::of_field(is_covered);
+            return LineRole::for_field(is_covered);
         }
         if field == "groups" {
             return self.role_of_groups(draft);
         }
         for list in &mut self.lists {
             if list.kind.list() == field
-                && let Some(place) = list.find(&draft)
+                && let Some(position) = list.find(&draft)
             {
-                list.lines[place] = Some(index);
-                return LineRole::Element(list.kind, place);
+                list.lines[position] = Some(index);
+                return LineRole::Element(list.kind, position);
             }
         }
         LineRole::Outdated
@@ -192,9 +192,9 @@ impl<'a> Export<'a> {
 
     /// Leaves out the `UID` of a card that two people shared, so that each of them is exported with an id of
     /// their own.
-    fn role_of_id(&self, kept: &KeptProperty) -> LineRole {
+    fn role_of_id(&self, raw: &RawProperty) -> LineRole {
         let id = self.id;
-        let is_own = uid_and_id(kept).is_none_or(|(uid, found)| uid == id || found == id);
+        let is_own = uid_and_id(raw).is_none_or(|(uid, found)| uid == id || found == id);
         if is_own && self.uid.is_none() {
             LineRole::Extra
         } else {
@@ -207,10 +207,10 @@ impl<'a> Export<'a> {
         if is_current {
             self.covered_groups.extend(draft.groups);
         }
-        LineRole::of_field(is_current)
+        LineRole::for_field(is_current)
     }
 
-    /// Writes the beginning of the card: the fields that no kept line covers.
+    /// Writes the beginning of the card: the fields that no raw line covers.
     fn begin(&mut self) {
         self.line("BEGIN:VCARD");
         self.line(&format!("VERSION:{}", self.version.name()));
@@ -246,9 +246,9 @@ impl<'a> Export<'a> {
         if let Some(parts) = &self.contact.name_parts {
             return self.line(&format!("N:{}", structured(&parts.parts())));
         }
-        let mut lines = self.kept.iter().zip(&self.roles);
-        let is_kept = lines.any(|(kept, role)| kept.property == "N" && *role != LineRole::Outdated);
-        if !is_kept {
+        let mut lines = self.raw.iter().zip(&self.roles);
+        let has_raw = lines.any(|(raw, role)| raw.property == "N" && *role != LineRole::Outdated);
+        if !has_raw {
             // RFC 2426 requires an `N`, and some phones show nothing else.
             self.line(&format!("{WHOLE_NAME};{};;;", escaped(&self.contact.name)));
         }
@@ -261,7 +261,7 @@ impl<'a> Export<'a> {
             self.line(&format!("UID:{}", escaped(uid)));
             return self.line(&format!("{OWN_ID}:{}", escaped(id)));
         }
-        let first = self.kept.iter().find(|kept| kept.property == "UID");
+        let first = self.raw.iter().find(|raw| raw.property == "UID");
         let (uid, found) = first.and_then(uid_and_id).unwrap_or_default();
         if found == id {
             return;
@@ -287,36 +287,36 @@ impl<'a> Export<'a> {
         self.line(&line);
     }
 
-    fn kept(&mut self, index: usize, kept: &KeptProperty) {
+    fn raw_line(&mut self, index: usize, raw: &RawProperty) {
         match self.roles[index] {
             LineRole::Extra | LineRole::Field => {
-                let line = line_in(kept, self.version);
+                let line = line_in(raw, self.version);
                 // Some properties may be in a card only once. A second one from another version is written as an
                 // extension, with `X-` before its name. The line that a field was read from counts as the first.
-                let once = ONCE.into_iter().find(|name| *name == kept.property);
+                let once = ONCE.into_iter().find(|name| *name == raw.property);
                 let is_second = once.is_some_and(|name| {
-                    let mut others = self.kept.iter().zip(&self.roles);
+                    let mut others = self.raw.iter().zip(&self.roles);
                     let is_read = self.roles[index] == LineRole::Extra
                         && others.any(|(other, role)| {
                             other.property == name && *role == LineRole::Field
                         });
                     is_read || !self.once.insert(name)
                 });
-                if is_second && kept.version != self.version.name() {
+                if is_second && raw.version != self.version.name() {
                     let name = line.find([':', ';']).unwrap_or(line.len());
-                    let name = line[..name].rfind('.').map_or(0, |place| place + 1);
+                    let name = line[..name].rfind('.').map_or(0, |position| position + 1);
                     self.line(&format!("{}X-{}", &line[..name], &line[name..]));
                 } else {
                     self.line(&line);
                 }
             }
             LineRole::Outdated => {}
-            LineRole::Element(kind, place) => {
+            LineRole::Element(kind, position) => {
                 let list = self.lists.iter().position(|list| list.kind == kind);
                 let list = list.expect("every kind has a list");
-                self.elements(list, place + 1);
+                self.elements(list, position + 1);
                 if !self.lists[list].has_lines_left() {
-                    // Write the rest before the kept lines that were beyond the limit of elements.
+                    // Write the rest before the raw lines that were beyond the limit of elements.
                     self.elements(list, usize::MAX);
                 }
             }
@@ -327,22 +327,22 @@ impl<'a> Export<'a> {
     fn elements(&mut self, list: usize, end: usize) {
         let end = end.min(self.lists[list].items.len());
         while self.lists[list].written < end {
-            let place = self.lists[list].written;
+            let position = self.lists[list].written;
             self.lists[list].written += 1;
-            let line = self.lists[list].lines[place];
+            let line = self.lists[list].lines[position];
             match line {
                 Some(index) => {
-                    let line = line_in(&self.kept[index], self.version);
+                    let line = line_in(&self.raw[index], self.version);
                     self.line(&line);
                 }
-                None => self.element(list, place),
+                None => self.element(list, position),
             }
         }
     }
 
-    fn element(&mut self, list: usize, place: usize) {
+    fn element(&mut self, list: usize, position: usize) {
         let list = &self.lists[list];
-        let item = &list.items[place];
+        let item = &list.items[position];
         let name = match list.kind {
             Kind::Phone => "TEL",
             Kind::Email => "EMAIL",
@@ -351,7 +351,7 @@ impl<'a> Export<'a> {
         };
         let value = match list.kind {
             Kind::Phone | Kind::Email => escaped(&item.content),
-            Kind::Address => structured(&AddressParts::of_content(&item.content).parts()),
+            Kind::Address => structured(&AddressParts::from_content(&item.content).parts()),
             // A URL is a single value, so nothing separates it from others, and few programs expect escaped
             // characters in it.
             Kind::Url => item.content.replace('\\', "\\\\"),
@@ -390,7 +390,7 @@ impl<'a> Export<'a> {
 }
 
 impl List {
-    fn of(contact: &ContactDraft, kind: Kind) -> Self {
+    fn new(contact: &ContactDraft, kind: Kind) -> Self {
         let items = contact.elements(kind).clone();
         Self {
             kind,
@@ -402,12 +402,12 @@ impl List {
 
     /// Returns the index of the first element that equals the one in `draft` and has no line yet.
     fn find(&self, draft: &ContactDraft) -> Option<usize> {
-        let wanted = draft.elements(self.kind).first()?;
-        let is_it = |place: &usize| {
-            let item = &self.items[*place];
-            self.lines[*place].is_none()
-                && item.content == wanted.content
-                && item.label == wanted.label
+        let target = draft.elements(self.kind).first()?;
+        let is_it = |position: &usize| {
+            let item = &self.items[*position];
+            self.lines[*position].is_none()
+                && item.content == target.content
+                && item.label == target.label
         };
         (0..self.items.len()).find(is_it)
     }
@@ -417,12 +417,12 @@ impl List {
     }
 }
 
-/// Returns the scalars whose current value is joined from several kept lines.
-fn joined(contact: &ContactDraft, kept: &[KeptProperty]) -> BTreeSet<&'static str> {
+/// Returns the scalars whose current value is joined from several raw lines.
+fn joined(contact: &ContactDraft, raw: &[RawProperty]) -> BTreeSet<&'static str> {
     let is_joined = |scalar: &&'static str| {
-        let is_of_field = |kept: &&KeptProperty| kept.field.as_deref() == Some(*scalar);
-        kept.iter().filter(is_of_field).nth(1).is_some()
-            && reread_all(kept.iter().filter(is_of_field)).scalar(scalar) == contact.scalar(scalar)
+        let is_of_field = |raw: &&RawProperty| raw.field.as_deref() == Some(*scalar);
+        raw.iter().filter(is_of_field).nth(1).is_some()
+            && reread_all(raw.iter().filter(is_of_field)).scalar(scalar) == contact.scalar(scalar)
     };
     SCALARS.into_iter().filter(is_joined).collect()
 }
@@ -436,8 +436,8 @@ fn is_type(word: &str) -> bool {
 }
 
 /// Returns the name of the line's group, in lower case.
-fn line_group(kept: &KeptProperty) -> Option<String> {
-    let end = kept.line.find([':', ';'])?;
-    let (group, _) = kept.line[..end].split_once('.')?;
+fn line_group(raw: &RawProperty) -> Option<String> {
+    let end = raw.line.find([':', ';'])?;
+    let (group, _) = raw.line[..end].split_once('.')?;
     Some(group.to_ascii_lowercase())
 }

@@ -39,11 +39,11 @@ fn cards(bytes: &[u8]) -> Vec<Card> {
 }
 
 /// Returns the contact without its version, which depends on the writes that made it.
-fn shown(id: &str, entity: &Entity) -> Value {
+fn visible(id: &str, entity: &Entity) -> Value {
     let contact = read_contact(id, entity).expect("the contact is visible");
-    let mut shown = serde_json::to_value(contact).expect("a contact is JSON");
-    shown["version"].take();
-    shown
+    let mut visible = serde_json::to_value(contact).expect("a contact is JSON");
+    visible["version"].take();
+    visible
 }
 
 fn lines(text: &str) -> Vec<String> {
@@ -55,7 +55,7 @@ fn lines(text: &str) -> Vec<String> {
 
 /// Exports a contact, imports it into an empty one, and compares both.
 fn check(id: &str, entity: &Entity) {
-    let before = shown(id, entity);
+    let before = visible(id, entity);
     for version in VERSIONS {
         let text = export_card(id, entity, version).expect("the contact is visible");
         assert!(text.split("\r\n").all(|line| line.len() <= 75), "{text}");
@@ -64,8 +64,8 @@ fn check(id: &str, entity: &Entity) {
         assert_eq!(cards[0].rejected, [], "{text}");
         assert_eq!(cards[0].identity.id, id, "{text}");
         let there = imported(&cards[0]);
-        let mut after = shown(id, &there);
-        // In another version, a kept line may become a field, and a field may become a kept line.
+        let mut after = visible(id, &there);
+        // In another version, a raw line may become a field, and a field may become a raw line.
         after["vcard"] = before["vcard"].clone();
         for time in ["created_at", "updated_at"] {
             after[time] = before[time].clone();
@@ -87,7 +87,7 @@ fn sample_cards() -> Vec<(String, Card)> {
         if path.extension().is_some_and(|extension| extension == "vcf") {
             let bytes = fs::read(&path).expect("the file can be read");
             found.extend(cards(&bytes).into_iter().map(|card| {
-                let version = card.kept.first().map(|kept| kept.version.clone());
+                let version = card.raw.first().map(|raw| raw.version.clone());
                 (version.unwrap_or_default(), card)
             }));
         }
@@ -112,19 +112,19 @@ fn kept_lines_of_sample_cards_are_exported_unchanged_in_the_same_version() {
             let written = lines(&text);
             let back = cards(text.as_bytes()).remove(0);
             // Every property is still there.
-            for kept in &card.kept {
-                let start = kept.property.clone();
+            for raw in &card.raw {
+                let start = raw.property.clone();
                 let named = |line: &String| {
                     let end = line.find([':', ';']).unwrap_or(line.len());
                     let name = line[..end].rsplit('.').next().unwrap_or_default();
                     name.eq_ignore_ascii_case(&start)
                 };
                 let count = |lines: &[String]| lines.iter().filter(|line| named(line)).count();
-                let had = card.kept.iter().filter(|it| it.property == start).count();
+                let had = card.raw.iter().filter(|it| it.property == start).count();
                 assert!(count(&written) >= had, "{start} in {text}");
-                if from == version.name() && !kept.line.contains("QUOTED-PRINTABLE") {
-                    let same = |other: &&crate::KeptProperty| other.line == kept.line;
-                    assert!(back.kept.iter().any(|other| same(&other)), "{}", kept.line);
+                if from == version.name() && !raw.line.contains("QUOTED-PRINTABLE") {
+                    let same = |other: &&crate::RawProperty| other.line == raw.line;
+                    assert!(back.raw.iter().any(|other| same(&other)), "{}", raw.line);
                 }
             }
         }
@@ -207,15 +207,15 @@ fn an_export_has_the_edited_name_parts_and_not_those_of_the_card() {
 /// Older versions stored the parts of an address as one text, and kept the line.
 #[test]
 fn an_unedited_address_from_an_older_version_is_exported_in_parts() {
-    let mut entity = made(&json!({"name": "Ada", "address": "12 Square, London"}));
-    let kept = crate::KeptProperty {
+    let mut entity = create_entity(&json!({"name": "Ada", "address": "12 Square, London"}));
+    let raw = crate::RawProperty {
         order: 1,
         property: "ADR".to_owned(),
         version: "3.0".to_owned(),
         line: "ADR;TYPE=home:;;12 Square;London;;;".to_owned(),
         field: Some("address".to_owned()),
     };
-    let (name, bytes) = kept.encode(0);
+    let (name, bytes) = raw.encode(0);
     let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(2));
     let map = grapevine_crdt::LwwMap::new(&entity);
     for cell in map.set(&name, &bytes, dot, Timestamp::from_unix_ms(2)) {
@@ -226,7 +226,7 @@ fn an_unedited_address_from_an_older_version_is_exported_in_parts() {
         let lines = lines(&text).into_iter();
         lines.filter(|it| it.starts_with("ADR")).collect::<Vec<_>>()
     };
-    assert_eq!(addresses(&entity), [kept.line]);
+    assert_eq!(addresses(&entity), [raw.line]);
     let current = read_contact("ada", &entity).expect("the contact is visible");
     let draft = ContactDraft::patched(&current, &json!({"address": "13 Square"}))
         .expect("the patch is valid");
@@ -267,7 +267,7 @@ fn importing_a_changed_card_replaces_the_name_parts_and_keeps_addresses() {
     {
         entity.merge_cell(cell);
     }
-    let contact = shown(&changed.identity.id, &entity);
+    let contact = visible(&changed.identity.id, &entity);
     assert_eq!(contact["name_parts"]["family"], "Lovelace");
     assert_eq!(contact["addresses"][0]["street"], "1");
     assert_eq!(contact["addresses"][1]["street"], "2");
@@ -288,13 +288,13 @@ fn a_quoted_printable_name_is_unchanged_after_export_and_import() {
 
 #[test]
 fn a_contact_with_an_id_that_is_no_uuid_is_found_again_by_an_import() {
-    let entity = made(&json!({"name": "Ada"}));
+    let entity = create_entity(&json!({"name": "Ada"}));
     check("ada", &entity);
     let text = export_card("ada", &entity, CardVersion::V3).expect("the contact is visible");
     assert!(text.contains("X-GRAPEVINE-ID:ada\r\n"), "{text}");
 }
 
-fn made(json: &Value) -> Entity {
+fn create_entity(json: &Value) -> Entity {
     let draft = ContactDraft::from_json(None, json).expect("the contact is valid");
     let mut entity = Entity::default();
     for cell in edits::put(&entity, &draft, stamp()).0 {
@@ -474,7 +474,7 @@ fn line() -> impl Strategy<Value = String> {
 proptest! {
     #[test]
     fn a_contact_is_unchanged_after_export_and_import(contact in contact()) {
-        check("0199a5c1-1111-7111-8111-111111111111", &made(&contact));
+        check("0199a5c1-1111-7111-8111-111111111111", &create_entity(&contact));
     }
 
     #[test]

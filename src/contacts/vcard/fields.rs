@@ -5,8 +5,8 @@ use calcard::vcard::VCardProperty;
 use super::{lines::head, property::Property, text::split_unquoted, version::CardVersion};
 use crate::{
     draft::fit_label,
-    kept::KeptProperty,
     name_parts::{NameParts, NamePartsExt as _},
+    raw_property::RawProperty,
     rules::{MAX_LINE_CHARS, TextRule, check_birthday, scalar_rule},
 };
 
@@ -129,8 +129,8 @@ pub(crate) fn begins(line: &str, start: &str) -> bool {
 }
 
 /// Returns an address as older versions stored it: as one text.
-pub(crate) fn address_text(kept: &KeptProperty) -> Option<String> {
-    let property = Property::read(&kept.line, &kept.version)?;
+pub(crate) fn address_text(raw: &RawProperty) -> Option<String> {
+    let property = Property::read(&raw.line, &raw.version)?;
 
     let parts = property.components();
     let parts = parts
@@ -149,8 +149,8 @@ pub(crate) fn fit_parts<const PARTS: usize>(
 ) -> Option<[Option<String>; PARTS]> {
     let mut parts = [const { None }; PARTS];
     let texts = property.parts().into_iter().enumerate().take(PARTS);
-    for (place, text) in texts.filter(|(_, text)| !text.is_empty()) {
-        parts[place] = Some(fit(place, &text)?);
+    for (index, text) in texts.filter(|(_, text)| !text.is_empty()) {
+        parts[index] = Some(fit(index, &text)?);
     }
     Some(parts)
 }
@@ -158,7 +158,7 @@ pub(crate) fn fit_parts<const PARTS: usize>(
 /// Returns the parts of the name in an `N` property.
 pub(crate) fn name_parts(property: &Property) -> Option<NameParts> {
     let rule = TextRule::line(MAX_LINE_CHARS);
-    NameParts::of(fit_parts(property, |_, text| rule.fit(text))?)
+    NameParts::from_parts(fit_parts(property, |_, text| rule.fit(text))?)
 }
 
 /// Returns a name for a card without `FN`: from `N`, else from another property that identifies it.

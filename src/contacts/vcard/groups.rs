@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{draft::fit_group, identity::id_of_uid};
 
-/// The most memberships of all groups in a file.
+/// Maximum number of memberships of all groups in a file.
 pub const MAX_MEMBERSHIPS: usize = 1_000_000;
 /// Apple's prefix for the names of these properties.
 const APPLE: &str = "X-ADDRESSBOOKSERVER-";
@@ -86,7 +86,7 @@ impl Groups {
     }
 
     /// Returns the groups of the person with this `UID`.
-    pub(crate) fn of(&self, uid: &str) -> impl Iterator<Item = &String> {
+    pub(crate) fn groups_of(&self, uid: &str) -> impl Iterator<Item = &String> {
         let member = (!self.members.is_empty()).then(|| self.members.get(&id_of_uid(uid)));
         member.flatten().into_iter().flat_map(|it| &it.groups)
     }
@@ -162,9 +162,9 @@ fn is_group(lines: &[Line]) -> bool {
 }
 
 pub(crate) fn group_name(lines: &[Line]) -> Option<String> {
-    let named_by = |wanted: &str| {
+    let named_by = |target: &str| {
         lines.iter().find_map(|line| {
-            let is_it = named(line).is_some_and(|(name, _)| name == wanted);
+            let is_it = named(line).is_some_and(|(name, _)| name == target);
             let property = is_it.then(|| Property::read(&line.text, "3.0"))??;
             fit_group(&property.first()?)
         })

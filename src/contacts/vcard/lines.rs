@@ -12,9 +12,9 @@ use std::{
 
 use encoding_rs::Encoding;
 
-use super::decoded::decoded;
+use super::decoder::decoded;
 
-/// The most bytes of one card.
+/// Maximum number of bytes of one card.
 pub const MAX_CARD_BYTES: usize = 4 * 1_024 * 1_024;
 /// The colon after the name and the parameters must be within this many bytes.
 const MAX_HEAD_BYTES: usize = 8 * 1_024;
@@ -55,7 +55,7 @@ pub(crate) struct Line {
 
 /// Reads a file card by card. Only one card is in memory at a time.
 pub(crate) struct RawCards<'a> {
-    lines: Unfolded<Box<dyn BufRead + Send + 'a>>,
+    lines: LineUnfolder<Box<dyn BufRead + Send + 'a>>,
     /// The declared charset of the file, if lines must still be decoded from it.
     declared: Option<&'static Encoding>,
     stray_lines: usize,
@@ -81,7 +81,7 @@ impl<'a> RawCards<'a> {
         // decoded first, because their line breaks cannot be found otherwise.
         let (reader, is_decoded) = decoded(reader, declared, |it| !it.is_ascii_compatible());
         Ok(Self {
-            lines: Unfolded {
+            lines: LineUnfolder {
                 reader,
                 separator: None,
                 current: Vec::new(),
@@ -143,7 +143,7 @@ impl<'a> RawCards<'a> {
 }
 
 /// Joins the folded lines of a file.
-struct Unfolded<R> {
+struct LineUnfolder<R> {
     reader: R,
     /// The last byte of each line break, known after the first line. Some old programs write only `\r`.
     separator: Option<u8>,
@@ -151,7 +151,7 @@ struct Unfolded<R> {
     current: Vec<u8>,
 }
 
-impl<R: BufRead> Unfolded<R> {
+impl<R: BufRead> LineUnfolder<R> {
     fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         while let Some(line) = self.physical()? {
             let ends = line.iter().rev().take_while(|byte| **byte == b'\r');
@@ -450,7 +450,7 @@ mod tests {
     fn a_very_long_line_uses_a_limited_amount_of_memory() {
         let huge = card(&[&b"NOTE:"[..], &vec![b'x'; 3 * MAX_CARD_BYTES], b"\r\n"].concat());
         let file = [&huge[..], &card(b"FN:B\r\n")].concat();
-        let mut lines = Unfolded {
+        let mut lines = LineUnfolder {
             reader: &file[..],
             separator: None,
             current: Vec::new(),

@@ -6,7 +6,7 @@ use calcard::vcard::VCardProperty;
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
-use crate::MAX_KEPT_PROPERTY_BYTES;
+use crate::MAX_RAW_PROPERTY_BYTES;
 
 /// Checks that every line of every card is reported exactly once: as a field, as kept without a field, or as
 /// rejected.
@@ -14,10 +14,10 @@ fn check_account(bytes: &[u8]) -> usize {
     let Ok(file) = CardFile::read(bytes, None, 100) else {
         return 0;
     };
-    let mut raw = RawCards::new(bytes, None).expect("no charset is declared");
+    let mut raw_card = RawCards::new(bytes, None).expect("no charset is declared");
     let mut lines = 0;
     for card in &file.cards {
-        let raw = raw
+        let raw_card = raw_card
             .next()
             .expect("memory can be read")
             .expect("there is a card");
@@ -27,10 +27,10 @@ fn check_account(bytes: &[u8]) -> usize {
             line.problem.is_none()
                 && property.is_some_and(|it| *it.name() == VCardProperty::Version)
         };
-        let versions = raw.lines.iter().filter(is_version).count();
-        let only_kept = card.kept.iter().filter(|kept| kept.field.is_none());
-        let reported = card.taken_names.len() + only_kept.count() + card.rejected.len();
-        assert_eq!(reported, raw.lines.len() - versions, "{card:?}");
+        let versions = raw_card.lines.iter().filter(is_version).count();
+        let only_raw = card.raw.iter().filter(|raw| raw.field.is_none());
+        let reported = card.taken_names.len() + only_raw.count() + card.rejected.len();
+        assert_eq!(reported, raw_card.lines.len() - versions, "{card:?}");
         lines += reported;
     }
     lines
@@ -58,13 +58,13 @@ fn a_line_is_kept_if_its_field_does_not_hold_all_of_it() {
     let file = CardFile::read(text.as_bytes(), None, 1).expect("the file can be read");
     let card = file.cards[0].as_ref().expect("the card is valid");
     assert_eq!(card.taken_names, ["FN", "TEL", "TEL", "ORG"]);
-    let kept: Vec<_> = card
-        .kept
+    let raw: Vec<_> = card
+        .raw
         .iter()
-        .map(|kept| (kept.line.as_str(), kept.field.as_deref()))
+        .map(|raw| (raw.line.as_str(), raw.field.as_deref()))
         .collect();
     assert_eq!(
-        kept,
+        raw,
         [
             ("TEL;TYPE=home,pref:2", Some("phones")),
             ("ORG:A;B", Some("organization"))
@@ -74,7 +74,7 @@ fn a_line_is_kept_if_its_field_does_not_hold_all_of_it() {
 
 #[test]
 fn properties_beyond_the_limits_are_reported_or_kept() {
-    let photo = "A".repeat(MAX_KEPT_PROPERTY_BYTES);
+    let photo = "A".repeat(MAX_RAW_PROPERTY_BYTES);
     let text = format!("BEGIN:VCARD\nFN:Ada\nPHOTO;ENCODING=b:{photo}\nEND:VCARD");
     let file = CardFile::read(text.as_bytes(), None, 1).expect("the file can be read");
     let card = file.cards[0].as_ref().expect("the card is valid");
@@ -86,10 +86,7 @@ fn properties_beyond_the_limits_are_reported_or_kept() {
     let text = format!("BEGIN:VCARD\nFN:Ada\n{numbers}END:VCARD");
     let file = CardFile::read(text.as_bytes(), None, 1).expect("the file can be read");
     let card = file.cards[0].as_ref().expect("the card is valid");
-    assert_eq!(
-        (card.draft.phones.len(), card.kept.len()),
-        (MAX_ELEMENTS, 5)
-    );
+    assert_eq!((card.draft.phones.len(), card.raw.len()), (MAX_ELEMENTS, 5));
 }
 
 /// Lines as programs write them, and damaged lines.

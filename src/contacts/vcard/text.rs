@@ -3,7 +3,7 @@
 
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
-/// The most bytes of a line without its line break. Longer lines are folded.
+/// Maximum number of bytes of a line without its line break. Longer lines are folded.
 const MAX_LINE_BYTES: usize = 75;
 
 /// Escapes `text` as the value of a text property, or as a component of one.
@@ -61,10 +61,10 @@ pub(crate) fn split_escaped(value: &str, separator: char) -> impl Iterator<Item 
 /// line.
 pub(crate) fn push_line(text: &mut String, line: &str) {
     let mut free = MAX_LINE_BYTES;
-    for (place, c) in line.char_indices() {
-        let begins_signs = c == '=' && !line[..place].ends_with('=');
+    for (index, c) in line.char_indices() {
+        let begins_signs = c == '=' && !line[..index].ends_with('=');
         let needed = if begins_signs {
-            unsplittable_bytes(&line[place..])
+            unsplittable_bytes(&line[index..])
         } else {
             c.len_utf8()
         };
@@ -101,21 +101,21 @@ pub(crate) fn readable(value: &str, charset: Option<&str>) -> String {
     let wide = declared.is_some_and(|encoding| encoding != UTF_8 && !encoding.is_single_byte());
     let source = value.strip_suffix('=').unwrap_or(value).as_bytes();
     let mut bytes = Vec::with_capacity(source.len());
-    let mut place = 0;
-    while let Some(byte) = source.get(place) {
+    let mut index = 0;
+    while let Some(byte) = source.get(index) {
         let decoded = (*byte == b'=')
-            .then(|| source.get(place + 1..place + 3))
+            .then(|| source.get(index + 1..index + 3))
             .flatten()
             .and_then(|digits| core::str::from_utf8(digits).ok())
             .and_then(|digits| u8::from_str_radix(digits, 16).ok());
         let Some(decoded) = decoded else {
             bytes.push(*byte);
-            place += 1;
+            index += 1;
             continue;
         };
-        place += 3;
+        index += 3;
         match decoded {
-            b'\r' if source[place..].starts_with(b"=0A") => {}
+            b'\r' if source[index..].starts_with(b"=0A") => {}
             b'\n' | b'\r' => bytes.extend_from_slice(b"\\n"),
             // In some charsets this byte is the second half of a character.
             b'\\' if wide => bytes.push(decoded),

@@ -1,7 +1,7 @@
 //! Writes responses about several resources (RFC 4918, section 13).
 
 use super::{
-    asked::{Asked, Which},
+    selection::{PropertySelection, Which},
     xml::{Name, Space, escaped},
 };
 
@@ -18,9 +18,9 @@ pub(super) fn begin() -> String {
 }
 
 /// Returns the beginning of a response about cards. It declares only the namespaces of the properties that are asked for,
-/// because the answer to a program that has everything should be small.
-pub(super) fn begin_cards(asked: &Asked) -> String {
-    let is_dav_alone = match &asked.which {
+/// because the response to a program that has everything should be small.
+pub(super) fn begin_cards(selection: &PropertySelection) -> String {
+    let is_dav_alone = match &selection.which {
         Which::Named(names) => names.iter().all(|name| name.space == Space::Dav),
         Which::All | Which::Names => false,
     };
@@ -46,18 +46,18 @@ pub(super) fn name(text: &str) -> Name {
 /// Returns the properties of the resource at `path`. `known` are the names of all, and `value` returns the XML of one.
 pub(super) fn properties(
     path: &str,
-    asked: &Asked,
+    selection: &PropertySelection,
     known: &[&str],
     value: impl Fn(&Name) -> Option<String>,
 ) -> String {
     let (mut found, mut missing) = (String::new(), String::new());
-    let names = match &asked.which {
+    let names = match &selection.which {
         Which::Named(names) => names,
         Which::All | Which::Names => &known.iter().map(|known| name(known)).collect(),
     };
     for name in names {
         let [open, close] = name.tags();
-        let value = if asked.which == Which::Names {
+        let value = if selection.which == Which::Names {
             Some(String::new())
         } else {
             value(name)
@@ -70,10 +70,10 @@ pub(super) fn properties(
     }
     let mut text = format!("<response><href>{}</href>", escaped(path));
     // A response needs at least one status.
-    if !found.is_empty() || missing.is_empty() || asked.is_minimal {
+    if !found.is_empty() || missing.is_empty() || selection.is_minimal {
         text.extend(["<propstat><prop>", &found, "</prop>", OK, "</propstat>"]);
     }
-    if !missing.is_empty() && !asked.is_minimal {
+    if !missing.is_empty() && !selection.is_minimal {
         text.extend([
             "<propstat><prop>",
             &missing,

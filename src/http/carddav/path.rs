@@ -29,7 +29,7 @@ pub(super) enum Resource {
 }
 
 impl Resource {
-    pub(super) fn of_path(path: &str) -> Option<Self> {
+    pub(super) fn from_path(path: &str) -> Option<Self> {
         let collection = format!("{}/", path.trim_end_matches('/'));
         match collection.as_str() {
             ROOT => return Some(Self::Root),
@@ -43,12 +43,12 @@ impl Resource {
     }
 
     /// Returns the resource of a `href` in a request: a path, or a whole URL.
-    pub(super) fn of_href(href: &str) -> Option<Self> {
+    pub(super) fn from_href(href: &str) -> Option<Self> {
         let href = href.trim();
         let path = href.split_once("://").map_or(href, |(_, rest)| {
             rest.find('/').map_or("", |start| &rest[start..])
         });
-        Self::of_path(path)
+        Self::from_path(path)
     }
 
     /// Returns the path.
@@ -76,12 +76,12 @@ mod tests {
         for name in ["a.vcf", "é/%41 b@c~.vcf", ".."] {
             let card = Some(Resource::Card(name.to_owned()));
             let path = path_of_card(name);
-            assert_eq!(Resource::of_path(&path), card);
-            assert_eq!(Resource::of_href(&format!("https://a:1{path}")), card);
+            assert_eq!(Resource::from_path(&path), card);
+            assert_eq!(Resource::from_href(&format!("https://a:1{path}")), card);
         }
-        assert_eq!(Resource::of_path("/dav/contacts"), Some(Resource::Book));
+        assert_eq!(Resource::from_path("/dav/contacts"), Some(Resource::Book));
         for other in ["/dav/contacts/a/b", "/dav/x", "/", "", "/dav/contacts/%ff"] {
-            assert_eq!(Resource::of_path(other), None, "{other}");
+            assert_eq!(Resource::from_path(other), None, "{other}");
         }
     }
 }

@@ -1,12 +1,12 @@
 //! The properties of each resource.
 
-use grapevine_contacts::MAX_KEPT_PROPERTY_BYTES;
+use grapevine_contacts::MAX_RAW_PROPERTY_BYTES;
 use grapevine_service::{AddressBook, ServedCard};
 
 use super::{
-    asked::Asked,
     multistatus,
     path::{PRINCIPAL, ROOT, Resource, path_of_card},
+    selection::PropertySelection,
     xml::{Name, Space, escaped},
 };
 
@@ -52,7 +52,11 @@ const REPORTS: [&str; 3] = [
 ];
 
 /// Returns the properties of a collection or of the client.
-pub(super) fn of_collection(resource: &Resource, asked: &Asked, book: &AddressBook) -> String {
+pub(super) fn collection_properties(
+    resource: &Resource,
+    selection: &PropertySelection,
+    book: &AddressBook,
+) -> String {
     let known: &[&str] = match resource {
         Resource::Root => &OF_ROOT,
         Resource::Principal => &OF_PRINCIPAL,
@@ -63,7 +67,7 @@ pub(super) fn of_collection(resource: &Resource, asked: &Asked, book: &AddressBo
         let is_known = known.iter().any(|known| multistatus::name(known) == *name);
         is_known.then(|| value(resource, name, book)).flatten()
     };
-    multistatus::properties(&resource.path(), asked, known, value)
+    multistatus::properties(&resource.path(), selection, known, value)
 }
 
 fn value(resource: &Resource, name: &Name, book: &AddressBook) -> Option<String> {
@@ -113,26 +117,30 @@ fn value(resource: &Resource, name: &Name, book: &AddressBook) -> Option<String>
         "supported-collation-set" => ["i;ascii-casemap", "i;unicode-casemap"]
             .map(|name| format!("<C:supported-collation>{name}</C:supported-collation>"))
             .concat(),
-        "max-resource-size" => MAX_KEPT_PROPERTY_BYTES.to_string(),
+        "max-resource-size" => MAX_RAW_PROPERTY_BYTES.to_string(),
         _ => return None,
     })
 }
 
 /// Returns the properties of a card.
-pub(super) fn of_card(name: &str, asked: &Asked, card: &ServedCard<'_>) -> String {
+pub(super) fn card_properties(
+    name: &str,
+    selection: &PropertySelection,
+    card: &ServedCard<'_>,
+) -> String {
     let value = |name: &Name| {
         Some(match (&name.space, name.local.as_str()) {
             (Space::Dav, "resourcetype") => String::new(),
             (Space::Dav, "getetag") => card.tag().to_string(),
             (Space::Dav, "getcontenttype") => "text/vcard; charset=utf-8".to_owned(),
-            (Space::Dav, "getcontentlength") => card.text(asked.version).len().to_string(),
+            (Space::Dav, "getcontentlength") => card.text(selection.version).len().to_string(),
             (Space::Dav, "current-user-principal") => format!("<href>{PRINCIPAL}</href>"),
             // Lines are not folded here. All programs read long ones, and a photo takes less space.
             (Space::CardDav, "address-data") => {
-                escaped(&card.text(asked.version).replace("\r\n ", ""))
+                escaped(&card.text(selection.version).replace("\r\n ", ""))
             }
             _ => return None,
         })
     };
-    multistatus::properties(&path_of_card(name), asked, &OF_CARD, value)
+    multistatus::properties(&path_of_card(name), selection, &OF_CARD, value)
 }

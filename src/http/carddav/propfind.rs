@@ -6,12 +6,12 @@ use axum::http::HeaderValue;
 use grapevine_service::{Caller, CardEvent, CardsRequest, RenderCard, Service, ServiceError};
 
 use super::{
-    answer::{Answer, Content, Refusal},
-    asked::Asked,
     multistatus::{self, END},
     path::{BOOK, Resource, path_of_card},
-    properties::{SYNC_TOKEN, of_card, of_collection},
+    properties::{SYNC_TOKEN, card_properties, collection_properties},
     request::Request,
+    response::{Content, DavResponse, Refusal},
+    selection::PropertySelection,
     xml::{Element, Name, Space},
 };
 
@@ -20,9 +20,9 @@ pub(super) async fn propfind(
     caller: &Caller,
     resource: &Resource,
     request: &Request<'_>,
-) -> Result<Answer, Refusal> {
+) -> Result<DavResponse, Refusal> {
     let body = Element::read(request.body)?;
-    let asked = Asked::read(body.as_ref(), request.headers);
+    let selection = PropertySelection::read(body.as_ref(), request.headers);
     let depth = request.headers.get("depth").map(HeaderValue::as_bytes);
     let has_members = match depth {
         Some(b"0") => false,
@@ -37,40 +37,40 @@ pub(super) async fn propfind(
     let mut text = multistatus::begin();
     let cards = match resource {
         Resource::Root => {
-            text += &of_collection(resource, &asked, &book);
+            text += &collection_properties(resource, &selection, &book);
             if has_members {
-                text += &of_collection(&Resource::Principal, &asked, &book);
-                text += &of_collection(&Resource::Book, &asked, &book);
+                text += &collection_properties(&Resource::Principal, &selection, &book);
+                text += &collection_properties(&Resource::Book, &selection, &book);
             }
             None
         }
         Resource::Principal => {
-            text += &of_collection(resource, &asked, &book);
+            text += &collection_properties(resource, &selection, &book);
             None
         }
         Resource::Book => {
-            text += &of_collection(resource, &asked, &book);
+            text += &collection_properties(resource, &selection, &book);
             has_members.then_some(CardsRequest::All)
         }
         Resource::Card(name) => {
             // A missing card is an error here, and not a part of the response.
-            service.card(caller, name, asked.version).await?;
+            service.card(caller, name, selection.version).await?;
             Some(CardsRequest::Named(vec![name.clone()]))
         }
     };
     let Some(cards) = cards else {
-        return Ok(Answer::multistatus(Content::Xml(text + END)));
+        return Ok(DavResponse::multistatus(Content::Xml(text + END)));
     };
-    let cards = service.cards(caller, cards, all(text, asked)).await?;
-    Ok(Answer::multistatus(Content::Pieces(Box::new(cards))))
+    let cards = service.cards(caller, cards, all(text, selection)).await?;
+    Ok(DavResponse::multistatus(Content::Pieces(Box::new(cards))))
 }
 
 /// Renders each card after `begin`, and the position after them if there is one.
-pub(super) fn all(mut begin: String, asked: Asked) -> RenderCard {
+pub(super) fn all(mut begin: String, selection: PropertySelection) -> RenderCard {
     Box::new(move |event| {
         let mut text = std::mem::take(&mut begin);
         match event {
-            CardEvent::Card(name, card) => text += &of_card(name, &asked, card),
+            CardEvent::Card(name, card) => text += &card_properties(name, &selection, card),
             CardEvent::Missing(name) => text += &multistatus::missing(&path_of_card(name)),
             CardEvent::End { position, has_more } => {
                 if has_more {
@@ -92,7 +92,7 @@ pub(super) async fn proppatch(
     caller: &Caller,
     resource: &Resource,
     request: &Request<'_>,
-) -> Result<Answer, Refusal> {
+) -> Result<DavResponse, Refusal> {
     let body = Element::read(request.body)?;
     let body = body.ok_or_else(|| {
         ServiceError::malformed(
@@ -126,5 +126,5 @@ pub(super) async fn proppatch(
         resource.path(),
         names.collect::<String>(),
     );
-    Ok(Answer::multistatus(Content::Xml(text)))
+    Ok(DavResponse::multistatus(Content::Xml(text)))
 }

@@ -5,7 +5,7 @@ use grapevine_contacts::cards::{
 };
 
 use super::{
-    answer::Refusal,
+    response::Refusal,
     xml::{Element, Space},
 };
 

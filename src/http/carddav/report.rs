@@ -7,14 +7,14 @@ use grapevine_model::Since;
 use grapevine_service::{Caller, CardEvent, CardsRequest, RenderCard, Service, ServiceError};
 
 use super::{
-    answer::{Answer, Content, Refusal},
-    asked::Asked,
     multistatus::{self, END},
     path::{BOOK, Resource},
-    properties::{SYNC_TOKEN, of_card},
+    properties::{SYNC_TOKEN, card_properties},
     propfind::all,
     query::filter,
     request::Request,
+    response::{Content, DavResponse, Refusal},
+    selection::PropertySelection,
     xml::{Element, Space},
 };
 
@@ -22,21 +22,24 @@ pub(super) async fn report(
     service: &Service,
     caller: &Caller,
     request: &Request<'_>,
-) -> Result<Answer, Refusal> {
+) -> Result<DavResponse, Refusal> {
     let body = Element::read(request.body)?;
     let body = body.ok_or_else(|| ServiceError::malformed("body", "REPORT needs a body"))?;
-    let asked = Asked::read(Some(&body), request.headers);
+    let selection = PropertySelection::read(Some(&body), request.headers);
     let (cards, render) = match (&body.name.space, body.name.local.as_str()) {
-        (Space::CardDav, "addressbook-multiget") => multiget(&body, asked),
+        (Space::CardDav, "addressbook-multiget") => multiget(&body, selection),
         (Space::CardDav, "addressbook-query") => {
-            let found = search(filter(&body)?, limit(&body)?, asked);
+            let found = search(filter(&body)?, limit(&body)?, selection);
             (CardsRequest::All, found)
         }
         (Space::Dav, "sync-collection") => {
             let since = since(&body)?;
             let limit = limit(&body)?;
-            let begin = multistatus::begin_cards(&asked);
-            (CardsRequest::Changed { since, limit }, all(begin, asked))
+            let begin = multistatus::begin_cards(&selection);
+            (
+                CardsRequest::Changed { since, limit },
+                all(begin, selection),
+            )
         }
         (_, other) => {
             let detail = format!("the report {other} is not supported");
@@ -48,23 +51,23 @@ pub(super) async fn report(
         ServiceError::Gone(detail) => Refusal::invalid_sync_token(detail),
         error => Refusal::Service(error),
     })?;
-    Ok(Answer::multistatus(Content::Pieces(Box::new(cards))))
+    Ok(DavResponse::multistatus(Content::Pieces(Box::new(cards))))
 }
 
-fn multiget(body: &Element, asked: Asked) -> (CardsRequest, RenderCard) {
-    let (mut names, mut begin) = (Vec::new(), multistatus::begin_cards(&asked));
+fn multiget(body: &Element, selection: PropertySelection) -> (CardsRequest, RenderCard) {
+    let (mut names, mut begin) = (Vec::new(), multistatus::begin_cards(&selection));
     for href in body.all(&Space::Dav, "href") {
-        match Resource::of_href(&href.text) {
+        match Resource::from_href(&href.text) {
             Some(Resource::Card(name)) => names.push(name),
             _ => begin += &multistatus::missing(href.text.trim()),
         }
     }
-    (CardsRequest::Named(names), all(begin, asked))
+    (CardsRequest::Named(names), all(begin, selection))
 }
 
 /// Renders the cards that `filter` takes, at most `limit`.
-fn search(filter: CardFilter, limit: Option<usize>, asked: Asked) -> RenderCard {
-    let (mut begin, mut found) = (multistatus::begin_cards(&asked), 0);
+fn search(filter: CardFilter, limit: Option<usize>, selection: PropertySelection) -> RenderCard {
+    let (mut begin, mut found) = (multistatus::begin_cards(&selection), 0);
     Box::new(move |event| {
         let mut text = std::mem::take(&mut begin);
         match event {
@@ -74,7 +77,7 @@ fn search(filter: CardFilter, limit: Option<usize>, asked: Asked) -> RenderCard 
                     return ControlFlow::Break(text.into_bytes());
                 }
                 found += 1;
-                text += &of_card(name, &asked, card);
+                text += &card_properties(name, &selection, card);
             }
             CardEvent::Card(..) | CardEvent::Missing(_) => {}
             CardEvent::End { .. } => text += END,

@@ -5,9 +5,9 @@ use grapevine_contacts::CardVersion;
 use grapevine_service::{Caller, Preconditions, Service, ServiceError};
 
 use super::{
-    answer::{Answer, Content, Refusal},
     path::Resource,
     propfind, report,
+    response::{Content, DavResponse, Refusal},
 };
 
 /// What clients can do here, for the header `Allow`.
@@ -38,17 +38,17 @@ pub(crate) fn is_read(method: &str) -> bool {
 }
 
 /// Answers a request.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     service: &Service,
     caller: &Caller,
     request: Request<'_>,
-) -> Result<Answer, ServiceError> {
-    let Some(resource) = Resource::of_path(request.path) else {
+) -> Result<DavResponse, ServiceError> {
+    let Some(resource) = Resource::from_path(request.path) else {
         let detail = format!("{} is not a path of the address book", request.path);
         return Err(ServiceError::NotFound(detail));
     };
-    let answered = match (request.method, &resource) {
-        ("OPTIONS", _) => Ok(Answer::new(StatusCode::OK)),
+    let result = match (request.method, &resource) {
+        ("OPTIONS", _) => Ok(DavResponse::new(StatusCode::OK)),
         ("PROPFIND", _) => propfind::propfind(service, caller, &resource, &request).await,
         ("PROPPATCH", _) => propfind::proppatch(service, caller, &resource, &request).await,
         ("REPORT", Resource::Book) => report::report(service, caller, &request).await,
@@ -57,14 +57,14 @@ pub(crate) async fn answer(
         ("DELETE", Resource::Card(name)) => {
             let deleted = service.delete_card(caller, name, request.preconditions);
             let deleted = deleted.await.map_err(Refusal::from);
-            deleted.map(|()| Answer::new(StatusCode::NO_CONTENT))
+            deleted.map(|()| DavResponse::new(StatusCode::NO_CONTENT))
         }
-        _ => Ok(Answer::new(StatusCode::METHOD_NOT_ALLOWED)),
+        _ => Ok(DavResponse::new(StatusCode::METHOD_NOT_ALLOWED)),
     };
-    let mut answer = answered.or_else(Refusal::answer)?;
-    answer.headers.insert(header::ALLOW, METHODS);
-    answer.headers.insert("dav", SUPPORTED);
-    Ok(answer)
+    let mut response = result.or_else(Refusal::into_response)?;
+    response.headers.insert(header::ALLOW, METHODS);
+    response.headers.insert("dav", SUPPORTED);
+    Ok(response)
 }
 
 async fn get(
@@ -72,7 +72,7 @@ async fn get(
     caller: &Caller,
     name: &str,
     request: Request<'_>,
-) -> Result<Answer, Refusal> {
+) -> Result<DavResponse, Refusal> {
     let accept = request.headers.get(header::ACCEPT);
     let accept = accept.and_then(|accept| accept.to_str().ok());
     let accept = accept.unwrap_or_default().replace(['"', ' '], "");
@@ -83,15 +83,15 @@ async fn get(
     };
     let (tag, text) = service.card(caller, name, version).await?;
     request.preconditions.check_match(Some(tag.clone()))?;
-    let mut answer = Answer::new(StatusCode::OK);
+    let mut response = DavResponse::new(StatusCode::OK);
     if request.preconditions.is_unchanged(Some(&tag)) {
-        answer.status = StatusCode::NOT_MODIFIED;
+        response.status = StatusCode::NOT_MODIFIED;
     } else {
-        answer.content = Content::Card(text);
+        response.content = Content::Card(text);
     }
     let tag = HeaderValue::try_from(tag.to_string()).map_err(ServiceError::internal)?;
-    answer.headers.insert(header::ETAG, tag);
-    Ok(answer)
+    response.headers.insert(header::ETAG, tag);
+    Ok(response)
 }
 
 async fn put(
@@ -99,12 +99,12 @@ async fn put(
     caller: &Caller,
     name: &str,
     request: Request<'_>,
-) -> Result<Answer, Refusal> {
+) -> Result<DavResponse, Refusal> {
     let put = service.put_card(caller, name, request.body, request.preconditions);
-    let is_new = put.await.map_err(Refusal::of_card)?;
-    // The answer has no tag, because the stored card can have more than the one that was sent. So programs fetch it (RFC
+    let is_new = put.await.map_err(Refusal::from_card_error)?;
+    // The response has no tag, because the stored card can have more than the one that was sent. So programs fetch it (RFC
     // 9110, section 9.3.4).
-    Ok(Answer::new(if is_new {
+    Ok(DavResponse::new(if is_new {
         StatusCode::CREATED
     } else {
         StatusCode::NO_CONTENT

@@ -242,9 +242,9 @@ pub(super) fn escaped(text: &str) -> String {
         matches!(c, '&' | '<' | '>' | '\u{fffe}' | '\u{ffff}')
             || (c < ' ' && c != '\n' && c != '\t')
     };
-    while let Some(place) = rest.find(special) {
-        escaped.push_str(&rest[..place]);
-        let mut after = rest[place..].chars();
+    while let Some(index) = rest.find(special) {
+        escaped.push_str(&rest[..index]);
+        let mut after = rest[index..].chars();
         escaped.push_str(match after.next() {
             Some('&') => "&amp;",
             Some('<') => "&lt;",

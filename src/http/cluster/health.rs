@@ -41,7 +41,7 @@ pub(crate) async fn ping() -> &'static str {
 )]
 #[allow(clippy::unused_async, reason = "handlers are async")]
 pub(crate) async fn live(State(state): State<Arc<HttpState>>) -> Result<Response, Problem> {
-    answer(["ok", "failed"], state.liveness())
+    respond(["ok", "failed"], state.liveness())
 }
 
 /// Check whether the node is ready for requests
@@ -60,14 +60,14 @@ pub(crate) async fn ready(State(state): State<Arc<HttpState>>) -> Result<Respons
     let is_stopping = state.draining.is_cancelled();
     let draining = is_stopping.then(|| "this node is stopping".to_owned());
     let checks = [("draining", draining)];
-    answer(
+    respond(
         ["ready", "not ready"],
         checks.into_iter().chain(state.readiness()?),
     )
 }
 
 /// Answers 200 if all checks are good, else 503; both list the checks.
-fn answer(
+fn respond(
     [good, bad]: [&str; 2],
     checks: impl IntoIterator<Item = HealthCheck>,
 ) -> Result<Response, Problem> {

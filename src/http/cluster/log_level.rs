@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use grapevine_api::LogLevel;
 
 use crate::request::{
-    api_request::{Answer, ApiRequest},
+    api_request::{ApiRequest, ApiResult},
     body::json,
 };
 
@@ -16,7 +16,7 @@ use crate::request::{
         (status = 409, description = "The log of this process is not managed by Grapevine")
     )
 )]
-pub(crate) async fn get(request: ApiRequest) -> Answer {
+pub(crate) async fn get(request: ApiRequest) -> ApiResult {
     json(StatusCode::OK, &request.state.log_level(&request.caller)?)
 }
 
@@ -31,7 +31,7 @@ pub(crate) async fn get(request: ApiRequest) -> Answer {
         (status = 409, description = "The log of this process is not managed by Grapevine")
     )
 )]
-pub(crate) async fn put(mut request: ApiRequest) -> Answer {
+pub(crate) async fn put(mut request: ApiRequest) -> ApiResult {
     let level: LogLevel = request.json().await?;
     let level = request.state.set_log_level(&request.caller, &level)?;
     json(StatusCode::OK, &level)

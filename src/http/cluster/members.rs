@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::{
     problem::{Problem, ProblemKind},
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{empty, json},
         query::Wait,
     },
@@ -34,7 +34,7 @@ const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
         status = 200, description = "The cluster as this node sees it", body = ClusterStatus
     ))
 )]
-pub(crate) async fn get(request: ApiRequest) -> Answer {
+pub(crate) async fn get(request: ApiRequest) -> ApiResult {
     json(
         StatusCode::OK,
         &request.state.cluster_status(&request.caller).await?,
@@ -63,7 +63,7 @@ pub(crate) struct ConvergenceQuery {
         (status = 504, description = "`disagreeing` lists the members that do not agree")
     )
 )]
-pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> Answer {
+pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiResult {
     let wait = request.query.wait.at_most(MAX_CONVERGENCE_WAIT)?;
     let disagreeing = request
         .state
@@ -96,7 +96,7 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> Answer
         (status = 409, description = "The member is alive")
     )
 )]
-pub(crate) async fn forget(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn forget(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
         Problem::malformed("id", detail)
@@ -140,7 +140,7 @@ pub(crate) struct LeaveQuery {
         )
     )
 )]
-pub(crate) async fn leave(mut request: ApiRequest<LeaveQuery>) -> Answer {
+pub(crate) async fn leave(mut request: ApiRequest<LeaveQuery>) -> ApiResult {
     let wait = request.query.wait.at_most(MAX_LEAVE_WAIT)?;
     let Nothing {} = request.json_or_default().await?;
     let wait = wait.unwrap_or(DEFAULT_LEAVE_WAIT);

@@ -9,7 +9,7 @@ use grapevine_telemetry::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_pro
 
 use crate::{
     problem::Problem,
-    request::api_request::{Answer, ApiRequest},
+    request::api_request::{ApiRequest, ApiResult},
 };
 
 /// Get the metrics of this node
@@ -20,7 +20,7 @@ use crate::{
         content_type = "text/plain; version=0.0.4; charset=utf-8"
     ))
 )]
-pub(crate) async fn get(request: ApiRequest) -> Answer {
+pub(crate) async fn get(request: ApiRequest) -> ApiResult {
     let mut out = Exposition::default();
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
     let help = "The version of this node, as a label; the value is always 1";

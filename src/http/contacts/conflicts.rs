@@ -10,9 +10,9 @@ use utoipa::IntoParams;
 
 use super::contact::{change_without_body, contact_id};
 use crate::{
-    openapi::describe::{Conditional, ContactPath, Seen},
+    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{page, to_json},
         cursor::ListKind,
         query::PageQuery,
@@ -24,11 +24,11 @@ use crate::{
 /// The order is that of the contact ids.
 #[utoipa::path(
     get, path = "/v1/conflicts", tag = "conflicts", operation_id = "listAllConflicts",
-    params(PageQuery, Seen),
+    params(PageQuery, SessionTokenHeader),
     responses((status = 200, description = "A page", body = Page<Conflict>))
 )]
-pub(crate) async fn list_all(request: ApiRequest<PageQuery>) -> Answer {
-    answer(request, ListKind::Conflicts, None).await
+pub(crate) async fn list_all(request: ApiRequest<PageQuery>) -> ApiResult {
+    respond(request, ListKind::Conflicts, None).await
 }
 
 /// List the conflicts of a contact
@@ -36,27 +36,27 @@ pub(crate) async fn list_all(request: ApiRequest<PageQuery>) -> Answer {
 /// A conflict is a value that lost a merge and that the writer of the winning value had not seen.
 #[utoipa::path(
     get, path = "/v1/contacts/{id}/conflicts", tag = "conflicts", operation_id = "listConflicts",
-    params(ContactPath, PageQuery, Seen),
+    params(ContactPath, PageQuery, SessionTokenHeader),
     responses(
         (status = 200, description = "A page", body = Page<Conflict>),
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn list(PathOf(id): PathOf<String>, request: ApiRequest<PageQuery>) -> Answer {
+pub(crate) async fn list(PathOf(id): PathOf<String>, request: ApiRequest<PageQuery>) -> ApiResult {
     let id = contact_id(&id)?;
-    answer(request, ListKind::ContactConflicts, Some(id)).await
+    respond(request, ListKind::ContactConflicts, Some(id)).await
 }
 
-async fn answer(
+async fn respond(
     request: ApiRequest<PageQuery>,
     kind: ListKind,
     contact: Option<EntityId>,
-) -> Answer {
-    let asked = request.query.page(kind)?;
+) -> ApiResult {
+    let page_request = request.query.page(kind)?;
     let (caller, session) = (&request.caller, &request.session);
     let conflicts = request
         .state
-        .conflicts(caller, session, contact, asked, to_json);
+        .conflicts(caller, session, contact, page_request, to_json);
     page(kind, conflicts.await?)
 }
 
@@ -64,7 +64,7 @@ async fn answer(
 #[utoipa::path(
     post, path = "/v1/contacts/{id}/conflicts/{conflict}/choose", tag = "conflicts",
     operation_id = "chooseConflict",
-    params(ContactPath, ConflictPathParameter, Conditional, Seen),
+    params(ContactPath, ConflictPathParameter, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(
         (status = 200, description = "The changed contact", body = Contact),
@@ -77,7 +77,7 @@ async fn answer(
 pub(crate) async fn choose(
     PathOf((id, conflict)): PathOf<(String, String)>,
     request: ApiRequest,
-) -> Answer {
+) -> ApiResult {
     let command = ContactCommand::Settle(conflict, Settlement::Choose);
     change_without_body(request, &id, command).await
 }
@@ -88,7 +88,7 @@ pub(crate) async fn choose(
 #[utoipa::path(
     post, path = "/v1/contacts/{id}/conflicts/{conflict}/dismiss", tag = "conflicts",
     operation_id = "dismissConflict",
-    params(ContactPath, ConflictPathParameter, Conditional, Seen),
+    params(ContactPath, ConflictPathParameter, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(
         (status = 200, description = "The changed contact", body = Contact),
@@ -101,7 +101,7 @@ pub(crate) async fn choose(
 pub(crate) async fn dismiss(
     PathOf((id, conflict)): PathOf<(String, String)>,
     request: ApiRequest,
-) -> Answer {
+) -> ApiResult {
     let command = ContactCommand::Settle(conflict, Settlement::Dismiss);
     change_without_body(request, &id, command).await
 }

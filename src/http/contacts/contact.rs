@@ -8,11 +8,13 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::{
-    openapi::describe::{Conditional, ContactPath, Once, Seen},
+    openapi::describe::{
+        ConditionalHeaders, ContactPath, IdempotencyKeyHeader, SessionTokenHeader,
+    },
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{located, to_json},
-        conditions::answer_read,
+        conditions::read_response,
         idempotency,
     },
 };
@@ -22,7 +24,7 @@ use crate::{
 /// The server chooses the id.
 #[utoipa::path(
     post, path = "/v1/contacts", tag = "contacts", operation_id = "createContact",
-    params(Once, Seen),
+    params(IdempotencyKeyHeader, SessionTokenHeader),
     request_body(content = ContactBody, example = json!(example_body())),
     responses(
         (
@@ -40,16 +42,21 @@ use crate::{
         )
     )
 )]
-pub(crate) async fn create(mut request: ApiRequest) -> Answer {
-    let made = request.idempotency_key()?;
-    let made = made.map(|key| idempotency::derived_id(Collection::Contacts, key));
+pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
+    let key = request.idempotency_key()?;
+    let derived_id = key.map(|key| idempotency::derived_id(Collection::Contacts, key));
     let body: ContactBody = request.json().await?;
-    let hash = made.map(|_| to_json(&body).map(|json| blake3::hash(&json).into()));
+    let hash = derived_id.map(|_| to_json(&body).map(|json| blake3::hash(&json).into()));
     let command = ContactCommand::Create {
         request: hash.transpose()?,
         draft: Box::new(ContactDraft::new(None, body)?),
     };
-    let id = entity_id(made.unwrap_or_else(Uuid::now_v7).hyphenated().to_string())?;
+    let id = entity_id(
+        derived_id
+            .unwrap_or_else(Uuid::now_v7)
+            .hyphenated()
+            .to_string(),
+    )?;
     let location = format!("/v1/contacts/{}", id.key());
     let response = request.write(id, command, Preconditions::default()).await?;
     located(response, &location)
@@ -58,7 +65,7 @@ pub(crate) async fn create(mut request: ApiRequest) -> Answer {
 /// Get a contact
 #[utoipa::path(
     get, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "getContact",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The contact", body = Contact,
@@ -67,11 +74,11 @@ pub(crate) async fn create(mut request: ApiRequest) -> Answer {
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
-    answer_read(&preconditions, &reader.contact(&id)?)
+    read_response(&preconditions, &reader.contact(&id)?)
 }
 
 /// Replace or create a contact
@@ -79,14 +86,14 @@ pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answ
 /// Phone numbers and other entries keep their ids. The photo, and the data kept from an imported vCard, stay.
 #[utoipa::path(
     put, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "putContact",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = ContactBody, example = json!(example_body())),
     responses(
         (status = 200, description = "The contact is updated", body = Contact),
         (status = 201, description = "The contact is created", body = Contact)
     )
 )]
-pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let draft = ContactDraft::new(Some(id.key()), request.json().await?)?;
@@ -101,7 +108,7 @@ pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> 
 /// An object adds, changes or removes single entries by their ids.
 #[utoipa::path(
     patch, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "patchContact",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(
         content(
             (
@@ -125,7 +132,7 @@ pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> 
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(crate) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let patch = request.any_json().await?;
@@ -140,13 +147,13 @@ pub(crate) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -
 /// true.
 #[utoipa::path(
     delete, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "deleteContact",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 204, description = "The contact is removed"),
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     request
@@ -159,7 +166,7 @@ pub(super) async fn change_without_body(
     mut request: ApiRequest,
     id: &str,
     command: ContactCommand,
-) -> Answer {
+) -> ApiResult {
     let id = contact_id(id)?;
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;

@@ -3,9 +3,9 @@
 use grapevine_api::{Duplicates, Page};
 
 use crate::{
-    openapi::describe::Seen,
+    openapi::describe::SessionTokenHeader,
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         body::{page, to_json},
         cursor::ListKind,
         query::PageQuery,
@@ -17,10 +17,10 @@ use crate::{
 /// Contacts of a group share a phone number, an address or a name.
 #[utoipa::path(
     get, path = "/v1/contacts/duplicates", tag = "contacts", operation_id = "listDuplicates",
-    params(PageQuery, Seen),
+    params(PageQuery, SessionTokenHeader),
     responses((status = 200, description = "A page of groups", body = Page<Duplicates>))
 )]
-pub(crate) async fn list(request: ApiRequest<PageQuery>) -> Answer {
+pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let query = &request.query;
     let after = query.cursor.decode(ListKind::Duplicates)?;
     let limit = query.limit.0;

@@ -9,10 +9,10 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
-    openapi::describe::Seen,
+    openapi::describe::SessionTokenHeader,
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         streamed::streamed,
     },
 };
@@ -32,7 +32,7 @@ fn format_of(query: &ExportQuery, headers: &HeaderMap) -> Result<ExportFormat, P
     })
 }
 
-fn of_media_range(range: &str) -> Option<ExportFormat> {
+fn format_for_media_range(range: &str) -> Option<ExportFormat> {
     let lower = range.to_ascii_lowercase();
     let mut parts = lower.split(';').map(str::trim);
     match parts.next()? {
@@ -62,7 +62,7 @@ fn accepted(headers: &HeaderMap) -> Option<ExportFormat> {
                 .split(';')
                 .find_map(|part| part.trim().strip_prefix("q="));
             let quality = quality.map_or(1.0, |text| text.parse().unwrap_or(0.0));
-            Some((quality, of_media_range(range.trim())?))
+            Some((quality, format_for_media_range(range.trim())?))
         })
         .filter(|(quality, _)| *quality > 0.0)
         .collect();
@@ -91,7 +91,7 @@ pub(crate) struct ExportQuery {
 /// The file has vCards or CSV, in the order of the contact ids. Imported data is exported completely.
 #[utoipa::path(
     get, path = "/v1/contacts/export", tag = "contacts", operation_id = "exportContacts",
-    params(ExportQuery, Seen),
+    params(ExportQuery, SessionTokenHeader),
     responses((
         status = 200, description = "The file, as a stream",
         content(
@@ -101,7 +101,7 @@ pub(crate) struct ExportQuery {
         )
     ))
 )]
-pub(crate) async fn get(request: ApiRequest<ExportQuery>) -> Answer {
+pub(crate) async fn get(request: ApiRequest<ExportQuery>) -> ApiResult {
     let query = &request.query;
     let format = format_of(query, request.headers())?;
     let (search, group) = (query.q.as_deref(), query.group.as_deref());

@@ -11,9 +11,9 @@ use utoipa::IntoParams;
 
 use super::contact::{change_without_body, contact_id};
 use crate::{
-    openapi::describe::{Conditional, ContactPath, Seen},
+    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::{page, to_json},
         cursor::ListKind,
         query::Cursor,
@@ -37,7 +37,7 @@ pub(crate) struct HistoryQuery {
 /// the contact is not listed.
 #[utoipa::path(
     get, path = "/v1/contacts/{id}/history", tag = "contacts", operation_id = "getContactHistory",
-    params(ContactPath, HistoryQuery, Seen),
+    params(ContactPath, HistoryQuery, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The changes; a page ends at 8 MiB",
@@ -49,13 +49,13 @@ pub(crate) struct HistoryQuery {
 pub(crate) async fn history(
     PathOf(id): PathOf<String>,
     request: ApiRequest<HistoryQuery>,
-) -> Answer {
+) -> ApiResult {
     let id = contact_id(&id)?;
-    let asked = request.query.cursor.page(ListKind::History, usize::MAX)?;
+    let page_request = request.query.cursor.page(ListKind::History, usize::MAX)?;
     let (caller, session) = (&request.caller, &request.session);
     let changes = request
         .state
-        .contact_history(caller, session, id, asked, to_json);
+        .contact_history(caller, session, id, page_request, to_json);
     page(ListKind::History, changes.await?)
 }
 
@@ -65,7 +65,7 @@ pub(crate) async fn history(
 /// nodes that this node has not seen. A second undo restores the change.
 #[utoipa::path(
     post, path = "/v1/contacts/{id}/undo", tag = "contacts", operation_id = "undoContact",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(
         (status = 200, description = "The contact after the undo", body = Contact),
@@ -73,7 +73,7 @@ pub(crate) async fn history(
         (status = 404, description = "This node has no change to undo")
     )
 )]
-pub(crate) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     change_without_body(request, &id, ContactCommand::Undo).await
 }
 
@@ -83,7 +83,7 @@ pub(crate) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> Ans
 /// its history.
 #[utoipa::path(
     post, path = "/v1/contacts/{id}/restore", tag = "contacts", operation_id = "restoreContact",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(
         (
@@ -93,6 +93,6 @@ pub(crate) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> Ans
         (status = 404, description = "This node neither holds the contact nor has a history of it")
     )
 )]
-pub(crate) async fn restore(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn restore(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     change_without_body(request, &id, ContactCommand::Restore).await
 }

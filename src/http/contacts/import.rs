@@ -19,10 +19,10 @@ use utoipa::IntoParams;
 
 use crate::{
     HttpState,
-    openapi::describe::Seen,
+    openapi::describe::SessionTokenHeader,
     problem::{Problem, ProblemKind},
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         body::{self, with_token},
         streamed::relayed,
     },
@@ -56,7 +56,7 @@ pub(crate) struct ImportQuery {
 /// answer has one line for each card as soon as it is imported.
 #[utoipa::path(
     post, path = "/v1/contacts/import", tag = "contacts", operation_id = "importContacts",
-    params(ImportQuery, Seen),
+    params(ImportQuery, SessionTokenHeader),
     request_body(
         content(
             (
@@ -81,7 +81,7 @@ pub(crate) struct ImportQuery {
         (status = 422, description = "")
     )
 )]
-pub(crate) async fn import(mut request: ApiRequest<ImportQuery>) -> Answer {
+pub(crate) async fn import(mut request: ApiRequest<ImportQuery>) -> ApiResult {
     let query = &request.query;
     let format = format_of(request.headers(), query.map.as_deref())?;
     let is_streamed = accepts_lines(request.headers());
@@ -161,7 +161,7 @@ async fn stream(state: &HttpState, mut import: Import, sender: &mpsc::Sender<Byt
                 break ImportLine::End {
                     summary: import.counts().clone(),
                     token: None,
-                    problem: Some(problem.told().1),
+                    problem: Some(problem.into_parts().1),
                 };
             }
         }

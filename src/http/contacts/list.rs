@@ -10,10 +10,10 @@ use serde_json::Value;
 use utoipa::IntoParams;
 
 use crate::{
-    openapi::describe::Seen,
+    openapi::describe::SessionTokenHeader,
     problem::Problem,
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         body::{page, to_json},
         cursor::ListKind,
         query::{Cursor, Limit},
@@ -83,17 +83,17 @@ pub(crate) struct ContactsQuery {
 /// beginnings of words and numbers, and ignores case and accents.
 #[utoipa::path(
     get, path = "/v1/contacts", tag = "contacts", operation_id = "listContacts",
-    params(ContactsQuery, Seen),
+    params(ContactsQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of contacts, with the requested fields",
         body = Page<Value>
     ))
 )]
-pub(crate) async fn list(request: ApiRequest<ContactsQuery>) -> Answer {
+pub(crate) async fn list(request: ApiRequest<ContactsQuery>) -> ApiResult {
     let query = &request.query;
     let fields = query.fields.as_deref().map(read_fields).transpose()?;
     let locales = "a language, such as sv or vi-VN";
-    let asked = ContactsRequest {
+    let list_request = ContactsRequest {
         search: query.q.as_deref().unwrap_or_default().to_owned(),
         group: query.group.as_deref().map(str::to_owned),
         sort: read_named(
@@ -114,7 +114,7 @@ pub(crate) async fn list(request: ApiRequest<ContactsQuery>) -> Answer {
     let (caller, session) = (&request.caller, &request.session);
     let contacts = request
         .state
-        .contacts(caller, session, asked, move |contact| {
+        .contacts(caller, session, list_request, move |contact| {
             show(contact, fields.as_ref())
         });
     page(ListKind::Contacts, contacts.await?)
@@ -178,12 +178,12 @@ mod tests {
         }
         let contact = read_contact("ada", &entity).expect("it is visible");
         let json = serde_json::to_value(&contact).expect("it is JSON");
-        let shown: BTreeSet<&str> = json
+        let visible: BTreeSet<&str> = json
             .as_object()
             .expect("an object")
             .keys()
             .map(String::as_str)
             .collect();
-        assert_eq!(shown, BTreeSet::from(FIELDS));
+        assert_eq!(visible, BTreeSet::from(FIELDS));
     }
 }

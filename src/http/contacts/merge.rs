@@ -4,10 +4,10 @@ use grapevine_api::{Contact, Nothing};
 
 use super::contact::contact_id;
 use crate::{
-    openapi::describe::{Conditional, ContactPath, Seen},
+    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
-        outcome::answer,
+        api_request::{ApiRequest, ApiResult, PathOf},
+        outcome::respond,
     },
 };
 
@@ -23,7 +23,7 @@ use crate::{
             description = "The contact to merge into this one; it is removed", example = "ada-2",
             min_length = 1, max_length = 128, pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@-]*$"
         ),
-        Conditional, Seen
+        ConditionalHeaders, SessionTokenHeader
     ),
     request_body(content = Option<Nothing>),
     responses(
@@ -34,7 +34,7 @@ use crate::{
 pub(crate) async fn post(
     PathOf((id, other)): PathOf<(String, String)>,
     mut request: ApiRequest,
-) -> Answer {
+) -> ApiResult {
     let ids = [contact_id(&id)?, contact_id(&other)?];
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
@@ -42,5 +42,5 @@ pub(crate) async fn post(
         .state
         .merge_contacts(&request.caller, request.session, ids, preconditions);
     let (reply, token) = merged.await?;
-    answer(&reply, &token)
+    respond(&reply, &token)
 }

@@ -2,7 +2,7 @@
 //!
 //! The bytes and the media type come from users and may be an SVG image with scripts. The headers on every
 //! response (`headers`) stop browsers from running them. If the photo is at another address, the node neither
-//! fetches it nor redirects to it: the answer names the URI, and the client decides.
+//! fetches it nor redirects to it: the response names the URI, and the client decides.
 
 use axum::{
     body::Body,
@@ -15,12 +15,12 @@ use grapevine_service::{ContactCommand, photo_tag};
 
 use super::contact::contact_id;
 use crate::{
-    openapi::describe::{Conditional, ContactPath, Seen},
+    openapi::describe::{ConditionalHeaders, ContactPath, SessionTokenHeader},
     problem::{Problem, ProblemKind},
     request::{
-        api_request::{Answer, ApiRequest, PathOf},
+        api_request::{ApiRequest, ApiResult, PathOf},
         body::media_type,
-        conditions::answer_tagged,
+        conditions::tagged_response,
     },
 };
 
@@ -30,7 +30,7 @@ use crate::{
 /// node does not fetch it.
 #[utoipa::path(
     get, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "getPhoto",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200,
@@ -45,14 +45,14 @@ use crate::{
         )
     )
 )]
-pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let reader = request.read().await?;
     let photo = reader.photo(&id)?;
     let tag = photo_tag(&photo);
     let (media_type, bytes) = match photo {
-        PhotoContent::Held { media_type, bytes } => (media_type, bytes),
+        PhotoContent::Inline { media_type, bytes } => (media_type, bytes),
         PhotoContent::Elsewhere(uri) => {
             let detail = format!("the photo is not stored here; it is at {uri}");
             return Err(Problem::not_found(detail).with("uri", uri.into()));
@@ -64,7 +64,7 @@ pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answ
     };
     let media_type =
         HeaderValue::try_from(media_type).map_err(|error| Problem::internal(&error))?;
-    answer_tagged(&preconditions, &tag, || {
+    tagged_response(&preconditions, &tag, || {
         let mut response = Response::new(Body::from(bytes));
         response
             .headers_mut()
@@ -80,7 +80,7 @@ pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answ
 /// shown and the other is a conflict.
 #[utoipa::path(
     put, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "putPhoto",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(
         content(
             ("image/*"),
@@ -104,7 +104,7 @@ pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> Answ
         )
     )
 )]
-pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> Answer {
+pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let media_type = media_type(request.headers())?.unwrap_or_default();
@@ -120,13 +120,13 @@ pub(crate) async fn put(PathOf(id): PathOf<String>, mut request: ApiRequest) -> 
 /// If an imported vCard had several photos, all are removed.
 #[utoipa::path(
     delete, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "deletePhoto",
-    params(ContactPath, Conditional, Seen),
+    params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 204, description = "The photo is removed"),
         (status = 404, description = "")
     )
 )]
-pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> Answer {
+pub(crate) async fn delete(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     request

@@ -7,9 +7,9 @@ use utoipa::IntoParams;
 
 use super::watch::{read_filter, read_position};
 use crate::{
-    openapi::describe::Seen,
+    openapi::describe::SessionTokenHeader,
     request::{
-        api_request::{Answer, ApiRequest},
+        api_request::{ApiRequest, ApiResult},
         body::json,
         query::Limit,
     },
@@ -41,7 +41,7 @@ pub(crate) struct ChangesQuery {
 /// seven days, on every node, for the same `collection` and `prefix`.
 #[utoipa::path(
     get, path = "/v1/changes", tag = "offline", operation_id = "getChanges",
-    params(ChangesQuery, Seen),
+    params(ChangesQuery, SessionTokenHeader),
     responses(
         (
             status = 200,
@@ -51,7 +51,7 @@ pub(crate) struct ChangesQuery {
         (status = 410, description = "The token is too old: start again without it")
     )
 )]
-pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> Answer {
+pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
     let query = &request.query;
     let since = read_position("since", query.since.as_deref())?;
     let limit = query.limit.0;

@@ -54,7 +54,7 @@ pub(crate) fn come_back(response: &mut Response) {
 }
 
 /// Builds the response that sends the events of `listener`. Each change is an event with the name `name`.
-pub(super) fn answer(listener: Listener, name: &'static str) -> Response {
+pub(super) fn respond(listener: Listener, name: &'static str) -> Response {
     stream(next(listener, name))
 }
 
@@ -146,9 +146,9 @@ fn pieces(changes: Arc<Changes>, name: &'static str) -> impl Iterator<Item = Byt
         Some(position) => format!("{line_end}id: {position}\n\n"),
         None => format!("{line_end}\n"),
     };
-    let events = (0..changes.items.len()).flat_map(move |place| {
-        let gap = if place == 0 { "" } else { "\n\n" };
-        let json = &changes.items[place].json;
+    let events = (0..changes.items.len()).flat_map(move |index| {
+        let gap = if index == 0 { "" } else { "\n\n" };
+        let json = &changes.items[index].json;
         let mut pieces = vec![Bytes::from(format!("{gap}event: {name}\ndata: "))];
         pieces.extend(json.chunks(PIECE_BYTES).map(|piece| json.slice_ref(piece)));
         pieces

@@ -14,7 +14,7 @@ use axum::{
     http::{HeaderMap, header},
 };
 use grapevine_model::{Collection, Since, Topic};
-use grapevine_server::Place;
+use grapevine_server::ConnectionPermit;
 use grapevine_service::{Event, Filter, Listener};
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -24,7 +24,7 @@ use super::events;
 use crate::{
     openapi::describe::TopicPath,
     problem::Problem,
-    request::api_request::{Answer, ApiRequest, PathOf},
+    request::api_request::{ApiRequest, ApiResult, PathOf},
     topics::read_time,
 };
 
@@ -65,7 +65,7 @@ pub(crate) struct StreamQuery {
 pub(crate) async fn stream(
     PathOf(topic): PathOf<String>,
     request: ApiRequest<StreamQuery>,
-) -> Answer {
+) -> ApiResult {
     let topic = Topic::new(topic)?;
     let query = &request.query;
     let (from, since) = match (last_event(request.headers())?, query.since.as_deref()) {
@@ -78,7 +78,7 @@ pub(crate) async fn stream(
     };
     let service = request.state.service.clone();
     let listener = service.listen(request.caller, topic, since, from).await?;
-    Ok(events::answer(listener, "message"))
+    Ok(events::respond(listener, "message"))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -119,14 +119,18 @@ pub(crate) struct WatchQuery {
 pub(crate) async fn watch(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
     request: ApiRequest<WatchQuery>,
-) -> Answer {
+) -> ApiResult {
     let query = &request.query;
     let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
     let since = match last_event(request.headers())? {
         Some(since) => Some(since),
         None => read_position("since", query.since.as_deref())?,
     };
-    let place = request.parts().extensions.get::<Arc<Place>>().cloned();
+    let permit = request
+        .parts()
+        .extensions
+        .get::<Arc<ConnectionPermit>>()
+        .cloned();
     let is_upgrade = request.headers().contains_key(header::UPGRADE);
     let upgrade = is_upgrade.then_some(upgrade).transpose();
     let upgrade =
@@ -134,15 +138,15 @@ pub(crate) async fn watch(
     let service = request.state.service.clone();
     let listener = service.watch(request.caller, filter, since).await?;
     let Some(upgrade) = upgrade else {
-        return Ok(events::answer(listener, "change"));
+        return Ok(events::respond(listener, "change"));
     };
     Ok(upgrade
         .max_message_size(MAX_CLIENT_MESSAGE_BYTES)
         .max_frame_size(MAX_CLIENT_MESSAGE_BYTES)
         .read_buffer_size(MAX_CLIENT_MESSAGE_BYTES)
         .on_upgrade(async move |socket| {
-            // The socket keeps the place of its connection.
-            let _place = place;
+            // The socket keeps the permit of its connection.
+            let _permit = permit;
             send_events(socket, listener).await;
         }))
 }
@@ -157,7 +161,7 @@ pub(super) fn read_filter(collection: Option<&str>, prefix: &str) -> Result<Filt
 }
 
 fn read_collection(name: &str) -> Result<Collection, Problem> {
-    Collection::of_users(name).ok_or_else(|| {
+    Collection::from_user_name(name).ok_or_else(|| {
         let names = Collection::names_of_users();
         Problem::malformed("collection", format!("collection must be one of: {names}"))
     })

@@ -3,7 +3,7 @@
 //!
 //! A route is described at its handler, by `#[utoipa::path]`, and registered in `router` with `routes!`.
 //! There is no other way to register a route, so each one is described. `openapi` adds what follows from a
-//! description: the problems that every route may answer, and the headers of its answers.
+//! description: the problems that every route may answer, and the headers of its responses.
 //!
 //! To add a route: write `#[utoipa::path(...)]` over its handler, with an `operation_id`, a `tag` of
 //! `openapi`, an example for each path parameter and each body, and the statuses that only this route has.
@@ -150,7 +150,7 @@ pub(crate) struct TopicPath {
 /// The session of a client.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(crate) struct Seen {
+pub(crate) struct SessionTokenHeader {
     /// The `Grapevine-Token` of your last answer. The node waits until it holds the writes that the token
     /// names, or answers 503 and writes nothing. Leave it out to begin a new session.
     #[param(rename = "Grapevine-Token", max_length = 500)]
@@ -160,7 +160,7 @@ pub(crate) struct Seen {
 /// The conditions of a request. They are checked against the data of the answering node.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(crate) struct Conditional {
+pub(crate) struct ConditionalHeaders {
     /// A list of entity tags, or `*`. The request is done only if the current tag is one of them; otherwise
     /// the answer is 412.
     #[param(rename = "If-Match", example = "*", pattern = r#"^(\*|"[a-z0-9]*")$"#)]
@@ -178,7 +178,7 @@ pub(crate) struct Conditional {
 /// A write to a key-value or a map under a lease.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(crate) struct Fenced {
+pub(crate) struct FencingHeaders {
     /// The name of a lease that you hold. From then on, only holders of this lease can write to the key, and a write of
     /// an earlier holder never replaces that of a later one. Percent-encoded.
     #[param(rename = "Grapevine-Lease", min_length = 1, max_length = 768)]
@@ -191,7 +191,7 @@ pub(crate) struct Fenced {
 /// A request that takes effect only once.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-pub(crate) struct Once {
+pub(crate) struct IdempotencyKeyHeader {
     /// A key that the client chooses: 1 to 255 visible ASCII characters. The same request with the same key
     /// takes effect only once, on any node.
     #[param(

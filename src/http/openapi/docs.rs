@@ -9,7 +9,7 @@ use axum::{
 };
 use utoipa_swagger_ui::Config;
 
-use crate::{problem::Problem, request::api_request::Answer};
+use crate::{problem::Problem, request::api_request::ApiResult};
 
 /// The path prefix of the scripts and styles.
 pub(crate) const FOLDER: &str = "/docs/";
@@ -26,12 +26,12 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
     responses((status = 200, description = "The page", body = String, content_type = "text/html"))
 )]
 #[allow(clippy::unused_async, reason = "handlers are async")]
-pub(crate) async fn get() -> Answer {
+pub(crate) async fn get() -> ApiResult {
     file(INDEX)
 }
 
 /// Responds with a file of Swagger UI.
-pub(crate) fn file(name: &str) -> Answer {
+pub(crate) fn file(name: &str) -> ApiResult {
     // The base layout has no field for other descriptions, and calls no online validator.
     let config = Config::from("/openapi.json").use_base_layout();
     let file = utoipa_swagger_ui::serve(name, Arc::new(config))

@@ -24,7 +24,7 @@ use super::{
 use crate::{HttpState, problem::Problem, server::authorization::refused};
 
 /// What a handler returns.
-pub(crate) type Answer = Result<Response, Problem>;
+pub(crate) type ApiResult = Result<Response, Problem>;
 
 /// A request whose client was admitted. `Q` has all query parameters that it may have.
 pub(crate) struct ApiRequest<Q = NoQuery> {
@@ -47,8 +47,8 @@ impl<Q: DeserializeOwned> FromRequest<Arc<HttpState>> for ApiRequest<Q> {
             caller.clone()
         } else {
             // The request did not come through the server, which admits clients.
-            let admitted = state.admit(None, RequestSource::local());
-            admitted.map_err(refused)?
+            let principal = state.admit(None, RequestSource::local());
+            principal.map_err(refused)?
         };
         Ok(Self {
             state: Arc::clone(state),
@@ -91,7 +91,7 @@ impl<Q> ApiRequest<Q> {
         id: EntityId,
         command: impl Into<Command>,
         mut preconditions: Preconditions,
-    ) -> Answer {
+    ) -> ApiResult {
         preconditions.lease = conditions::lease(&self.parts.headers)?;
         let write = Write {
             id,
@@ -100,7 +100,7 @@ impl<Q> ApiRequest<Q> {
         };
         let written = self.state.write(&self.caller, self.session, write);
         let (reply, token) = written.await?;
-        outcome::answer(&reply, &token)
+        outcome::respond(&reply, &token)
     }
 
     /// Takes the body out of the request.

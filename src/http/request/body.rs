@@ -62,7 +62,7 @@ pub(crate) async fn read(mut body: Body, max_bytes: usize) -> Result<Bytes, Prob
     Err(too_large())
 }
 
-/// Reads and discards the rest of a body, up to a limit, so that the client receives the answer.
+/// Reads and discards the rest of a body, up to a limit, so that the client receives the response.
 pub(crate) async fn drain(body: &mut Body) {
     let mut drained = 0;
     while drained <= MAX_DRAINED_BYTES {
@@ -198,7 +198,7 @@ pub(crate) fn page<P: AsRef<[u8]>>(
     Ok(json_bytes(StatusCode::OK, json))
 }
 
-/// Adds the new session token to the answer of a write.
+/// Adds the new session token to the response of a write.
 pub(crate) fn with_token(mut response: Response, token: &str) -> Response {
     if let Ok(token) = HeaderValue::try_from(token) {
         response.headers_mut().insert(SESSION_TOKEN, token);

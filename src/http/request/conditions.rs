@@ -97,17 +97,17 @@ fn read_tags(name: &HeaderName, text: &str) -> Result<Tags, ServiceError> {
 }
 
 /// Answers a read with `value` as JSON, or with 304 if the client has it already.
-pub(crate) fn answer_read<T: Serialize>(
+pub(crate) fn read_response<T: Serialize>(
     preconditions: &Preconditions,
     value: &T,
 ) -> Result<Response, Problem> {
     let bytes = to_json(value)?;
-    let tag = Tag::of_bytes(&bytes);
-    answer_tagged(preconditions, &tag, || json_bytes(StatusCode::OK, bytes))
+    let tag = Tag::from_content(&bytes);
+    tagged_response(preconditions, &tag, || json_bytes(StatusCode::OK, bytes))
 }
 
 /// Answers a read with `full`, or with 304 if the client has it already. Sets the entity tag.
-pub(crate) fn answer_tagged(
+pub(crate) fn tagged_response(
     preconditions: &Preconditions,
     tag: &Tag,
     full: impl FnOnce() -> Response,

@@ -1,6 +1,6 @@
-//! Cursors: the place in a list where the next page starts, as opaque text.
+//! Cursors: the position in a list where the next page starts, as opaque text.
 //!
-//! A cursor has a version, the kind of list and a place in it, in hexadecimal. A cursor of another list is
+//! A cursor has a version, the kind of list and a position in it, in hexadecimal. A cursor of another list is
 //! refused, so that a mix-up cannot skip items.
 
 use grapevine_model::Collection;
@@ -53,18 +53,18 @@ impl ListKind {
     }
 }
 
-/// Encodes the cursor of `place` in a list of `kind`.
-pub(crate) fn write(kind: ListKind, place: &[u8]) -> String {
+/// Encodes the cursor of `position` in a list of `kind`.
+pub(crate) fn write(kind: ListKind, position: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     [VERSION, kind.tag()]
         .iter()
-        .chain(place)
+        .chain(position)
         .flat_map(|byte| [byte >> 4, byte & 15])
         .map(|digit| char::from(DIGITS[usize::from(digit)]))
         .collect()
 }
 
-/// Decodes the place of a cursor. Returns `None` if it belongs to another kind of list or the place does not
+/// Decodes the position of a cursor. Returns `None` if it belongs to another kind of list or the position does not
 /// have 1 to `max_bytes` bytes.
 pub(crate) fn read(kind: ListKind, text: &str, max_bytes: usize) -> Option<Vec<u8>> {
     if !text.is_ascii() || !text.len().is_multiple_of(2) || text.len() > 2 * (max_bytes + 2) {
@@ -78,11 +78,11 @@ pub(crate) fn read(kind: ListKind, text: &str, max_bytes: usize) -> Option<Vec<u
             u8::try_from(digit(pair[0])? * 16 + digit(pair[1])?).ok()
         })
         .collect::<Option<_>>()?;
-    let place = bytes.strip_prefix(&[VERSION, kind.tag()])?;
-    (!place.is_empty()).then(|| place.to_vec())
+    let position = bytes.strip_prefix(&[VERSION, kind.tag()])?;
+    (!position.is_empty()).then(|| position.to_vec())
 }
 
-/// Same as [`read`], for places that are text.
+/// Same as [`read`], for positions that are text.
 pub(crate) fn read_text(kind: ListKind, text: &str, max_bytes: usize) -> Option<String> {
     String::from_utf8(read(kind, text, max_bytes)?).ok()
 }

@@ -51,14 +51,14 @@ pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
 /// Returns what a counter remembers of the idempotency key `key`. It is the same for every counter.
 ///
 /// A UUID of version 7 contains the time at which it was made. So every node can refuse it when it is old, and counters
-/// may forget it. They must remember all other keys for ever. For a write of a batch, `#` and its place follow the UUID.
+/// may forget it. They must remember all other keys for ever. For a write of a batch, `#` and its index follow the UUID.
 pub(crate) fn count_key(key: &str) -> CountKey {
     let (id, _) = key.split_once('#').unwrap_or((key, ""));
     let id = Uuid::try_parse(id).ok();
-    let made = id.filter(|id| id.get_version_num() == 7);
-    let until = made.map_or(Timestamp::MAX, |id| {
-        let made_ms = u64::try_from(id.as_u128() >> 80).expect("48 bits are left");
-        Timestamp::from_unix_ms(made_ms.saturating_add(REPEATABLE_FOR_MS))
+    let uuid_v7 = id.filter(|id| id.get_version_num() == 7);
+    let until = uuid_v7.map_or(Timestamp::MAX, |id| {
+        let created_ms = u64::try_from(id.as_u128() >> 80).expect("48 bits are left");
+        Timestamp::from_unix_ms(created_ms.saturating_add(REPEATABLE_FOR_MS))
     });
     CountKey {
         name: digest("grapevine 2026 counted request", &[key]),

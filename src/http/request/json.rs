@@ -150,7 +150,7 @@ mod tests {
             r#"{"by": 1, "by": 1}"#,
             r#"{"x": [{"y": {"by": 1, "a": 2, "b\u0079": 3}}]}"#,
         ] {
-            let (status, problem) = read(text.as_bytes()).expect_err(text).told();
+            let (status, problem) = read(text.as_bytes()).expect_err(text).into_parts();
             assert_eq!((status.as_u16(), &problem["field"]), (422, &"by".into()));
         }
     }

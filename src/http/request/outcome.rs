@@ -27,8 +27,8 @@ pub(crate) struct Outcome<'a> {
     pub(crate) status: StatusCode,
     /// The entity tag, unless the entity was deleted.
     pub(crate) tag: Option<Tag>,
-    /// The new value, if the answer shows it.
-    pub(crate) value: Option<Shown<'a>>,
+    /// The new value, if the response shows it.
+    pub(crate) value: Option<ResponseValue<'a>>,
     /// The same as JSON.
     json: Vec<u8>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Outcome<'a> {
 /// A value after a write.
 #[derive(Clone, Copy, Serialize)]
 #[serde(untagged)]
-pub(crate) enum Shown<'a> {
+pub(crate) enum ResponseValue<'a> {
     Number(&'a Number),
     Map(&'a Map<String, Value>),
     Field(&'a Value),
@@ -52,32 +52,38 @@ pub(crate) enum Shown<'a> {
 }
 
 impl<'a> Outcome<'a> {
-    pub(crate) fn of(reply: &'a Reply) -> Result<Self, ServiceError> {
+    pub(crate) fn from_reply(reply: &'a Reply) -> Result<Self, ServiceError> {
         let (value, is_new, tag) = match reply {
             Reply::Deleted | Reply::Keys(_) | Reply::Merged { .. } => (None, false, None),
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
-            Reply::Number { number, tag, .. } => {
-                (Some(Shown::Number(number)), false, Some(tag.clone()))
-            }
-            Reply::Map { fields, is_new, .. } => (Some(Shown::Map(fields)), *is_new, None),
-            Reply::Field { json, is_new } => (Some(Shown::Field(json)), *is_new, None),
+            Reply::Number { number, tag, .. } => (
+                Some(ResponseValue::Number(number)),
+                false,
+                Some(tag.clone()),
+            ),
+            Reply::Map { fields, is_new, .. } => (Some(ResponseValue::Map(fields)), *is_new, None),
+            Reply::Field { json, is_new } => (Some(ResponseValue::Field(json)), *is_new, None),
             Reply::FieldNumber(number) => {
-                let tag = Tag::of(&number.value)?;
-                (Some(Shown::FieldNumber(number)), false, Some(tag))
+                let tag = Tag::from_json(&number.value)?;
+                (Some(ResponseValue::FieldNumber(number)), false, Some(tag))
             }
-            Reply::Set(change) => (Some(Shown::Set(change)), false, None),
-            Reply::Counter(counter) => (Some(Shown::Counter(counter)), false, None),
-            Reply::Tally(tally) => (Some(Shown::Tally(tally)), false, None),
-            Reply::Topic(topic) => (Some(Shown::Topic(topic)), false, None),
-            Reply::Contact { contact, is_new } => (Some(Shown::Contact(contact)), *is_new, None),
+            Reply::Set(change) => (Some(ResponseValue::Set(change)), false, None),
+            Reply::Counter(counter) => (Some(ResponseValue::Counter(counter)), false, None),
+            Reply::Tally(tally) => (Some(ResponseValue::Tally(tally)), false, None),
+            Reply::Topic(topic) => (Some(ResponseValue::Topic(topic)), false, None),
+            Reply::Contact { contact, is_new } => {
+                (Some(ResponseValue::Contact(contact)), *is_new, None)
+            }
             Reply::Card { is_new } => (None, *is_new, None),
-            Reply::Entry { entry, is_new } => (Some(Shown::Entry(entry)), *is_new, None),
-            Reply::Photo { photo, tag, is_new } => {
-                (Some(Shown::Photo(photo)), *is_new, Some(tag.clone()))
-            }
+            Reply::Entry { entry, is_new } => (Some(ResponseValue::Entry(entry)), *is_new, None),
+            Reply::Photo { photo, tag, is_new } => (
+                Some(ResponseValue::Photo(photo)),
+                *is_new,
+                Some(tag.clone()),
+            ),
             Reply::Message(message) => {
                 let tag = message_tag(message);
-                (Some(Shown::Message(message)), true, Some(tag))
+                (Some(ResponseValue::Message(message)), true, Some(tag))
             }
         };
         let json = value.map_or(Ok(Vec::new()), |value| to_json(&value))?;
@@ -87,7 +93,7 @@ impl<'a> Outcome<'a> {
                 Some(_) if is_new => StatusCode::CREATED,
                 Some(_) => StatusCode::OK,
             },
-            tag: tag.or_else(|| value.map(|_| Tag::of_bytes(&json))),
+            tag: tag.or_else(|| value.map(|_| Tag::from_content(&json))),
             value,
             json,
         })
@@ -95,8 +101,8 @@ impl<'a> Outcome<'a> {
 }
 
 /// Answers a write. `token` is the new session token.
-pub(crate) fn answer(reply: &Reply, token: &str) -> Result<Response, Problem> {
-    let outcome = Outcome::of(reply)?;
+pub(crate) fn respond(reply: &Reply, token: &str) -> Result<Response, Problem> {
+    let outcome = Outcome::from_reply(reply)?;
     let mut response = match outcome.value {
         None => empty(outcome.status),
         Some(_) => json_bytes(outcome.status, outcome.json),

@@ -26,7 +26,7 @@ const MAX_TIME: Duration = Duration::from_secs(60 * 60);
 type Next<P> = Pin<Box<dyn Future<Output = Result<(P, Option<Bytes>), BoxError>> + Send>>;
 
 /// A body of the pieces that `P` makes. Making one may block.
-struct Streamed<P> {
+struct StreamedBody<P> {
     first: Option<Bytes>,
     next: Option<Next<P>>,
     until: Instant,
@@ -38,7 +38,7 @@ where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
     let (pieces, first) = step(pieces).await?;
-    Ok(Body::new(Streamed {
+    Ok(Body::new(StreamedBody {
         next: first.is_some().then(|| next(pieces)),
         first,
         until: Instant::now() + MAX_TIME,
@@ -47,12 +47,12 @@ where
 
 /// Returns a body of the pieces that another task sends.
 pub(crate) fn relayed(pieces: mpsc::Receiver<Bytes>) -> Body {
-    Body::new(Relayed(pieces))
+    Body::new(RelayedBody(pieces))
 }
 
-struct Relayed(mpsc::Receiver<Bytes>);
+struct RelayedBody(mpsc::Receiver<Bytes>);
 
-impl HttpBody for Relayed {
+impl HttpBody for RelayedBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -69,11 +69,11 @@ async fn step<P>(mut pieces: P) -> Result<(P, Option<Bytes>), ServiceError>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
-    let made = long_read(move || {
+    let result = long_read(move || {
         let piece = pieces.next().transpose()?;
         Ok((pieces, piece.map(Bytes::from)))
     });
-    made.await
+    result.await
 }
 
 fn next<P>(pieces: P) -> Next<P>
@@ -83,7 +83,7 @@ where
     Box::pin(async move { step(pieces).await.map_err(Into::into) })
 }
 
-impl<P> HttpBody for Streamed<P>
+impl<P> HttpBody for StreamedBody<P>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
@@ -100,15 +100,15 @@ where
         let Some(waiting) = &mut self.next else {
             return Poll::Ready(None);
         };
-        let made = ready!(waiting.as_mut().poll(context));
+        let result = ready!(waiting.as_mut().poll(context));
         self.next = None;
-        let made = made.and_then(|made| {
+        let result = result.and_then(|result| {
             if Instant::now() > self.until {
                 return Err(io::Error::from(io::ErrorKind::TimedOut).into());
             }
-            Ok(made)
+            Ok(result)
         });
-        match made {
+        match result {
             Ok((_, None)) => Poll::Ready(None),
             Ok((pieces, Some(piece))) => {
                 self.next = Some(next(pieces));

@@ -16,7 +16,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_model::Role;
 use grapevine_service::{
     Caller, RequestId, RequestSource, ServiceError,
-    access::{Admitted, Refusal},
+    access::{Principal, Refusal},
 };
 
 use super::request_id::RequestIds;
@@ -71,7 +71,7 @@ impl Authorization {
 
     /// Returns the id of a request.
     pub(crate) fn id<B>(&self, request: &Request<B>) -> RequestId {
-        self.ids.of(request.headers())
+        self.ids.for_request(request.headers())
     }
 
     /// Checks a request from `peer`. Returns the client, if the path needs one, and adds it to the request.
@@ -96,11 +96,11 @@ impl Authorization {
         } else {
             None
         };
-        let admitted = match (bearer_token(headers)?, ticket(request)) {
+        let principal = match (bearer_token(headers)?, ticket(request)) {
             (None, Some(ticket)) => self.state.admit_ticket(ticket, source),
             (token, _) => self.state.admit(token.or(password.as_deref()), source),
         };
-        let caller = admitted.map_err(|refusal| {
+        let caller = principal.map_err(|refusal| {
             let needs_login = is_dav && !matches!(refusal, Refusal::TooMany { .. });
             let problem = refused(refusal);
             if needs_login {
@@ -109,7 +109,7 @@ impl Authorization {
                 problem
             }
         })?;
-        if matches!(caller.admitted(), Admitted::Open) {
+        if matches!(caller.principal(), Principal::Open) {
             self.check_page(method, headers)?;
         } else if password.is_some() && self.is_of_foreign_page(method, headers) {
             return Err(foreign_page());
@@ -230,11 +230,11 @@ pub(crate) fn refused(refusal: Refusal) -> Problem {
             .saying(WWW_AUTHENTICATE, challenge)
     };
     match refusal {
-        Refusal::NoToken { any_made: true } => {
+        Refusal::NoToken { has_tokens: true } => {
             let detail = "send the header `Authorization: Bearer TOKEN`; an admin creates tokens with `grapevine token new`";
             unauthorized(detail, CHALLENGE)
         }
-        Refusal::NoToken { any_made: false } => {
+        Refusal::NoToken { has_tokens: false } => {
             let detail = "this node can be reached from the network, and the cluster has no access token yet: create the \
                           first with `grapevine token bootstrap --data DIR` while the node is stopped, or on a member \
                           that listens on loopback only; or set `insecure` to let everybody in";

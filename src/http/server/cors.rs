@@ -29,7 +29,7 @@ const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, WWW-Authenticate, X-Request-Id",
 );
-/// How long a browser may cache the answer to a preflight request, in seconds.
+/// How long a browser may cache the response to a preflight request, in seconds.
 const MAX_AGE_S: HeaderValue = HeaderValue::from_static("86400");
 
 /// The origins whose pages may call this node.
@@ -84,7 +84,7 @@ impl Cors {
             || self.origins.iter().any(is_of)
     }
 
-    /// Returns the answer to a preflight request, or `None` if the request is not one.
+    /// Returns the response to a preflight request, or `None` if the request is not one.
     pub(crate) fn preflight(&self, method: &Method, headers: &HeaderMap) -> Option<Response> {
         let is_preflight =
             method == Method::OPTIONS && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);

@@ -30,7 +30,7 @@ const PING_PERIOD: Duration = Duration::from_secs(20);
 /// A client that makes the node wait for `patience` is asked to leave, and is disconnected a little later.
 pub(super) async fn serve<S, A, F>(
     stream: S,
-    answer: A,
+    handler: A,
     closing: CancellationToken,
     patience: Duration,
 ) where
@@ -40,9 +40,9 @@ pub(super) async fn serve<S, A, F>(
 {
     let progress = Progress::new();
     let requests = progress.clone();
-    let answer = move |request| {
-        let (watched, answered) = (requests.begin(), answer(with_host(request)));
-        async move { Ok::<_, Infallible>(answered.await?.map(|body| watched.with(body))) }
+    let handler = move |request| {
+        let (watched, response_future) = (requests.begin(), handler(with_host(request)));
+        async move { Ok::<_, Infallible>(response_future.await?.map(|body| watched.with(body))) }
     };
     let stalled = async |limit: Duration| {
         while let Some(left) = limit.checked_sub(progress.waited()) {
@@ -58,7 +58,7 @@ pub(super) async fn serve<S, A, F>(
         .max_send_buf_size(MAX_RESPONSE_BUFFER_BYTES)
         .keep_alive_interval(PING_PERIOD)
         .keep_alive_timeout(PING_PERIOD)
-        .serve_connection(TokioIo::new(stream), service_fn(answer));
+        .serve_connection(TokioIo::new(stream), service_fn(handler));
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
@@ -105,12 +105,12 @@ mod tests {
         let start = |body: Body| {
             let (near, far) = duplex(4_096);
             let body = Mutex::new(Some(body));
-            let answer = move |_| {
+            let handler = move |_| {
                 let body = body.lock().expect("no panic").take();
                 async move { Ok(Response::new(body.expect("there is one request"))) }
             };
             (
-                tokio::spawn(serve(near, answer, CancellationToken::new(), PATIENCE)),
+                tokio::spawn(serve(near, handler, CancellationToken::new(), PATIENCE)),
                 far,
             )
         };

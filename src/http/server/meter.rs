@@ -72,9 +72,9 @@ impl Default for Meter {
     fn default() -> Self {
         let mut routes = matchit::Router::new();
         let patterns: Vec<&str> = patterns().iter().map(String::as_str).collect();
-        for (place, route) in patterns.iter().enumerate() {
+        for (index, route) in patterns.iter().enumerate() {
             routes
-                .insert(*route, place)
+                .insert(*route, index)
                 .expect("the patterns are valid and distinct, as the router takes them too");
         }
         Self {
@@ -94,25 +94,25 @@ impl Default for Meter {
 
 impl Meter {
     /// Starts to time a request.
-    pub(crate) fn begin(self: &Arc<Self>, method: &Method, path: &str) -> Timing {
+    pub(crate) fn begin(self: &Arc<Self>, method: &Method, path: &str) -> RequestTimer {
         self.under_way.inc();
         let route = self
             .routes
             .at(path)
             .map_or(self.patterns.len(), |found| *found.value);
-        Timing {
+        RequestTimer {
             meter: Arc::clone(self),
             route,
-            method: place_of(method),
+            method: method_index(method),
             began: Instant::now(),
         }
     }
 
     /// Counts an accepted connection. It counts as open until the returned value is dropped.
-    pub(crate) fn connected(self: &Arc<Self>) -> Connected {
+    pub(crate) fn connected(self: &Arc<Self>) -> ConnectionGuard {
         self.accepted.inc();
         self.connections.inc();
-        Connected(Arc::clone(self))
+        ConnectionGuard(Arc::clone(self))
     }
 
     /// Writes the metrics to `out`.
@@ -164,21 +164,21 @@ impl Meter {
     }
 }
 
-fn place_of(method: &Method) -> usize {
+fn method_index(method: &Method) -> usize {
     let named = METHODS.iter().position(|name| *name == method.as_str());
     named.unwrap_or(METHODS.len() - 1)
 }
 
 /// A request in progress. If it is dropped before [`Self::end`], the client has disconnected and the request
 /// is not counted.
-pub(crate) struct Timing {
+pub(crate) struct RequestTimer {
     meter: Arc<Meter>,
     route: usize,
     method: usize,
     began: Instant,
 }
 
-impl Timing {
+impl RequestTimer {
     /// The method, or `other`.
     pub(crate) fn method(&self) -> &'static str {
         METHODS[self.method]
@@ -198,16 +198,16 @@ impl Timing {
     }
 }
 
-impl Drop for Timing {
+impl Drop for RequestTimer {
     fn drop(&mut self) {
         self.meter.under_way.dec();
     }
 }
 
 /// An open connection.
-pub(crate) struct Connected(Arc<Meter>);
+pub(crate) struct ConnectionGuard(Arc<Meter>);
 
-impl Drop for Connected {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.0.connections.dec();
     }

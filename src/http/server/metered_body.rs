@@ -12,7 +12,7 @@ use std::{
 };
 
 use axum::body::{Bytes, HttpBody};
-use grapevine_server::{Reservation, Waiting};
+use grapevine_server::{AcquireFuture, Reservation};
 use hyper::body::Frame;
 
 /// Returns `body`, which now reserves memory as it arrives, and the reservation. The memory is free again
@@ -54,7 +54,7 @@ pub(crate) struct MeteredBody<B> {
     inner: B,
     reservation: Arc<BodyReservation>,
     /// Data that has arrived and waits for memory.
-    waiting: Option<(Bytes, Waiting)>,
+    waiting: Option<(Bytes, AcquireFuture)>,
 }
 
 impl<B> HttpBody for MeteredBody<B>

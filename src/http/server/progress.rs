@@ -27,7 +27,7 @@ struct Requests {
 }
 
 /// A request in progress. It becomes the body of its response.
-pub(super) struct Watched {
+pub(super) struct TrackedBody {
     progress: Progress,
     number: u64,
     body: Body,
@@ -44,11 +44,11 @@ impl Progress {
     }
 
     /// Notes that a request has begun.
-    pub(super) fn begin(&self) -> Watched {
+    pub(super) fn begin(&self) -> TrackedBody {
         let waiting = &mut self.requests().waiting;
         let number = waiting.last_key_value().map_or(0, |(last, _)| last + 1);
         waiting.insert(number, None);
-        Watched {
+        TrackedBody {
             progress: self.clone(),
             number,
             body: Body::empty(),
@@ -71,7 +71,7 @@ impl Progress {
     }
 }
 
-impl Watched {
+impl TrackedBody {
     /// Sets the body of the response.
     pub(super) fn with(mut self, body: Body) -> Self {
         self.body = body;
@@ -85,7 +85,7 @@ impl Watched {
     }
 }
 
-impl Drop for Watched {
+impl Drop for TrackedBody {
     fn drop(&mut self) {
         let mut requests = self.progress.requests();
         requests.waiting.remove(&self.number);
@@ -93,7 +93,7 @@ impl Drop for Watched {
     }
 }
 
-impl HttpBody for Watched {
+impl HttpBody for TrackedBody {
     type Data = Bytes;
     type Error = axum::Error;
 

@@ -70,10 +70,10 @@ impl Default for RequestIds {
 
 impl RequestIds {
     /// Returns the id of a request with these headers.
-    pub(crate) fn of(&self, headers: &HeaderMap) -> RequestId {
+    pub(crate) fn for_request(&self, headers: &HeaderMap) -> RequestId {
         match headers.get(REQUEST_ID).map(HeaderValue::to_str) {
             Some(Ok(id)) if is_plain(id.as_bytes()) => RequestId::Given(id.into()),
-            Some(_) | None => RequestId::Made(self.0.fetch_add(STEP, Ordering::Relaxed)),
+            Some(_) | None => RequestId::Generated(self.0.fetch_add(STEP, Ordering::Relaxed)),
         }
     }
 }
@@ -92,12 +92,12 @@ mod tests {
     fn an_id_with_unsafe_characters_is_replaced() {
         let ids = RequestIds::default();
         let mut headers = HeaderMap::new();
-        let mut of = |text: &[u8]| {
+        let mut for_request = |text: &[u8]| {
             let value = HeaderValue::from_bytes(text).expect("the bytes are valid in a header");
             headers.insert(REQUEST_ID, value);
-            ids.of(&headers)
+            ids.for_request(&headers)
         };
-        assert_eq!(of(b"trace-7:a/b").to_string(), "trace-7:a/b");
+        assert_eq!(for_request(b"trace-7:a/b").to_string(), "trace-7:a/b");
         for bad in [
             &b""[..],
             b"a b",
@@ -106,10 +106,10 @@ mod tests {
             "\u{fc}".as_bytes(),
             &[b'x'; 65],
         ] {
-            let id = of(bad);
+            let id = for_request(bad);
             assert!(!id.is_given(), "{bad:?}");
             assert_eq!(id.to_string().len(), 16);
         }
-        assert_ne!(of(b" "), of(b" "));
+        assert_ne!(for_request(b" "), for_request(b" "));
     }
 }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     board::Board,
-    group::{Group, Voter, VoterId},
+    group::{Voter, VoterGroup, VoterId},
     leases::{Leases, Outcome},
 };
 
@@ -31,7 +31,7 @@ type Meta = SnapshotMeta<VoterId, Voter>;
 #[derive(Clone)]
 pub(crate) struct KnownGroup {
     file: LeaseFile,
-    group: watch::Sender<Option<Group>>,
+    group: watch::Sender<Option<VoterGroup>>,
 }
 
 impl KnownGroup {
@@ -43,12 +43,12 @@ impl KnownGroup {
         })
     }
 
-    pub(crate) fn get(&self) -> Option<Group> {
+    pub(crate) fn get(&self) -> Option<VoterGroup> {
         self.group.borrow().clone()
     }
 
     /// Remembers `group`. If it is another epoch, the log and the votes of the previous epoch are deleted.
-    pub(crate) fn set(&self, group: &Group) -> Result<(), LeaseFileError> {
+    pub(crate) fn set(&self, group: &VoterGroup) -> Result<(), LeaseFileError> {
         if self.get().is_some_and(|known| known.epoch != group.epoch) {
             self.file.forget_votes(GROUP, group)?;
         } else {
@@ -109,7 +109,7 @@ impl Machine {
         }
         let voters = membership.voter_ids();
         let voters = voters.filter_map(|id| Some((id, membership.get_node(&id)?.clone())));
-        let group = Group {
+        let group = VoterGroup {
             epoch: self.epoch,
             revision: index + 1,
             voters: voters.collect(),

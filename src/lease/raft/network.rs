@@ -14,15 +14,15 @@ use openraft::{
 use super::Types;
 use crate::{
     group::{Voter, VoterId},
-    messages::{Answer, Call, RaftAnswer, RaftCall},
-    peers::{Peers, Unreached},
+    messages::{Call, RaftCall, RaftResponse, Response},
+    peers::{CallError, Peers},
 };
 
 /// The pause before a voter that could not be reached is tried again.
 const RETRIED_AFTER: Duration = Duration::from_millis(100);
 
 /// How long a voter may take to install the leases of a snapshot.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(10);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reaches the voters of one group.
 pub(crate) struct Network {
@@ -52,54 +52,54 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl ToVoter {
-    /// Sends `call`. Returns what `expected` takes out of the answer.
+    /// Sends `call`. Returns what `expected` takes out of the response.
     async fn call<T>(
         &self,
         call: RaftCall,
         within: Duration,
-        expected: fn(RaftAnswer) -> Option<T>,
+        expected: fn(RaftResponse) -> Option<T>,
     ) -> Result<T, Unreachable> {
         let call = Call::Raft {
             epoch: self.epoch,
             to: self.id,
             call: Box::new(call),
         };
-        let answer = self.peers.call(&self.voter, call, within).await;
-        let answer = match answer.map_err(|error| Unreachable::new(&error))? {
-            Answer::Raft(answer) => expected(answer),
+        let response = self.peers.call(&self.voter, call, within).await;
+        let response = match response.map_err(|error| Unreachable::new(&error))? {
+            Response::Raft(response) => expected(response),
             _ => None,
         };
-        answer.ok_or_else(|| Unreachable::new(&Unreached::unexpected()))
+        response.ok_or_else(|| Unreachable::new(&CallError::unexpected()))
     }
 }
 
-type Failed = RPCError<VoterId, Voter, RaftError<VoterId>>;
+type RpcFailure = RPCError<VoterId, Voter, RaftError<VoterId>>;
 
 impl RaftNetwork<Types> for ToVoter {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<VoterId>, Failed> {
+    ) -> Result<AppendEntriesResponse<VoterId>, RpcFailure> {
         let call = RaftCall::Append(rpc);
-        let answer = self.call(call, option.hard_ttl(), |answer| match answer {
-            RaftAnswer::Append(answer) => Some(answer),
+        let response = self.call(call, option.hard_ttl(), |response| match response {
+            RaftResponse::Append(response) => Some(response),
             _ => None,
         });
-        Ok(answer.await?)
+        Ok(response.await?)
     }
 
     async fn vote(
         &mut self,
         rpc: VoteRequest<VoterId>,
         option: RPCOption,
-    ) -> Result<VoteResponse<VoterId>, Failed> {
+    ) -> Result<VoteResponse<VoterId>, RpcFailure> {
         let call = RaftCall::Vote(rpc);
-        let answer = self.call(call, option.hard_ttl(), |answer| match answer {
-            RaftAnswer::Vote(answer) => Some(answer),
+        let response = self.call(call, option.hard_ttl(), |response| match response {
+            RaftResponse::Vote(response) => Some(response),
             _ => None,
         });
-        Ok(answer.await?)
+        Ok(response.await?)
     }
 
     async fn full_snapshot(
@@ -114,8 +114,8 @@ impl RaftNetwork<Types> for ToVoter {
             meta: snapshot.meta,
             leases: *snapshot.snapshot,
         };
-        let installed = self.call(call, SNAPSHOT_WITHIN, |answer| match answer {
-            RaftAnswer::Snapshot(vote) => Some(SnapshotResponse::new(vote)),
+        let installed = self.call(call, SNAPSHOT_TIMEOUT, |response| match response {
+            RaftResponse::Snapshot(vote) => Some(SnapshotResponse::new(vote)),
             _ => None,
         });
         tokio::select! {

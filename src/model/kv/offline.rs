@@ -7,12 +7,13 @@ use uuid::Uuid;
 
 use super::{DEFAULT_CONTENT_TYPE, KeyValue, encode};
 use crate::{
-    EntityVersion, Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation, merged,
+    EditOutcome, EntityVersion, Later, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
+    merged,
     offline_edit::{text, traced},
     rfc3339,
 };
 
-/// The greatest size of a value that won, in bytes. The answer leaves out the bytes of a larger value.
+/// The greatest size of a value that won, in bytes. The response leaves out the bytes of a larger value.
 const MAX_WINNER_BYTES: usize = 4_096;
 
 /// An offline edit of a key-value.
@@ -58,26 +59,26 @@ impl OfflineOperation for Operation {
         &self,
         edit: &OfflineEdit,
         outside: &OutsideEdit<'_>,
-        meeting: Meeting<'_>,
-    ) -> (Vec<FieldCell>, Fate) {
-        let dot = meeting.dot;
+        context: MergeContext<'_>,
+    ) -> (Vec<FieldCell>, EditOutcome) {
+        let dot = context.dot;
         let bytes = match self {
             Self::Put(encoded) => Some(&encoded[..]),
             Self::Delete => None,
         };
-        let (mut cells, fate) = traced(outside, FieldKey::Register(edit.trace()), dot, || {
-            let (cells, winner) = edit.write(outside, meeting, |write| {
+        let (mut cells, outcome) = traced(outside, FieldKey::Register(edit.trace()), dot, || {
+            let (cells, winner) = edit.write(outside, context, |write| {
                 let winner = write.set_register(bytes.map(|it| (it.to_vec(), Deadline::Never)));
                 let winner = winner.filter(|cell| cell.bytes() != bytes);
                 winner.map(|cell| (cell.rank.time(), cell.dot.replica))
             });
-            let fate = match winner {
-                None if cells.is_empty() => Fate::AlreadyThere,
-                None => Fate::Applied(Vec::new()),
+            let outcome = match winner {
+                None if cells.is_empty() => EditOutcome::AlreadyThere,
+                None => EditOutcome::Applied(Vec::new()),
                 Some((time, replica)) => {
                     let after = merged(outside.entity, &cells);
-                    let value = kv_json(&after, meeting.time.unix_ms(), MAX_WINNER_BYTES);
-                    Fate::Lost(Later {
+                    let value = kv_json(&after, context.time.unix_ms(), MAX_WINNER_BYTES);
+                    EditOutcome::Lost(Later {
                         field: "value".to_owned(),
                         value: value.unwrap_or_default(),
                         at: rfc3339(time),
@@ -85,15 +86,15 @@ impl OfflineOperation for Operation {
                     })
                 }
             };
-            (cells, fate)
+            (cells, outcome)
         });
         let puts = matches!(self, Self::Put(_));
-        if puts && outside.entity.is_empty() && !meeting.frontier.is_empty() {
+        if puts && outside.entity.is_empty() && !context.frontier.is_empty() {
             // A later value may have been collected here and still be held elsewhere.
-            let collected = &meeting.frontier.vector;
+            let collected = &context.frontier.vector;
             cells.push(LwwMap::new(outside.entity).clearing(collected, dot));
         }
-        (cells, fate)
+        (cells, outcome)
     }
 }
 
@@ -106,7 +107,7 @@ pub fn kv_json(entity: &Entity, now_ms: u64, max_bytes: usize) -> Option<Value> 
         "content_type": value.content_type,
         "size": value.bytes.len(),
         "updated_at": rfc3339(value.updated),
-        "version": EntityVersion::of(entity).to_text(),
+        "version": EntityVersion::from_entity(entity).to_text(),
     });
     if let Some(expires) = value.expires_ms {
         json["expires_at"] = rfc3339(Timestamp::from_unix_ms(expires)).into();

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{Map, MapEdit, apply, check_field};
 use crate::{
-    Fate, Later, Meeting, OfflineEdit, OfflineOperation, ReadOperation, merged,
+    EditOutcome, Later, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, merged,
     offline_edit::{text, traced},
     rfc3339,
 };
@@ -45,39 +45,39 @@ impl OfflineOperation for Operation {
         &self,
         edit: &OfflineEdit,
         outside: &OutsideEdit<'_>,
-        meeting: Meeting<'_>,
-    ) -> (Vec<FieldCell>, Fate) {
-        let (entity, dot, now_ms) = (meeting.entity, meeting.dot, meeting.time.unix_ms());
+        context: MergeContext<'_>,
+    ) -> (Vec<FieldCell>, EditOutcome) {
+        let (entity, dot, now_ms) = (context.entity, context.dot, context.time.unix_ms());
         if matches!(self, Self::Remove) && entity.field(&trace(edit)).is_some() {
-            return (Vec::new(), Fate::AlreadyThere);
+            return (Vec::new(), EditOutcome::AlreadyThere);
         }
         traced(outside, trace(edit), dot, || {
-            let current = MapEdit::new(entity, dot, meeting.time, now_ms);
+            let current = MapEdit::new(entity, dot, context.time, now_ms);
             let (cells, ()) = match self {
-                Self::Remove if current.exists() && edit.observation(meeting.own).is_empty() => {
-                    return (Vec::new(), Fate::without_version());
+                Self::Remove if current.exists() && edit.observation(context.own).is_empty() => {
+                    return (Vec::new(), EditOutcome::without_version());
                 }
-                Self::Remove => edit.write(outside, meeting, |write| _ = write.clear()),
+                Self::Remove => edit.write(outside, context, |write| _ = write.clear()),
                 Self::Patch(patch) => match current.changes(patch.clone()) {
-                    Ok(changes) => edit.write(outside, meeting, |write| apply(&changes, write)),
-                    Err(error) => return (Vec::new(), Fate::Rejected(error.to_string())),
+                    Ok(changes) => edit.write(outside, context, |write| apply(&changes, write)),
+                    Err(error) => return (Vec::new(), EditOutcome::Rejected(error.to_string())),
                 },
             };
             let after = merged(entity, &cells);
             let map = Map::read(&after, now_ms);
             let later = map
                 .as_ref()
-                .map(|map| self.unobserved(map, meeting))
+                .map(|map| self.unobserved(map, context))
                 .unwrap_or_default();
-            let fate = if map.is_none() && cells.iter().any(|it| it.cell.bytes().is_some()) {
+            let outcome = if map.is_none() && cells.iter().any(|it| it.cell.bytes().is_some()) {
                 // The values have joined a generation that has expired. A renewal may still arrive.
-                Fate::Gone
+                EditOutcome::Gone
             } else if cells.is_empty() && later.is_empty() {
-                Fate::AlreadyThere
+                EditOutcome::AlreadyThere
             } else {
-                Fate::Applied(later)
+                EditOutcome::Applied(later)
             };
-            (cells, fate)
+            (cells, outcome)
         })
     }
 }
@@ -88,14 +88,14 @@ fn trace(edit: &OfflineEdit) -> FieldKey {
 
 impl Operation {
     /// Returns the values of others that stay visible in the fields that the edit has changed.
-    fn unobserved(&self, after: &Map<'_>, meeting: Meeting<'_>) -> Vec<Later> {
+    fn unobserved(&self, after: &Map<'_>, context: MergeContext<'_>) -> Vec<Later> {
         let names = match self {
             Self::Patch(patch) => patch.keys().map(String::as_str).collect(),
             Self::Remove => after.state.names(after.now_ms),
         };
         let later = names.into_iter().filter_map(|name| {
             let field = after.state.get(name, after.now_ms)?;
-            let is_own = field.cell.dot == meeting.dot && field.bytes.is_some();
+            let is_own = field.cell.dot == context.dot && field.bytes.is_some();
             let value = after.get(name).filter(|_| !is_own)?;
             Some(Later {
                 field: name.to_owned(),

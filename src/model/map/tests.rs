@@ -2,22 +2,22 @@ use super::*;
 
 #[test]
 fn any_bytes_are_kept_and_shown_in_json() {
-    for (bytes, shown) in [
+    for (bytes, expected) in [
         (&b"text"[..], json!("text")),
         (b"5", json!("5")),
         (&[0xff, 0], json!({"$base64": "/wA="})),
     ] {
         let value = FieldValue::Bytes(bytes.to_vec());
-        assert_eq!(value.to_json(), shown);
-        assert_eq!(FieldValue::of_json(shown), Ok(value.clone()));
+        assert_eq!(value.to_json(), expected);
+        assert_eq!(FieldValue::from_json(expected), Ok(value.clone()));
         assert_eq!(FieldValue::decode(&value.encode()), Some(value.clone()));
         assert_eq!(value.into_bytes(), bytes);
     }
     assert_eq!(
-        FieldValue::of_json(json!({"$base64": 7})),
+        FieldValue::from_json(json!({"$base64": 7})),
         Err(InvalidMap::Base64)
     );
-    assert_eq!(FieldValue::of_json(Value::Null), Err(InvalidMap::Null));
+    assert_eq!(FieldValue::from_json(Value::Null), Err(InvalidMap::Null));
     assert_eq!(
         FieldValue::Json(json!({"a": [1]})).into_bytes(),
         br#"{"a":[1]}"#

@@ -23,9 +23,9 @@ use crate::{
 
 /// The rules of the collection of checkpoints.
 pub(crate) const RULES: CollectionRules =
-    CollectionRules::of_system("checkpoints", PartitionId::of_checkpoints());
+    CollectionRules::system("checkpoints", PartitionId::checkpoints());
 
-const HELD: Register = Register {
+const REGISTER: Register = Register {
     name: "held",
     format: 1,
 };
@@ -37,21 +37,21 @@ type Writes = Vec<u64>;
 
 /// The writes that a reader of checkpoints holds, by incarnation.
 #[derive(Clone, Debug, Default)]
-pub struct HeldWrites {
+pub struct StoredWrites {
     writes: BTreeMap<ReplicaId, Writes>,
     by_hash: BTreeMap<u64, ReplicaId>,
 }
 
-impl HeldWrites {
+impl StoredWrites {
     /// Creates it from the cut that the reader holds.
     #[must_use]
-    pub fn of(cut: &Cut) -> Self {
+    pub fn from_cut(cut: &Cut) -> Self {
         let mut writes: BTreeMap<ReplicaId, Writes> = BTreeMap::new();
-        for partition in PartitionId::of_users() {
+        for partition in PartitionId::user_partitions() {
             for (replica, seq) in cut.vector(partition).iter() {
                 let of_replica = writes.entry(replica);
                 let of_replica =
-                    of_replica.or_insert_with(|| vec![0; PartitionId::of_users().len()]);
+                    of_replica.or_insert_with(|| vec![0; PartitionId::user_partitions().len()]);
                 of_replica[partition.index()] = seq.get();
             }
         }
@@ -67,17 +67,17 @@ impl HeldWrites {
 /// What an incarnation held at one of its commits.
 ///
 /// ```
-/// use grapevine_model::{Checkpoint, Cut, HeldWrites, PartitionId};
+/// use grapevine_model::{Checkpoint, Cut, StoredWrites, PartitionId};
 /// use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 ///
 /// let [over, active] = [1, 2].map(|number| ReplicaId::from_bytes([number; 16]));
 /// let vector: VersionVector = [(over, Seq::new(5)), (active, Seq::new(9))].into_iter().collect();
-/// let held = Cut::of([(PartitionId::new(3), &vector)]);
-/// let checkpoint = Checkpoint::of(&held, |replica| replica == active);
+/// let stored = Cut::from_vectors([(PartitionId::new(3), &vector)]);
+/// let checkpoint = Checkpoint::new(&stored, |replica| replica == active);
 /// // A reader that holds the same of `over`, and more of `active`, knows exactly what was held.
 /// let more: VersionVector = [(over, Seq::new(5)), (active, Seq::new(12))].into_iter().collect();
-/// let more = HeldWrites::of(&Cut::of([(PartitionId::new(3), &more)]));
-/// assert_eq!(checkpoint.cut(&more), held);
+/// let more = StoredWrites::from_cut(&Cut::from_vectors([(PartitionId::new(3), &more)]));
+/// assert_eq!(checkpoint.cut(&more), stored);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
@@ -86,11 +86,11 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Creates a checkpoint of `held`. An incarnation must be active if it may still write, or if its last
+    /// Creates a checkpoint of `stored`. An incarnation must be active if it may still write, or if its last
     /// writes may not have reached every node yet.
     #[must_use]
-    pub fn of(held: &Cut, is_active: impl Fn(ReplicaId) -> bool) -> Self {
-        let HeldWrites { writes, by_hash } = HeldWrites::of(held);
+    pub fn new(stored: &Cut, is_active: impl Fn(ReplicaId) -> bool) -> Self {
+        let StoredWrites { writes, by_hash } = StoredWrites::from_cut(stored);
         let others = by_hash.into_iter();
         Self {
             others: others
@@ -106,7 +106,7 @@ impl Checkpoint {
 
     /// Returns what was held, as far as a reader that holds `ours` can know.
     #[must_use]
-    pub fn cut(&self, ours: &HeldWrites) -> Cut {
+    pub fn cut(&self, ours: &StoredWrites) -> Cut {
         let same = self.others.iter().filter_map(|hash| ours.by_hash.get(hash));
         let same = same.map(|replica| (*replica, &ours.writes[replica]));
         let active = self
@@ -125,10 +125,11 @@ impl Checkpoint {
 
     /// Returns true if a reader that holds `ours` is sure to hold everything that was held.
     #[must_use]
-    pub fn is_held_in(&self, ours: &HeldWrites) -> bool {
+    pub fn is_covered_by(&self, ours: &StoredWrites) -> bool {
         let active = self.active.iter().all(|(replica, writes)| {
-            let held = ours.writes.get(replica);
-            held.is_some_and(|held| held.iter().zip(writes).all(|(held, seq)| held >= seq))
+            let stored = ours.writes.get(replica);
+            stored
+                .is_some_and(|stored| stored.iter().zip(writes).all(|(stored, seq)| stored >= seq))
         });
         active
             && self
@@ -140,7 +141,7 @@ impl Checkpoint {
     /// Returns the entity that stores a checkpoint. The keys of one incarnation's checkpoints are in the
     /// order of its commits.
     #[must_use]
-    pub fn id(origin: Origin, Kept { group, unix_ms }: Kept) -> EntityId {
+    pub fn id(origin: Origin, CheckpointKey { group, unix_ms }: CheckpointKey) -> EntityId {
         id(&format!("{origin}/{group:012x}/{unix_ms:012x}"))
     }
 
@@ -161,21 +162,21 @@ impl Checkpoint {
     /// Reads a key of [`Collection::Checkpoints`]: the incarnation as text, and which checkpoint it is.
     /// Returns `None` for a horizon.
     #[must_use]
-    pub fn read_key(key: &str) -> Option<(&str, Kept)> {
+    pub fn read_key(key: &str) -> Option<(&str, CheckpointKey)> {
         let (origin, rest) = key.split_once('/')?;
         let (group, unix_ms) = rest.split_once('/')?;
         let number = |digits| u64::from_str_radix(digits, 16).ok();
-        let kept = Kept {
+        let checkpoint_key = CheckpointKey {
             group: number(group)?,
             unix_ms: number(unix_ms)?,
         };
-        Some((origin, kept))
+        Some((origin, checkpoint_key))
     }
 
     /// Reads the checkpoint that an entity stores. Returns `None` if it was removed.
     #[must_use]
     pub fn read(entity: &Entity) -> Option<Self> {
-        HELD.read(entity)
+        REGISTER.read(entity)
     }
 
     /// Returns the time at which the stored checkpoint was written. It is later than everything that the
@@ -183,14 +184,14 @@ impl Checkpoint {
     #[must_use]
     pub fn written(entity: &Entity) -> Option<Timestamp> {
         entity
-            .field(&HELD.key())
-            .map(|held| held.shown().rank.time())
+            .field(&REGISTER.key())
+            .map(|stored| stored.winner().rank.time())
     }
 
     /// Returns the cell of the write `dot` at `time` that stores the checkpoint.
     #[must_use]
     pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {
-        HELD.put(self, dot, time)
+        REGISTER.put(self, dot, time)
     }
 }
 
@@ -229,13 +230,13 @@ impl Horizon {
     /// Reads the horizon that an entity stores. Returns `None` if it was removed.
     #[must_use]
     pub fn read(entity: &Entity) -> Option<Self> {
-        HELD.read(entity)
+        REGISTER.read(entity)
     }
 
     /// Returns the cell of the write `dot` at `time` that stores the horizon.
     #[must_use]
     pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {
-        HELD.put(self, dot, time)
+        REGISTER.put(self, dot, time)
     }
 }
 
@@ -243,7 +244,7 @@ impl Horizon {
 /// entity stores nothing.
 #[must_use]
 pub fn remove_checkpoint(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
-    HELD.remove(entity, dot, time)
+    REGISTER.remove(entity, dot, time)
 }
 
 fn id(key: &str) -> EntityId {
@@ -260,7 +261,7 @@ fn hash(replica: ReplicaId, writes: &[u64]) -> u64 {
 
 /// The name of a stored checkpoint: its commit and its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct CheckpointKey {
     /// The number of the commit.
     pub group: u64,
     /// The time of the checkpoint (milliseconds since 1970-01-01T00:00:00Z).
@@ -269,7 +270,7 @@ pub struct Kept {
 
 /// The rules for how long checkpoints are stored, and how close together they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keeping {
+pub struct CheckpointRetention {
     /// The time for which a position is valid, in milliseconds.
     pub good_for_ms: u64,
     /// The least time between two checkpoints, in milliseconds.
@@ -280,29 +281,29 @@ pub struct Keeping {
 /// most the age of the position, divided by this number.
 pub const REPEAT_DIVISOR: u64 = 100;
 
-impl Keeping {
+impl CheckpointRetention {
     /// Returns the time from which positions are valid, in milliseconds since 1970-01-01T00:00:00Z.
     #[must_use]
     pub const fn good_from_ms(self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.good_for_ms)
     }
 
-    /// Returns the checkpoints of one incarnation that are still needed. `kept` lists its checkpoints in the
+    /// Returns the checkpoints of one incarnation that are still needed. `stored` lists its checkpoints in the
     /// order of its commits. `ends` is true if the incarnation has ended, so that it creates no more
     /// positions.
     ///
     /// Law: for every valid position there is a checkpoint that is not later than it, and the first needed
     /// checkpoint is not later than any valid position.
     #[must_use]
-    pub fn needed(self, kept: &[Kept], now_ms: u64, ends: bool) -> Vec<Kept> {
+    pub fn needed(self, stored: &[CheckpointKey], now_ms: u64, ends: bool) -> Vec<CheckpointKey> {
         let good_from_ms = self.good_from_ms(now_ms);
-        let last_given_ms = kept.last().map_or(0, |last| last.unix_ms);
+        let last_given_ms = stored.last().map_or(0, |last| last.unix_ms);
         if ends && last_given_ms.saturating_add(2 * self.period_ms) < good_from_ms {
             return Vec::new();
         }
-        let old = kept.partition_point(|kept| kept.unix_ms <= good_from_ms);
-        let mut needed: Vec<Kept> = Vec::new();
-        let mut rest = kept[old.saturating_sub(1)..].iter().peekable();
+        let old = stored.partition_point(|stored| stored.unix_ms <= good_from_ms);
+        let mut needed: Vec<CheckpointKey> = Vec::new();
+        let mut rest = stored[old.saturating_sub(1)..].iter().peekable();
         while let Some(next) = rest.next() {
             if let (Some(before), Some(after)) = (needed.last(), rest.peek()) {
                 let age_ms = now_ms.saturating_sub(before.unix_ms);

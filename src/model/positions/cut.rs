@@ -38,7 +38,9 @@ impl Default for Cut {
 
 impl Cut {
     /// Creates a cut from these vectors. All other partitions are empty.
-    pub fn of<'a>(vectors: impl IntoIterator<Item = (PartitionId, &'a VersionVector)>) -> Self {
+    pub fn from_vectors<'a>(
+        vectors: impl IntoIterator<Item = (PartitionId, &'a VersionVector)>,
+    ) -> Self {
         let mut cut = Self::default();
         for (partition, vector) in vectors {
             cut.set(partition, vector.clone());
@@ -116,7 +118,7 @@ impl TryFrom<Packed> for Cut {
 
     fn try_from(packed: Packed) -> Result<Self, InvalidToken> {
         let vectors = packed.unpack()?;
-        Ok(Self::of(
+        Ok(Self::from_vectors(
             vectors
                 .iter()
                 .map(|(partition, vector)| (*partition, vector)),
@@ -132,7 +134,7 @@ mod tests {
     fn the_text_format_of_a_cut_does_not_change() {
         let replica = ReplicaId::from_bytes([1; 16]);
         let vector: VersionVector = [(replica, Seq::new(300))].into_iter().collect();
-        let cut = Cut::of([(PartitionId::new(1), &vector)]);
+        let cut = Cut::from_vectors([(PartitionId::new(1), &vector)]);
         assert_eq!(cut.to_text(), "AgEBAQEBAQEBAQEBAQEBAQEBAQEBAPssAQ");
         assert_eq!(Cut::from_text(&cut.to_text()), Ok(cut.clone()));
         assert_eq!(cut.writes_of(replica), 300);

@@ -24,7 +24,7 @@ const MAX_VERSION_BYTES: usize = 32_768;
 /// for cell in LwwMap::new(&entity).set("name", b"Ada", dot, Timestamp::from_unix_ms(1)) {
 ///     entity.merge_cell(cell);
 /// }
-/// let version = EntityVersion::of(&entity);
+/// let version = EntityVersion::from_entity(&entity);
 /// assert!(version.covers(dot));
 /// assert_eq!(EntityVersion::from_text(&version.to_text()), Ok(version));
 /// ```
@@ -34,7 +34,7 @@ pub struct EntityVersion(pub(crate) Observation);
 impl EntityVersion {
     /// Returns the version of what `entity` shows.
     #[must_use]
-    pub fn of(entity: &Entity) -> Self {
+    pub fn from_entity(entity: &Entity) -> Self {
         Self(Observation::new(entity))
     }
 
@@ -69,9 +69,9 @@ impl EntityVersion {
         self.0.is_empty() || entity.is_empty() || !self.seen(entity).is_empty()
     }
 
-    /// Counts the named writes that `held`, the vector of the entity's partition, does not cover.
+    /// Counts the named writes that `stored`, the vector of the entity's partition, does not cover.
     #[must_use]
-    pub fn lacking(&self, held: &VersionVector) -> u64 {
-        self.0.missing(held)
+    pub fn lacking(&self, stored: &VersionVector) -> u64 {
+        self.0.missing(stored)
     }
 }

@@ -34,9 +34,9 @@ pub struct Position {
     pub own_checkpoints: u64,
 }
 
-/// A place in the log of a partition: directly after one write.
+/// A cursor in the log of a partition: directly after one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogPlace {
+pub struct LogCursor {
     /// The incarnation that made the write.
     pub origin: Origin,
     /// The sequence number of the write in the partition.
@@ -44,8 +44,8 @@ pub struct LogPlace {
     pub seq: u64,
 }
 
-impl LogPlace {
-    /// Returns the place after this write.
+impl LogCursor {
+    /// Returns the cursor after this write.
     #[must_use]
     pub fn behind(dot: Dot) -> Self {
         Self {
@@ -64,7 +64,7 @@ impl LogPlace {
 
 /// The point between two pages of changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reading {
+pub struct PageCursor {
     /// What the client had received before the first page; `None` for nothing.
     pub since: Option<Moment>,
     /// The moment that the client reaches with the last page. Every node that sent a page had all
@@ -76,7 +76,7 @@ pub struct Reading {
     pub partition: PartitionId,
     /// The write after which the next page begins, or `None` for the beginning of the partition.
     /// The order of the log is the same on every node.
-    pub after: Option<LogPlace>,
+    pub after: Option<LogCursor>,
     /// A hash of the vector to which `since` resolved for the earlier pages of this partition.
     /// `None` if they did not all use the same vector.
     pub base_hash: Option<[u8; 8]>,
@@ -99,7 +99,7 @@ pub enum Since {
     /// The client has received everything up to here.
     Position(Position),
     /// The client has received some of the pages.
-    Page(Reading),
+    Page(PageCursor),
     /// The client has received all pages, but from different moments.
     Completed {
         /// The client has received everything up to here.
@@ -135,7 +135,7 @@ impl Since {
     pub const fn upto(&self) -> Moment {
         match self {
             Self::Position(position) => position.moment,
-            Self::Page(Reading { upto, .. }) | Self::Completed { upto, .. } => *upto,
+            Self::Page(PageCursor { upto, .. }) | Self::Completed { upto, .. } => *upto,
         }
     }
 
@@ -158,7 +158,7 @@ mod tests {
         let origin = Origin::from(ReplicaId::from_bytes([0xFF; 16]));
         let group = (1 << 48) - 1;
         let moment = Moment { origin, group };
-        let since = Since::Page(Reading {
+        let since = Since::Page(PageCursor {
             since: Some(moment),
             base_hash: Some([0xFF; 8]),
             upto: moment,
@@ -168,7 +168,7 @@ mod tests {
                 own_checkpoints: group,
             },
             partition: PartitionId::new(255),
-            after: Some(LogPlace { origin, seq: group }),
+            after: Some(LogCursor { origin, seq: group }),
         });
         assert!(since.to_text().len() <= 100, "{}", since.to_text().len());
         assert_eq!(Since::from_text(&since.to_text()), Ok(since));

@@ -44,7 +44,7 @@ pub struct HashedVector {
 impl HashedVector {
     /// Hashes every entry of `vector`.
     #[must_use]
-    pub fn of(vector: VersionVector) -> Self {
+    pub fn new(vector: VersionVector) -> Self {
         let hash = sum(vector.iter());
         Self { vector, hash }
     }
@@ -285,7 +285,7 @@ impl CompactVector {
     }
 }
 
-/// The answer of a peer that could not resolve a compact vector: sums over ranges of its own vector.
+/// The response of a peer that could not resolve a compact vector: sums over ranges of its own vector.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
     /// For each range, its last replica and the sum of the hashes of its entries, without the replicas in
@@ -298,7 +298,7 @@ pub struct Table {
 impl Table {
     /// Creates the table of a vector. The table of an empty vector has no ranges.
     #[must_use]
-    pub fn of(vector: &VersionVector, likely: impl IntoIterator<Item = ReplicaId>) -> Self {
+    pub fn new(vector: &VersionVector, likely: impl IntoIterator<Item = ReplicaId>) -> Self {
         let likely: BTreeSet<ReplicaId> = likely.into_iter().take(MAX_LIKELY).collect();
         let size = vector
             .len()
@@ -306,8 +306,8 @@ impl Table {
             .max(MIN_RANGE)
             .max(vector.len() / (MAX_RANGES / 2));
         let mut ranges: Vec<(ReplicaId, u128)> = Vec::new();
-        for (place, (replica, seq)) in vector.iter().enumerate() {
-            if place % size == 0 {
+        for (index, (replica, seq)) in vector.iter().enumerate() {
+            if index % size == 0 {
                 ranges.push((replica, 0));
             }
             let Some((upto, hash)) = ranges.last_mut() else {

@@ -25,7 +25,7 @@ fn hash_of(field: &FieldKey) -> u64 {
 impl CellName {
     /// Returns the name of `cell` in `field`.
     #[must_use]
-    pub fn of(field: &FieldKey, cell: &Cell) -> Self {
+    pub fn new(field: &FieldKey, cell: &Cell) -> Self {
         Self {
             dot: cell.dot,
             field: hash_of(field),
@@ -43,7 +43,7 @@ impl CellName {
     pub fn all(entity: &Entity) -> Vec<Self> {
         let mut names: Vec<Self> = entity
             .cells()
-            .map(|(key, cell)| Self::of(key, cell))
+            .map(|(key, cell)| Self::new(key, cell))
             .collect();
         names.sort_unstable();
         names.dedup();

@@ -18,7 +18,7 @@ pub struct Rejoin {
     /// The peer's GC frontier, as far as `vector` covers it.
     pub frontier: Frontier,
     /// The names of all cells that the peer holds, by entity, in the order of the ids.
-    pub held: Vec<(EntityId, Vec<CellName>)>,
+    pub stored: Vec<(EntityId, Vec<CellName>)>,
     /// True if the peer's vector did not include our GC frontier. Then the cells that only the peer has are
     /// written again too.
     pub refresh_theirs: bool,

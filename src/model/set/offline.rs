@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{MEMBER, SetKey, member_of_json, stored};
 use crate::{
-    Fate, Meeting, OfflineEdit, OfflineOperation, ReadOperation,
+    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
     offline_edit::{text, traced},
 };
 
@@ -43,12 +43,12 @@ impl OfflineOperation for Operation {
         &self,
         edit: &OfflineEdit,
         outside: &OutsideEdit<'_>,
-        meeting: Meeting<'_>,
-    ) -> (Vec<FieldCell>, Fate) {
-        let (field, dot) = (FieldKey::Attribute(MEMBER.to_owned()), meeting.dot);
+        context: MergeContext<'_>,
+    ) -> (Vec<FieldCell>, EditOutcome) {
+        let (field, dot) = (FieldKey::Attribute(MEMBER.to_owned()), context.dot);
         traced(outside, FieldKey::Attribute(edit.trace()), dot, || {
             let (observation, stored) =
-                (edit.observation(meeting.own), meeting.entity.field(&field));
+                (edit.observation(context.own), context.entity.field(&field));
             let additions = stored
                 .into_iter()
                 .flat_map(Field::cells)
@@ -61,11 +61,11 @@ impl OfflineOperation for Operation {
                 .unwrap_or_default();
             let (rank, value) = match self {
                 Self::Add(bytes) => (outside.rank(&field), CellValue::Bytes(bytes.clone())),
-                Self::Remove if !meeting.entity.is_visible() => {
-                    return (Vec::new(), Fate::AlreadyThere);
+                Self::Remove if !context.entity.is_visible() => {
+                    return (Vec::new(), EditOutcome::AlreadyThere);
                 }
                 Self::Remove if observation.is_empty() => {
-                    return (Vec::new(), Fate::without_version());
+                    return (Vec::new(), EditOutcome::without_version());
                 }
                 Self::Remove => (Rank::default(), CellValue::Tombstone),
             };
@@ -75,7 +75,10 @@ impl OfflineOperation for Operation {
                 seen,
                 value,
             };
-            (vec![FieldCell { field, cell }], Fate::Applied(Vec::new()))
+            (
+                vec![FieldCell { field, cell }],
+                EditOutcome::Applied(Vec::new()),
+            )
         })
     }
 }

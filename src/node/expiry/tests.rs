@@ -4,7 +4,7 @@ use grapevine_store::StoreOptions;
 use grapevine_util::clock::SystemClock;
 
 use super::*;
-use crate::rounds::tests::Alive;
+use crate::worker::tests::Alive;
 
 /// The size of each value, with its content type.
 const VALUE_BYTES: u64 = 6;

@@ -29,10 +29,10 @@ impl Attempts {
     /// Returns how long `address` must wait before its next attempt, or `None` if it need not wait.
     pub(super) fn wait(&self, address: IpAddr, now: Instant) -> Option<Duration> {
         let forgotten_at = *self.by_address.get(&customer(address))?;
-        let most = ATTEMPT_PERIOD * (ATTEMPTS_BURST - 1);
+        let max_debt = ATTEMPT_PERIOD * (ATTEMPTS_BURST - 1);
         let wait = forgotten_at
             .saturating_duration_since(now)
-            .checked_sub(most)?;
+            .checked_sub(max_debt)?;
         (!wait.is_zero()).then_some(wait)
     }
 

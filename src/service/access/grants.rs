@@ -75,7 +75,7 @@ impl Grants {
     /// Returns the grants in the store of a running node, whose peers must have a secret of `peers`. If peers
     /// need no secret, the first token is refused.
     #[must_use]
-    pub const fn of_node(store: Store, peers: Keyring) -> Self {
+    pub const fn for_node(store: Store, peers: Keyring) -> Self {
         Self {
             store,
             peers: Some(peers),
@@ -83,7 +83,7 @@ impl Grants {
     }
 
     /// Returns true if a token was ever created, as far as this store knows. Then every request needs one.
-    pub fn any_made(&self) -> Result<bool, StoreError> {
+    pub fn has_tokens(&self) -> Result<bool, StoreError> {
         let mark = self.store.snapshot().entity(&closed_id())?;
         Ok(mark.as_ref().is_some_and(is_closed))
     }
@@ -121,15 +121,15 @@ impl Grants {
     ) -> Result<(Grant, Bearer), GrantError> {
         let bearer = random()?;
         let grant = Grant::new(&bearer, draft, now_ms)?;
-        let made = grant.clone();
+        let new_grant = grant.clone();
         let peers = self.peers.clone();
         let write = move |writer: &mut BatchWriter<'_, '_>| {
             let is_guarded = peers.is_none_or(|peers| !peers.accepts(None));
             // The mark is written first. A node that has received only the mark already requires tokens. In the other
             // order, a node could have the token and still let everybody in.
             writer.write(&closed_id(), |edit| close(&edit, must_be_first, is_guarded))?;
-            writer.write(&made.id().entity_id(), |edit| {
-                Ok::<_, GrantError>((vec![made.put(edit.dot, edit.time)], ()))
+            writer.write(&new_grant.id().entity_id(), |edit| {
+                Ok::<_, GrantError>((vec![new_grant.put(edit.dot, edit.time)], ()))
             })
         };
         self.store.write_batch(write).await??;

@@ -30,7 +30,7 @@ const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// Why a request is let in.
 #[derive(Clone, Debug)]
-pub enum Admitted {
+pub enum Principal {
     /// Access is open: there is no token yet.
     Open,
     /// The client is the program that embeds the node.
@@ -45,7 +45,7 @@ pub enum Refusal {
     /// It has no token.
     NoToken {
         /// Whether a token was ever created, as far as this node knows.
-        any_made: bool,
+        has_tokens: bool,
     },
     /// The token does not belong to this cluster, or was revoked.
     BadToken,
@@ -65,7 +65,7 @@ pub enum Refusal {
 struct Stamp(u64);
 
 impl Stamp {
-    fn of(snapshot: &Snapshot, partition: PartitionId) -> Self {
+    fn new(snapshot: &Snapshot, partition: PartitionId) -> Self {
         let state: &PartitionState = snapshot.state().partition(partition);
         // A replica id is part of the vector hash only once it is claimed. Until then, `steps` shows that
         // something changed.
@@ -77,7 +77,7 @@ impl Stamp {
 }
 
 #[derive(Debug)]
-struct Known {
+struct CachedGrant {
     stamp: Stamp,
     grant: Arc<Grant>,
 }
@@ -92,7 +92,7 @@ pub struct Guard {
     closed: AtomicBool,
     /// The last stamp at which no token was known.
     open_at: AtomicU64,
-    known: RwLock<BTreeMap<GrantId, Known>>,
+    known: RwLock<BTreeMap<GrantId, CachedGrant>>,
     attempts: Mutex<Attempts>,
     tickets: Tickets,
 }
@@ -102,9 +102,9 @@ impl Guard {
     /// is created.
     #[must_use]
     pub fn new(store: Store, open_until_first_token: bool) -> Self {
-        let partition = PartitionId::of_tokens();
+        let partition = PartitionId::tokens();
         // Any value except the current stamp, so that the first request reads the store.
-        let open_at = AtomicU64::new(!Stamp::of(&store.snapshot(), partition).0);
+        let open_at = AtomicU64::new(!Stamp::new(&store.snapshot(), partition).0);
         Self {
             store,
             partition,
@@ -132,28 +132,28 @@ impl Guard {
         token: Option<&str>,
         client: IpAddr,
         now_ms: u64,
-    ) -> Result<Admitted, Refusal> {
+    ) -> Result<Principal, Refusal> {
         if self.open_until_first_token && !self.is_closed()? {
-            return Ok(Admitted::Open);
+            return Ok(Principal::Open);
         }
         let Some(token) = token else {
-            let any_made = self.is_closed()?;
-            return Err(Refusal::NoToken { any_made });
+            let has_tokens = self.is_closed()?;
+            return Err(Refusal::NoToken { has_tokens });
         };
         let grant = self.recognize(token, client)?;
         if grant.has_expired(now_ms) {
             return Err(Refusal::Expired);
         }
-        Ok(Admitted::By(grant))
+        Ok(Principal::By(grant))
     }
 
     /// Returns a ticket for a client, and the time at which it expires (milliseconds since 1970).
     #[must_use]
-    pub fn ticket(&self, admitted: &Admitted, now_ms: u64) -> (String, u64) {
-        let id = match admitted {
+    pub fn ticket(&self, principal: &Principal, now_ms: u64) -> (String, u64) {
+        let id = match principal {
             // While access is open, nobody checks tickets.
-            Admitted::Open | Admitted::Owner => GrantId::default(),
-            Admitted::By(grant) => grant.id(),
+            Principal::Open | Principal::Owner => GrantId::default(),
+            Principal::By(grant) => grant.id(),
         };
         let expires_ms = now_ms.saturating_add(TICKET_VALID_FOR_MS);
         (self.tickets.sign(id, expires_ms), expires_ms)
@@ -165,9 +165,9 @@ impl Guard {
         ticket: &str,
         client: IpAddr,
         now_ms: u64,
-    ) -> Result<Admitted, Refusal> {
+    ) -> Result<Principal, Refusal> {
         if self.open_until_first_token && !self.is_closed()? {
-            return Ok(Admitted::Open);
+            return Ok(Principal::Open);
         }
         let signed = self.tickets.read(ticket);
         let (id, expires_ms) = signed.ok_or_else(|| self.fail(client))?;
@@ -177,27 +177,28 @@ impl Guard {
         if expires_ms <= now_ms || grant.has_expired(now_ms) {
             return Err(Refusal::Expired);
         }
-        let stamp = Stamp::of(&snapshot, self.partition);
-        Ok(Admitted::By(self.remember(grant, stamp)))
+        let stamp = Stamp::new(&snapshot, self.partition);
+        Ok(Principal::By(self.remember(grant, stamp)))
     }
 
     /// Returns true if the same request would still be let in at `now_ms`. Event streams and other long responses ask
     /// this again and again.
     #[must_use]
-    pub fn still_admits(&self, admitted: &Admitted, now_ms: u64) -> bool {
-        match admitted {
-            Admitted::Owner => true,
-            Admitted::Open => self.open_until_first_token && matches!(self.is_closed(), Ok(false)),
-            Admitted::By(grant) if grant.has_expired(now_ms) => false,
-            Admitted::By(grant) => {
+    pub fn still_admits(&self, principal: &Principal, now_ms: u64) -> bool {
+        match principal {
+            Principal::Owner => true,
+            Principal::Open => self.open_until_first_token && matches!(self.is_closed(), Ok(false)),
+            Principal::By(grant) if grant.has_expired(now_ms) => false,
+            Principal::By(grant) => {
                 let snapshot = self.store.snapshot();
-                let stamp = Stamp::of(&snapshot, self.partition);
+                let stamp = Stamp::new(&snapshot, self.partition);
                 let is_known = {
                     let known = self.known.read().expect(NOT_POISONED);
-                    let held = known.get(&grant.id());
-                    held.is_some_and(|held| held.stamp == stamp && held.grant == *grant)
+                    let cached = known.get(&grant.id());
+                    cached.is_some_and(|cached| cached.stamp == stamp && cached.grant == *grant)
                 };
-                is_known || matches!(find(&snapshot, grant.id()), Ok(Some(held)) if held == **grant)
+                is_known
+                    || matches!(find(&snapshot, grant.id()), Ok(Some(stored)) if stored == **grant)
             }
         }
     }
@@ -206,14 +207,14 @@ impl Guard {
     fn recognize(&self, token: &str, client: IpAddr) -> Result<Arc<Grant>, Refusal> {
         let bearer = Bearer::parse(token).ok_or_else(|| self.fail(client))?;
         let snapshot = self.store.snapshot();
-        let stamp = Stamp::of(&snapshot, self.partition);
+        let stamp = Stamp::new(&snapshot, self.partition);
         {
             let known = self.known.read().expect(NOT_POISONED);
-            let held = known.get(&bearer.id());
-            if let Some(held) = held.filter(|held| held.stamp == stamp) {
-                let is_right = held.grant.is_of(&bearer);
+            let cached = known.get(&bearer.id());
+            if let Some(cached) = cached.filter(|cached| cached.stamp == stamp) {
+                let is_right = cached.grant.is_of(&bearer);
                 return is_right
-                    .then(|| held.grant.clone())
+                    .then(|| cached.grant.clone())
                     .ok_or_else(|| self.fail(client));
             }
         }
@@ -231,11 +232,11 @@ impl Guard {
         if known.len() >= MAX_KNOWN {
             known.clear();
         }
-        let held = Known {
+        let cached = CachedGrant {
             stamp,
             grant: grant.clone(),
         };
-        known.insert(grant.id(), held);
+        known.insert(grant.id(), cached);
         grant
     }
 
@@ -245,7 +246,7 @@ impl Guard {
             return Ok(true);
         }
         let snapshot = self.store.snapshot();
-        let stamp = Stamp::of(&snapshot, self.partition);
+        let stamp = Stamp::new(&snapshot, self.partition);
         if self.open_at.load(Ordering::Acquire) == stamp.0 {
             return Ok(false);
         }
@@ -318,7 +319,7 @@ mod tests {
         let store = opened(&directory);
         let grants = Grants::new(store.clone());
         let guard = Guard::new(store.clone(), true);
-        assert!(matches!(guard.admit(None, HERE, 0), Ok(Admitted::Open)));
+        assert!(matches!(guard.admit(None, HERE, 0), Ok(Principal::Open)));
         let (one, other) = tokio::join!(grants.make_first(0), grants.make_first(0));
         let (first, second) = if one.is_ok() {
             (one, other)
@@ -329,10 +330,10 @@ mod tests {
         assert!(matches!(second, Err(GrantError::NotFirst)));
         assert!(matches!(
             guard.admit(None, HERE, 0),
-            Err(Refusal::NoToken { any_made: true })
+            Err(Refusal::NoToken { has_tokens: true })
         ));
         let text = bearer.to_text();
-        assert!(matches!(guard.admit(Some(&text), HERE, 0), Ok(Admitted::By(by)) if *by == grant));
+        assert!(matches!(guard.admit(Some(&text), HERE, 0), Ok(Principal::By(by)) if *by == grant));
         assert!(
             grants
                 .revoke(grant.id())
@@ -359,7 +360,7 @@ mod tests {
         let guard = Guard::new(store.clone(), false);
         assert!(matches!(
             guard.admit(None, HERE, 0),
-            Err(Refusal::NoToken { any_made: false })
+            Err(Refusal::NoToken { has_tokens: false })
         ));
         let (grant, bearer) = grants
             .make(draft(Role::Read, Some(10)), 0)
@@ -406,8 +407,8 @@ mod tests {
         let grants = Grants::new(store.clone());
         let guard = Guard::new(store.clone(), false);
         let make = async || {
-            let made = grants.make(draft(Role::Read, None), 0).await;
-            made.expect("the token is created").1.to_text()
+            let created = grants.make(draft(Role::Read, None), 0).await;
+            created.expect("the token is created").1.to_text()
         };
         let (known, new) = (make().await, make().await);
         assert!(guard.admit(Some(&known), ELSEWHERE, 0).is_ok());

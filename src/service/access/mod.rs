@@ -15,5 +15,5 @@ mod tickets;
 
 pub use attempts::{ATTEMPT_PERIOD, ATTEMPTS_BURST, MAX_ADDRESSES};
 pub use grants::{GrantError, Grants, MAX_GRANTS};
-pub use guard::{Admitted, Guard, Refusal};
+pub use guard::{Guard, Principal, Refusal};
 pub use tickets::TICKET_VALID_FOR_MS;

@@ -69,7 +69,7 @@ impl<'a> ServedCard<'a> {
     fn card_tag(&self) -> &CardTag {
         self.tag.get_or_init(|| match &self.members {
             Some(members) => group_tag(self.entity, members),
-            None => CardTag::of(self.entity),
+            None => CardTag::from_entity(self.entity),
         })
     }
 
@@ -145,7 +145,7 @@ struct Changes {
     /// The groups that may have changed, because contacts in them have.
     groups: BTreeSet<String>,
     /// The ids of the cards of groups that are in the response already.
-    told: BTreeSet<String>,
+    reported: BTreeSet<String>,
 }
 
 enum Source {
@@ -307,7 +307,7 @@ impl Output {
             let groups = touched_groups(entity).map(str::to_owned);
             changes.groups.extend(groups);
             if group_of_card(entity).is_some() {
-                changes.told.insert(id.key().to_owned());
+                changes.reported.insert(id.key().to_owned());
             }
         }
         let has_more = page.has_more();
@@ -317,7 +317,7 @@ impl Output {
                     let id = contact_id(card)?;
                     let entity = snapshot.entity(&id)?.filter(|_| caller.may_see(&id));
                     if let Some(entity) = entity
-                        && changes.told.insert(id.key().to_owned())
+                        && changes.reported.insert(id.key().to_owned())
                     {
                         let name = card_name(id.key(), &entity);
                         let _flow = self.show(snapshot, &name, id.key(), &entity);
@@ -376,7 +376,7 @@ impl Service {
                     since,
                     left: limit.unwrap_or(usize::MAX),
                     groups: BTreeSet::new(),
-                    told: BTreeSet::new(),
+                    reported: BTreeSet::new(),
                 })
             }
         };

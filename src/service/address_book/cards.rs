@@ -12,7 +12,7 @@ use grapevine_store::Snapshot;
 
 use crate::{
     Caller, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError, Session, Tag,
-    Write, access::Admitted, address_book::group_cards::contact_id, commands::PutCard,
+    Write, access::Principal, address_book::group_cards::contact_id, commands::PutCard,
     search::contact_with_uid,
 };
 
@@ -37,12 +37,13 @@ impl Service {
         caller.require(Role::Read)?;
         caller.narrow(Collection::Contacts, "")?;
         let (snapshot, position) = self.checkpoints.now().await?;
-        let digests = PartitionId::of_users().map(|id| snapshot.state().partition(id).digest);
+        let digests =
+            PartitionId::user_partitions().map(|id| snapshot.state().partition(id).digest);
         let state = digests.fold(0, u128::wrapping_add);
         let name = snapshot.entity(&book_id())?.as_ref().and_then(book_name);
-        let (holder, may_write) = match caller.admitted() {
-            Admitted::Open | Admitted::Owner => (String::new(), true),
-            Admitted::By(grant) => (grant.name().to_owned(), grant.role() >= Role::Write),
+        let (holder, may_write) = match caller.principal() {
+            Principal::Open | Principal::Owner => (String::new(), true),
+            Principal::By(grant) => (grant.name().to_owned(), grant.role() >= Role::Write),
         };
         Ok(AddressBook {
             name: name.unwrap_or_else(|| "Contacts".to_owned()),
@@ -131,8 +132,8 @@ impl Service {
         // program's own edit may be shown as a conflict.
         let read = put.tag(&preconditions).unwrap_or_default();
         let lacking = |snapshot: &Snapshot| {
-            let held = snapshot.state().partition(id.partition());
-            read.version().lacking(&held.vector)
+            let partition = snapshot.state().partition(id.partition());
+            read.version().lacking(&partition.vector)
         };
         let _not_here = self.wait_until(caller, lacking).await;
         let (contact, uid) = (id.key().to_owned(), put.sent.uid().map(str::to_owned));

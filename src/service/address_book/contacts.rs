@@ -6,7 +6,7 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_api::{Conflict, ContactChange, FieldVersion};
 use grapevine_contacts::{
     Contact, ElementKind, Entry, PhotoContent, Version,
-    conflicts::{self, Place},
+    conflicts::{self, ConflictPosition},
     entries,
     history::field_changes,
     photo, read_contact,
@@ -38,7 +38,7 @@ impl Reader {
     ) -> Result<Entry, ServiceError> {
         let mut entries = entries(&self.contact(id)?, kind).into_iter();
         entries
-            .find(|held| held.id() == entry)
+            .find(|element| element.id() == entry)
             .ok_or_else(|| no_entry(kind))
     }
 
@@ -62,7 +62,7 @@ impl Service {
         request: PageRequest,
         show: impl Fn(&Conflict) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
-        let after = request.after.as_deref().map(ConflictPlace::from_text);
+        let after = request.after.as_deref().map(ConflictCursor::from_text);
         let after = after.transpose()?;
         let reader = self.read(caller, session).await?;
         let names = self.node_names().await;
@@ -73,18 +73,18 @@ impl Service {
                 .and_then(|after| Some((&after.contact, after.within.as_ref()?)));
             let mut add = |id: &EntityId, entity: &Entity| {
                 for conflict in conflicts::conflicts(entity) {
-                    if within.is_some_and(|(contact, place)| {
-                        contact == id.key() && conflict.place <= *place
+                    if within.is_some_and(|(contact, position)| {
+                        contact == id.key() && conflict.position <= *position
                     }) {
                         continue;
                     }
-                    let place = ConflictPlace::text(id, Some(conflict.place.clone()));
-                    page.take(&place, || {
-                        show(&shown_conflict(id, conflict, &names)).map(Some)
+                    let cursor = ConflictCursor::text(id, Some(conflict.position.clone()));
+                    page.take(&cursor, || {
+                        show(&conflict_to_api(id, conflict, &names)).map(Some)
                     })?;
                 }
                 // Counts the contact itself as read, also if it has no conflict.
-                page.take(&ConflictPlace::text(id, None), || Ok(None))
+                page.take(&ConflictCursor::text(id, None), || Ok(None))
             };
             if let Some(id) = contact {
                 let entity = reader.entity(&id)?;
@@ -151,8 +151,8 @@ impl Service {
                     change: version.kind(),
                     fields,
                 };
-                let place = at.as_u64().to_string();
-                if page.take(&place, || show(&change).map(Some)).is_break() {
+                let cursor = at.as_u64().to_string();
+                if page.take(&cursor, || show(&change).map(Some)).is_break() {
                     break;
                 }
             }
@@ -174,13 +174,13 @@ impl Service {
 
 /// The end of a page of conflicts: after a conflict of a contact, or after all of them.
 #[derive(Debug, Serialize, Deserialize)]
-struct ConflictPlace {
+struct ConflictCursor {
     contact: String,
-    within: Option<Place>,
+    within: Option<ConflictPosition>,
 }
 
-impl ConflictPlace {
-    fn text(contact: &EntityId, within: Option<Place>) -> String {
+impl ConflictCursor {
+    fn text(contact: &EntityId, within: Option<ConflictPosition>) -> String {
         let contact = contact.key().to_owned();
         let bytes = codec::encode(&Self { contact, within });
         BASE64_URL_SAFE_NO_PAD
@@ -195,8 +195,8 @@ impl ConflictPlace {
     }
 }
 
-fn shown_conflict(id: &EntityId, conflict: conflicts::Conflict, names: &NodeNames) -> Conflict {
-    let shown = |version: Version| FieldVersion {
+fn conflict_to_api(id: &EntityId, conflict: conflicts::Conflict, names: &NodeNames) -> Conflict {
+    let to_api = |version: Version| FieldVersion {
         value: version.value,
         deleted: version.deleted,
         replica: version.replica.to_string(),
@@ -208,8 +208,8 @@ fn shown_conflict(id: &EntityId, conflict: conflicts::Conflict, names: &NodeName
         contact: id.key().to_owned(),
         field: conflict.field,
         element: conflict.element,
-        lost: shown(conflict.lost),
-        shown: shown(conflict.shown),
+        lost: to_api(conflict.lost),
+        shown: to_api(conflict.winner),
     }
 }
 

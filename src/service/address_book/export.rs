@@ -70,7 +70,7 @@ impl Export {
         if !is_search && self.group.is_none() {
             return entity.is_visible();
         }
-        ContactTerms::of(entity).is_some_and(|terms| {
+        ContactTerms::from_entity(entity).is_some_and(|terms| {
             let group = self.group.as_ref();
             (!is_search || self.query.finds(&terms).is_some())
                 && group.is_none_or(|group| terms.groups.contains(group))

@@ -37,9 +37,9 @@ impl Service {
             let detail = "a contact has this card; it cannot become a group";
             return Err(ServiceError::conflict(Some("UID"), detail));
         }
-        let shown = before.clone().unwrap_or_else(|| group.name.clone());
-        let held = group_members(&*snapshot, &shown)?;
-        let now = group_tag(&entity, &held);
+        let current_name = before.clone().unwrap_or_else(|| group.name.clone());
+        let stored_members = group_members(&*snapshot, &current_name)?;
+        let now = group_tag(&entity, &stored_members);
         if !self.merges_cards {
             let current = before.is_some().then(|| Tag::named(now.to_text()));
             preconditions.check_write(|| Ok(current))?;
@@ -56,13 +56,19 @@ impl Service {
             BTreeSet::new()
         } else {
             let read = group.tag.clone().or_else(|| sent_tag(&preconditions));
-            removed_members(&held, &sent, read.as_ref(), &now)
+            removed_members(&stored_members, &sent, read.as_ref(), &now)
         };
         let there = group_members(&*snapshot, &group.name)?;
         drop(snapshot);
-        let leaving = if shown == group.name { &removed } else { &held };
-        let leaving = leaving.iter().map(|id| (id.clone(), shown.clone(), false));
-        let entering = held.union(&sent);
+        let leaving = if current_name == group.name {
+            &removed
+        } else {
+            &stored_members
+        };
+        let leaving = leaving
+            .iter()
+            .map(|id| (id.clone(), current_name.clone(), false));
+        let entering = stored_members.union(&sent);
         let entering = entering.filter(|id| !removed.contains(*id) && !there.contains(*id));
         let entering = entering.map(|id| (id.clone(), group.name.clone(), true));
         let changes = leaving.chain(entering).collect();
@@ -91,10 +97,12 @@ impl Service {
     ) -> Result<(), ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let group = group_of_card(entity).unwrap_or_default();
-        let held = group_members(&*self.store.snapshot(), &group)?;
-        let tag = Tag::named(group_tag(entity, &held).to_text());
+        let stored_members = group_members(&*self.store.snapshot(), &group)?;
+        let tag = Tag::named(group_tag(entity, &stored_members).to_text());
         preconditions.check_write(|| Ok(Some(tag)))?;
-        let leaving = held.into_iter().map(|id| (id, group.clone(), false));
+        let leaving = stored_members
+            .into_iter()
+            .map(|id| (id, group.clone(), false));
         self.change_members(caller, leaving.collect()).await?;
         let write = Write {
             id,

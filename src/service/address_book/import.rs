@@ -15,7 +15,7 @@ use grapevine_api::{CardReport, CardStatus, ImportCounts, InvalidField};
 use grapevine_contacts::{
     Card, CardReader, Change, Groups, Region, RejectedCard, Source, UnreadableFile, WriteStamp,
     csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
-    vcard::edit::{self, Holder},
+    vcard::edit::{self, CardOwner},
 };
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, Role};
@@ -26,7 +26,8 @@ use tokio::{
 };
 
 use crate::{
-    Caller, Service, ServiceError, Session, Writes, Written, audit::Audited, search::holder_of,
+    Caller, Service, ServiceError, Session, WriteReceipt, Writes, audit::AuditEntry,
+    search::find_card_owner,
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
@@ -155,7 +156,7 @@ impl Reader {
                 break;
             };
             if let Ok(card) = &card {
-                bytes += card.kept.iter().map(|kept| kept.line.len()).sum::<usize>();
+                bytes += card.raw.iter().map(|raw| raw.line.len()).sum::<usize>();
             }
             cards.push(card);
         }
@@ -178,8 +179,8 @@ impl Reader {
 #[derive(Debug)]
 pub struct ImportPermit {
     caller: Caller,
-    audited: Audited,
-    _turn: OwnedSemaphorePermit,
+    audited: AuditEntry,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// A running import.
@@ -200,15 +201,15 @@ impl Service {
         caller.require(Role::Write)?;
         caller.check_all(Collection::Contacts, "")?;
         drop(self.begin_writing()?);
-        let turn = self.imports.clone().try_acquire_owned();
-        let turn = turn.map_err(|_none_left| {
+        let permit = self.imports.clone().try_acquire_owned();
+        let permit = permit.map_err(|_none_left| {
             let detail = format!("this node already runs {MAX_IMPORTS} imports; try again later");
             ServiceError::Overloaded(detail)
         })?;
         Ok(ImportPermit {
             caller: caller.clone(),
             audited: caller.begin(Role::Write, "contacts import"),
-            _turn: turn,
+            _permit: permit,
         })
     }
 
@@ -285,7 +286,7 @@ impl Import {
             return Err(ServiceError::too_large(Some("body"), detail).into());
         }
         let mut reports = Vec::with_capacity(cards.len());
-        let mut placed: Vec<PlacedCard> = Vec::with_capacity(cards.len());
+        let mut placed: Vec<ResolvedCard> = Vec::with_capacity(cards.len());
         let mut ids = BTreeSet::new();
         for (index, card) in (first..).zip(cards) {
             let card = match card {
@@ -295,12 +296,12 @@ impl Import {
                     continue;
                 }
             };
-            let mut found = self.holder_of(&card)?;
+            let mut found = self.find_card_owner(&card)?;
             if ids.contains(&card.identity.id) || ids.contains(&found.0.id) {
                 self.write(std::mem::take(&mut placed), &mut reports)
                     .await?;
                 ids.clear();
-                found = self.holder_of(&card)?;
+                found = self.find_card_owner(&card)?;
             }
             let (holder, entity) = found;
             let source = self.source_of(holder.merged.as_ref().unwrap_or(&holder.id));
@@ -310,7 +311,7 @@ impl Import {
             let id = id.map_err(|error| ServiceError::key("id", error))?;
             let is_known = entity.filter(|entity| holder.has_all(entity, &source));
             ids.extend([card.identity.id.clone(), holder.id.clone()]);
-            let card = PlacedCard {
+            let card = ResolvedCard {
                 index,
                 id,
                 card,
@@ -318,7 +319,7 @@ impl Import {
                 source,
             };
             if let Some(entity) = is_known {
-                self.written.add(Written::nothing(&card.id, &entity));
+                self.written.add(WriteReceipt::nothing(&card.id, &entity));
                 reports.push(card.report(Ok(Change::Unchanged)));
             } else {
                 placed.push(card);
@@ -333,10 +334,13 @@ impl Import {
     }
 
     /// Returns the contact that the card belongs to, as far as this node knows.
-    fn holder_of(&mut self, card: &Card) -> Result<(Holder, Option<Entity>), ServiceError> {
+    fn find_card_owner(
+        &mut self,
+        card: &Card,
+    ) -> Result<(CardOwner, Option<Entity>), ServiceError> {
         let before = self.source_of(&card.identity.id);
         let in_one_file = before.has_others(&card.identity);
-        Ok(holder_of(
+        Ok(find_card_owner(
             &*self.service.store.snapshot(),
             card,
             in_one_file,
@@ -355,7 +359,7 @@ impl Import {
     /// Imports cards of different contacts. They share a commit, unless they are too large for one.
     async fn write(
         &mut self,
-        mut cards: Vec<PlacedCard>,
+        mut cards: Vec<ResolvedCard>,
         reports: &mut Vec<CardReport>,
     ) -> Result<(), ServiceError> {
         let _writing = self.service.begin_writing()?;
@@ -364,21 +368,21 @@ impl Import {
         cards.reverse();
         while !cards.is_empty() {
             let write = move |batch: &mut BatchWriter<'_, '_>| {
-                let mut made = Vec::with_capacity(cards.len());
+                let mut results = Vec::with_capacity(cards.len());
                 while let Some(card) = cards.pop() {
                     match card.write(batch, region) {
-                        Err(WriteError::Store(StoreError::Overloaded)) if !made.is_empty() => {
+                        Err(WriteError::Store(StoreError::Overloaded)) if !results.is_empty() => {
                             cards.push(card);
                             break;
                         }
-                        result => made.push((card, result)),
+                        result => results.push((card, result)),
                     }
                 }
-                (made, cards)
+                (results, cards)
             };
-            let made;
-            (made, cards) = self.service.store.write_batch(write).await?;
-            for (card, result) in made {
+            let results;
+            (results, cards) = self.service.store.write_batch(write).await?;
+            for (card, result) in results {
                 let change = match result {
                     Ok((change, written)) => {
                         self.written.add(written);
@@ -410,20 +414,20 @@ impl Import {
 }
 
 /// A card, and the contact that it belongs to.
-struct PlacedCard {
+struct ResolvedCard {
     index: usize,
     id: EntityId,
     card: Card,
-    holder: Holder,
+    holder: CardOwner,
     source: Source,
 }
 
-impl PlacedCard {
+impl ResolvedCard {
     fn write(
         &self,
         batch: &mut BatchWriter<'_, '_>,
         region: Option<Region>,
-    ) -> Result<(Change, Written), WriteError<InvalidField>> {
+    ) -> Result<(Change, WriteReceipt), WriteError<InvalidField>> {
         batch.check_space()?;
         batch.write(&self.id, |context| {
             let stamp = WriteStamp {
@@ -434,7 +438,7 @@ impl PlacedCard {
             };
             let to = (&self.holder, &self.source);
             let (cells, change) = edit::import(context.entity, &self.card, to, stamp)?;
-            let written = Written::of(&self.id, &context, &cells);
+            let written = WriteReceipt::new(&self.id, &context, &cells);
             Ok((cells, (change, written)))
         })
     }
@@ -459,7 +463,7 @@ impl PlacedCard {
                     Change::Unchanged => CardStatus::Unchanged,
                 },
                 taken: card.taken_names,
-                kept: card.kept.into_iter().map(|kept| kept.property).collect(),
+                kept: card.raw.into_iter().map(|raw| raw.property).collect(),
                 rejected: card.rejected,
                 ..report
             },

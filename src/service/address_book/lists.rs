@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
-    search::{Taken, list_contacts, list_duplicates, search},
+    search::{VisitOutcome, list_contacts, list_duplicates, search},
 };
 
 /// A page of the address book that a client asks for.
@@ -31,10 +31,10 @@ pub struct ContactsRequest {
     pub limit: usize,
 }
 
-/// The place at which a page ends. `list` has the first bytes of a hash of the request, so that a cursor of a different
+/// The cursor at which a page ends. `list` has the first bytes of a hash of the request, so that a cursor of a different
 /// request is refused.
 #[derive(Serialize, Deserialize)]
-struct ListPlace {
+struct ListCursor {
     list: [u8; 8],
     at: Vec<u8>,
 }
@@ -85,9 +85,9 @@ impl ContactList {
         }
         let mut list = [0; 8];
         list.copy_from_slice(&hasher.finalize().as_bytes()[..8]);
-        let after = match place::<ListPlace>(request.after.as_deref())? {
-            Some(place) if place.list != list => return Err(ServiceError::foreign_cursor()),
-            place => place.map(|place| place.at),
+        let after = match decode_cursor::<ListCursor>(request.after.as_deref())? {
+            Some(cursor) if cursor.list != list => return Err(ServiceError::foreign_cursor()),
+            cursor => cursor.map(|cursor| cursor.at),
         };
         Ok(Self {
             query,
@@ -118,7 +118,13 @@ impl ContactList {
         let next = if self.query.readings().is_empty() {
             list_contacts(rows, self.order, group, after, &mut visit)?
         } else {
-            encoded(search(rows, &self.query, group, place(after)?, &mut visit)?)?
+            encode_cursor(search(
+                rows,
+                &self.query,
+                group,
+                decode_cursor(after)?,
+                &mut visit,
+            )?)?
         };
         let items = page.finish()?.items;
         Ok(Page { items, next })
@@ -127,7 +133,7 @@ impl ContactList {
 
 impl Service {
     /// Lists contacts in sorted order, or finds them by a search. If the client may see only some contacts, they are
-    /// listed in the order of their ids, because a place in a sorted list would reveal the names of others.
+    /// listed in the order of their ids, because a cursor in a sorted list would reveal the names of others.
     pub async fn contacts(
         &self,
         caller: &Caller,
@@ -160,7 +166,7 @@ impl Service {
         };
         Ok(Page {
             items: page.items,
-            next: encoded(page.next.map(|at| ListPlace { list, at }))?,
+            next: encode_cursor(page.next.map(|at| ListCursor { list, at }))?,
         })
     }
 
@@ -174,7 +180,7 @@ impl Service {
         show: impl Fn(&Duplicates) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page<Vec<u8>>, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
-        let after = place(after.as_deref())?;
+        let after = decode_cursor(after.as_deref())?;
         let reader = self.read(caller, session).await?;
         long_read(move || {
             let mut page = PageBuilder::new(limit);
@@ -182,27 +188,27 @@ impl Service {
                 Ok::<_, ServiceError>(taken(page.take(&group.value, || show(&group).map(Some))))
             })?;
             let items = page.finish()?.items;
-            let next = encoded(next)?;
+            let next = encode_cursor(next)?;
             Ok(Page { items, next })
         })
         .await
     }
 }
 
-/// Decodes the place after which a page begins.
-fn place<T: DeserializeOwned>(after: Option<&[u8]>) -> Result<Option<T>, ServiceError> {
-    let place = after.map(codec::decode).transpose();
-    place.map_err(|_not_ours| ServiceError::foreign_cursor())
+/// Decodes the cursor after which a page begins.
+fn decode_cursor<T: DeserializeOwned>(after: Option<&[u8]>) -> Result<Option<T>, ServiceError> {
+    let cursor = after.map(codec::decode).transpose();
+    cursor.map_err(|_not_ours| ServiceError::foreign_cursor())
 }
 
-fn encoded<T: Serialize>(place: Option<T>) -> Result<Option<Vec<u8>>, ServiceError> {
-    let place = place.map(|place| codec::encode(&place)).transpose();
-    place.map_err(ServiceError::internal)
+fn encode_cursor<T: Serialize>(cursor: Option<T>) -> Result<Option<Vec<u8>>, ServiceError> {
+    let cursor = cursor.map(|cursor| codec::encode(&cursor)).transpose();
+    cursor.map_err(ServiceError::internal)
 }
 
-const fn taken(flow: ControlFlow<()>) -> Taken {
+const fn taken(flow: ControlFlow<()>) -> VisitOutcome {
     match flow {
-        ControlFlow::Continue(()) => Taken::Yes,
-        ControlFlow::Break(()) => Taken::Full,
+        ControlFlow::Continue(()) => VisitOutcome::Yes,
+        ControlFlow::Break(()) => VisitOutcome::Full,
     }
 }

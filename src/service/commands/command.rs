@@ -6,7 +6,7 @@ use super::{
     ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, OfflineCommand, Reply,
     SetCommand, TopicCommand, Writer,
 };
-use crate::{Caller, Preconditions, ServiceError, audit::Audited, fencing};
+use crate::{Caller, Preconditions, ServiceError, audit::AuditEntry, fencing};
 
 /// A change that a client asks for.
 #[derive(Debug)]
@@ -98,8 +98,8 @@ impl Write {
     }
 
     /// Begins the entries of the audit log: one for each entity that this changes.
-    pub(super) fn audited(&self, caller: &Caller) -> Vec<Audited> {
-        let begin = |id: &EntityId, name| caller.begin(Role::Write, name).of(id);
+    pub(super) fn audited(&self, caller: &Caller) -> Vec<AuditEntry> {
+        let begin = |id: &EntityId, name| caller.begin(Role::Write, name).with_entity(id);
         match &self.command {
             Command::Keys(command) => {
                 let changes = command.changes();

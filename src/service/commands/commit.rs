@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_model::{Fate, PartitionId, Role};
+use grapevine_model::{EditOutcome, PartitionId, Role};
 
 use super::{
     Reply, SharedCommits, Write,
     joined::{authorize_and_join, reply_to_all},
-    request::{Made, run_all},
+    request::{CommitResult, run_all},
     writer::Context,
 };
-use crate::{Caller, Service, ServiceError, Session, Writes, audit::Audited};
+use crate::{Caller, Service, ServiceError, Session, Writes, audit::AuditEntry};
 
 impl Service {
     /// Makes one write, and returns its reply and the new session token once the write is durable.
@@ -51,17 +51,17 @@ impl Service {
         for write in writes.iter_mut().flatten() {
             self.renew_message_id(write)?;
         }
-        let mut made = self.commit(caller, writes).await?;
-        if let Some(full) = made.full {
-            let refused = made
+        let mut result = self.commit(caller, writes).await?;
+        if let Some(full) = result.full {
+            let refused = result
                 .rest
                 .into_iter()
                 .map(|write| write.and(Err(full.error())));
-            made.replies.extend(refused);
+            result.replies.extend(refused);
         }
         let mut all_written = Writes::default();
-        let replies = made.replies.into_iter().map(|made| {
-            let (reply, written) = made?;
+        let replies = result.replies.into_iter().map(|outcome| {
+            let (reply, written) = outcome?;
             for one in written {
                 all_written.add(one);
             }
@@ -92,11 +92,11 @@ impl Service {
         let shared = self
             .shared_commits
             .get_or_init(|| SharedCommits::start(self.store.clone()));
-        let made = shared.commit(writes, context).await?;
-        end_audit(audited, &made);
-        let replies = made.replies.into_iter();
-        let replies = replies.map(|made| made.map(|(reply, _written)| reply));
-        Ok((replies.collect(), made.rest))
+        let result = shared.commit(writes, context).await?;
+        end_audit(audited, &result);
+        let replies = result.replies.into_iter();
+        let replies = replies.map(|outcome| outcome.map(|(reply, _written)| reply));
+        Ok((replies.collect(), result.rest))
     }
 
     /// Makes authorized writes in one durable commit, until it is full.
@@ -104,17 +104,17 @@ impl Service {
         &self,
         caller: &Caller,
         writes: Vec<Result<Write, ServiceError>>,
-    ) -> Result<Made, ServiceError> {
+    ) -> Result<CommitResult, ServiceError> {
         let context = self.context(caller);
         let audited = begin_audit(caller, &writes);
-        let made = self.store.write_batch(move |batch| {
+        let result = self.store.write_batch(move |batch| {
             run_all(writes, batch, |_, write, batch, read_bytes| {
                 write.run(&context, batch, read_bytes)
             })
         });
-        let made = made.await?;
-        end_audit(audited, &made);
-        Ok(made)
+        let result = result.await?;
+        end_audit(audited, &result);
+        Ok(result)
     }
 
     fn context(&self, caller: &Caller) -> Context {
@@ -128,7 +128,7 @@ impl Service {
 }
 
 /// Begins the entries of the audit log for each write.
-fn begin_audit(caller: &Caller, writes: &[Result<Write, ServiceError>]) -> Vec<Vec<Audited>> {
+fn begin_audit(caller: &Caller, writes: &[Result<Write, ServiceError>]) -> Vec<Vec<AuditEntry>> {
     if !caller.is_audited(Role::Write) {
         return Vec::new();
     }
@@ -141,23 +141,26 @@ fn begin_audit(caller: &Caller, writes: &[Result<Write, ServiceError>]) -> Vec<V
 }
 
 /// Ends the entries of the writes that were tried, and drops the others.
-fn end_audit(audited: Vec<Vec<Audited>>, made: &Made) {
+fn end_audit(audited: Vec<Vec<AuditEntry>>, result: &CommitResult) {
     let mut audited = audited.into_iter();
-    for (reply, begun) in made.replies.iter().zip(audited.by_ref()) {
+    for (reply, begun) in result.replies.iter().zip(audited.by_ref()) {
         // A repeated post returns the first message, which has another id.
         let posted = reply.as_ref().ok();
         let posted = posted.and_then(|(reply, _)| reply.message_id());
         for one in begun {
             match (&posted, reply) {
-                (_, Ok((Reply::Merged { fate, .. }, _))) => {
-                    one.end_with(matches!(fate, Fate::Applied(_) | Fate::AlreadyThere));
+                (_, Ok((Reply::Merged { outcome, .. }, _))) => {
+                    one.end_with(matches!(
+                        outcome,
+                        EditOutcome::Applied(_) | EditOutcome::AlreadyThere
+                    ));
                 }
-                (Some(id), _) => one.of(id).end(reply),
+                (Some(id), _) => one.with_entity(id).end(reply),
                 (None, _) => one.end(reply),
             }
         }
     }
-    audited.flatten().for_each(Audited::forget);
+    audited.flatten().for_each(AuditEntry::forget);
 }
 
 /// The replies to writes, in the same order.

@@ -86,7 +86,9 @@ impl Service {
             command: Command::Contact(ContactCommand::Merge(OtherContact(other.clone()))),
             preconditions,
         };
-        let audited = caller.begin(Role::Write, "contacts merge").of(&other);
+        let audited = caller
+            .begin(Role::Write, "contacts merge")
+            .with_entity(&other);
         let merged = self.write(caller, session, write).await;
         audited.end(&merged);
         merged
@@ -127,7 +129,7 @@ impl ContactCommand {
             preconditions.check_write(|| {
                 read_contact(id.key(), entity)
                     .as_ref()
-                    .map(Tag::of)
+                    .map(Tag::from_json)
                     .transpose()
             })
         };
@@ -143,7 +145,7 @@ impl ContactCommand {
             }),
             Self::Patch(patch) => writer.write(id, |edit| {
                 check(edit.entity)?;
-                let draft = ContactDraft::patched(&shown(id, edit)?, &patch)?;
+                let draft = ContactDraft::patched(&visible_contact(id, edit)?, &patch)?;
                 let (cells, _) = edits::put(edit.entity, &draft, stamp(edit, region));
                 changed(id, edit, cells, false)
             }),
@@ -162,7 +164,7 @@ impl ContactCommand {
             }
             Self::Settle(conflict, settlement) => writer.write(id, |edit| {
                 check(edit.entity)?;
-                shown(id, edit)?;
+                visible_contact(id, edit)?;
                 let cells =
                     conflicts::settle(edit.entity, &conflict, settlement, edit.dot, edit.time);
                 let cells = cells.ok_or_else(|| {
@@ -187,7 +189,7 @@ impl ContactCommand {
             }),
             Self::PutGroupCard(put) => writer.write(id, |edit| Ok(put.run(id, edit, region))),
             Self::SetGroup(group, is_member) => writer.write(id, |edit| {
-                let mut draft = ContactDraft::from(&shown(id, edit)?);
+                let mut draft = ContactDraft::from(&visible_contact(id, edit)?);
                 if is_member {
                     draft.groups.insert(group);
                 } else {
@@ -201,17 +203,19 @@ impl ContactCommand {
                 Ok((cells, Reply::Card { is_new: false }))
             }),
             Self::Merge(OtherContact(other)) => {
-                let held = writer.write(&other, |edit| Ok((Vec::new(), edit.entity.clone())))?;
+                let other_entity =
+                    writer.write(&other, |edit| Ok((Vec::new(), edit.entity.clone())))?;
                 let merged = writer.write(id, |edit| {
                     check(edit.entity)?;
-                    shown(id, edit)?;
-                    if !held.is_visible() && !has_merged(edit.entity, other.key()) {
+                    visible_contact(id, edit)?;
+                    if !other_entity.is_visible() && !has_merged(edit.entity, other.key()) {
                         return Err(ServiceError::NoSuch {
                             field: "other",
                             detail: "the other contact does not exist".to_owned(),
                         });
                     }
-                    let cells = merge_into(edit.entity, other.key(), &held, stamp(edit, region))?;
+                    let cells =
+                        merge_into(edit.entity, other.key(), &other_entity, stamp(edit, region))?;
                     changed(id, edit, cells, false)
                 })?;
                 writer.write(&other, |edit| {
@@ -227,11 +231,11 @@ impl ContactCommand {
 #[must_use]
 pub fn photo_tag(photo: &PhotoContent) -> Tag {
     let (kind, bytes) = match photo {
-        PhotoContent::Held { media_type, bytes } => (media_type.as_str(), bytes.as_slice()),
+        PhotoContent::Inline { media_type, bytes } => (media_type.as_str(), bytes.as_slice()),
         PhotoContent::Elsewhere(uri) => ("uri", uri.as_bytes()),
         PhotoContent::Unreadable(problem) => ("problem", problem.as_bytes()),
     };
-    Tag::of_bytes(&[kind.as_bytes(), b"\n", bytes].concat())
+    Tag::from_content(&[kind.as_bytes(), b"\n", bytes].concat())
 }
 
 fn check_photo(preconditions: &Preconditions, entity: &Entity) -> Result<(), ServiceError> {
@@ -251,7 +255,7 @@ pub(super) fn stamp<'a>(edit: &Edit<'a>, region: Option<Region>) -> WriteStamp<'
     }
 }
 
-pub(super) fn shown(id: &EntityId, edit: &Edit<'_>) -> Result<Contact, ServiceError> {
+pub(super) fn visible_contact(id: &EntityId, edit: &Edit<'_>) -> Result<Contact, ServiceError> {
     read_contact(id.key(), edit.entity).ok_or_else(no_contact)
 }
 
@@ -280,7 +284,7 @@ fn create(
     };
     let refused = |detail: &str| ServiceError::conflict(Some(IDEMPOTENCY_KEY), detail);
     match edits::create(edit.entity, draft, request, stamp) {
-        Creation::Made(cells) => Ok(cells),
+        Creation::Created(cells) => Ok(cells),
         Creation::Repeated => Ok(Vec::new()),
         Creation::Deleted => Err(refused(
             "the contact that was created with this key was deleted; use a new key",

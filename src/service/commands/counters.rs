@@ -6,7 +6,7 @@ use grapevine_model::{CountKey, Direction, EntityId, counter};
 use super::{Reply, Writer};
 use crate::{Preconditions, ServiceError, Tag};
 
-/// A key that would be good for longer than this comes from a wrong clock. It takes a place of the keys that stay for ever.
+/// A key that would be good for longer than this comes from a wrong clock. It takes a slot of the keys that stay for ever.
 const MAX_KEY_LIFETIME_MS: u64 = 60 * 60 * 1_000;
 
 /// A change of a counter.
@@ -69,7 +69,7 @@ impl CounterCommand {
                 Self::RaiseTally { writer, value } => {
                     preconditions.check_write(|| {
                         let tally = counter::tally(entity, &writer);
-                        tally.as_ref().map(Tag::of).transpose()
+                        tally.as_ref().map(Tag::from_json).transpose()
                     })?;
                     let raised = counter::raise_tally(entity, &writer, value, dot);
                     let (cells, tally) = raised.map_err(|error| match error {
@@ -121,5 +121,5 @@ impl CounterCommand {
 
 /// Returns the tag of a counter. One that was never changed has a tag too: it stands at 0.
 fn tag(id: &EntityId, entity: &Entity) -> Result<Option<Tag>, ServiceError> {
-    Tag::of(&counter::read(id.key(), entity)).map(Some)
+    Tag::from_json(&counter::read(id.key(), entity)).map(Some)
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{
     Reply, Writer,
-    contacts::{shown, stamp},
+    contacts::{stamp, visible_contact},
 };
 use crate::{IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, address_book::contacts::no_entry};
 
@@ -37,35 +37,35 @@ impl EntryCommand {
     ) -> Result<Reply, ServiceError> {
         let region = writer.context.region;
         writer.write(id, |edit| {
-            let contact = shown(id, edit)?;
-            let held = |name: &str| {
-                let held = find(&contact, kind, name);
-                preconditions.check_write(|| held.as_ref().map(Tag::of).transpose())?;
-                Ok::<_, ServiceError>(held)
+            let contact = visible_contact(id, edit)?;
+            let find_checked = |name: &str| {
+                let current = find(&contact, kind, name);
+                preconditions.check_write(|| current.as_ref().map(Tag::from_json).transpose())?;
+                Ok::<_, ServiceError>(current)
             };
             let draft = match self {
                 Self::Add(draft) => {
-                    let made = draft.id.as_deref();
-                    if let Some(made) = made.and_then(|made| find(&contact, kind, made)) {
-                        return Ok((Vec::new(), repeated(made, &draft)?));
+                    let entry_id = draft.id.as_deref();
+                    if let Some(existing) = entry_id.and_then(|name| find(&contact, kind, name)) {
+                        return Ok((Vec::new(), repeated(existing, &draft)?));
                     }
                     draft
                 }
                 Self::Put(draft) => {
-                    held(draft.id.as_deref().unwrap_or_default())?;
+                    find_checked(draft.id.as_deref().unwrap_or_default())?;
                     draft
                 }
                 Self::Patch(name, patch) => {
-                    let held = held(&name)?.ok_or_else(|| no_entry(kind))?;
-                    ElementDraft::patched(kind, &held, &patch)?
+                    let current = find_checked(&name)?.ok_or_else(|| no_entry(kind))?;
+                    ElementDraft::patched(kind, &current, &patch)?
                 }
                 Self::Delete(name) => {
-                    held(&name)?;
-                    let mut wanted = ContactDraft::from(&contact);
-                    if !wanted.remove_element(kind, &name) {
+                    find_checked(&name)?;
+                    let mut target = ContactDraft::from(&contact);
+                    if !target.remove_element(kind, &name) {
                         return Err(no_entry(kind));
                     }
-                    let (cells, _) = edits::put(edit.entity, &wanted, stamp(edit, region));
+                    let (cells, _) = edits::put(edit.entity, &target, stamp(edit, region));
                     return Ok((cells, Reply::Deleted));
                 }
             };
@@ -87,16 +87,16 @@ fn put(
     region: Option<Region>,
 ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
     let name = draft.id.clone();
-    let mut wanted = ContactDraft::from(contact);
-    wanted.put_element(kind, draft)?;
-    let (cells, _) = edits::put(edit.entity, &wanted, stamp(edit, region));
+    let mut target = ContactDraft::from(contact);
+    target.put_element(kind, draft)?;
+    let (cells, _) = edits::put(edit.entity, &target, stamp(edit, region));
     let after = edits::after(&contact.id, edit.entity, &cells);
-    let made = after.and_then(|after| match name {
+    let stored = after.and_then(|after| match name {
         Some(name) => find(&after, kind, &name),
         None => entries(&after, kind).pop(),
     });
     let entry =
-        made.ok_or_else(|| ServiceError::internal("an entry is missing after it was written"))?;
+        stored.ok_or_else(|| ServiceError::internal("an entry is missing after it was written"))?;
     let is_new = find(contact, kind, entry.id()).is_none();
     Ok((cells, Reply::Entry { entry, is_new }))
 }
@@ -104,8 +104,8 @@ fn put(
 /// Answers a request whose idempotency key has already created `entry`. Fails if the entry differs from what the
 /// request asks for.
 fn repeated(entry: Entry, draft: &ElementDraft) -> Result<Reply, ServiceError> {
-    let held = ElementDraft::from(entry.clone());
-    if (&held.label, &held.content) == (&draft.label, &draft.content) {
+    let current = ElementDraft::from(entry.clone());
+    if (&current.label, &current.content) == (&draft.label, &draft.content) {
         let is_new = true;
         return Ok(Reply::Entry { entry, is_new });
     }

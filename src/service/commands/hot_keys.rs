@@ -21,15 +21,15 @@ const MAX_VALUE_BYTES: usize = 4 * 1_024;
 /// The greatest number of keys. Their writes may count for the limits of another request, so they must be few.
 const MAX_KEYS: usize = 64;
 
-/// The place of a request in the commit, and of a command in the request.
-type Place = (usize, usize);
+/// The index of a request in the commit, and of a command in the request.
+type CommandIndex = (usize, usize);
 
 /// The keys that were set or counted since the last other command.
 #[derive(Default)]
 pub(super) struct HotKeys {
     keys: BTreeMap<EntityId, HotKey>,
     /// The commands whose shared write failed.
-    failed: Vec<(Place, ServiceError)>,
+    failed: Vec<(CommandIndex, ServiceError)>,
 }
 
 struct HotKey {
@@ -37,7 +37,7 @@ struct HotKey {
     context: Context,
     unwritten: Unwritten,
     /// The commands that wait for the write.
-    commands: Vec<Place>,
+    commands: Vec<CommandIndex>,
 }
 
 enum Unwritten {
@@ -51,7 +51,7 @@ impl HotKeys {
     /// Runs a command, or adds it to the write of its key.
     pub(super) fn run(
         &mut self,
-        place: Place,
+        index: CommandIndex,
         mut write: Write,
         context: &Context,
         batch: &mut BatchWriter<'_, '_>,
@@ -65,7 +65,7 @@ impl HotKeys {
             if key.context.only == context.only
                 && let Some(reply) = key.unwritten.add(operation)
             {
-                key.commands.push(place);
+                key.commands.push(index);
                 return Ok((Reply::Keys(vec![reply]), Vec::new()));
             }
             self.write_all(batch, read_bytes);
@@ -89,7 +89,10 @@ impl HotKeys {
     }
 
     /// Makes the writes that are left. Returns the commands that failed although [`Self::run`] returned a reply.
-    pub(super) fn finish(mut self, batch: &mut BatchWriter<'_, '_>) -> Vec<(Place, ServiceError)> {
+    pub(super) fn finish(
+        mut self,
+        batch: &mut BatchWriter<'_, '_>,
+    ) -> Vec<(CommandIndex, ServiceError)> {
         self.write_all(batch, &mut 0);
         self.failed
     }
@@ -118,7 +121,7 @@ impl HotKeys {
                     ServiceError::conflict(None, "the number cannot be changed")
                 });
                 self.failed
-                    .extend(key.commands.into_iter().map(|place| (place, error.clone())));
+                    .extend(key.commands.into_iter().map(|index| (index, error.clone())));
             }
         }
     }

@@ -9,9 +9,9 @@ use super::{Command, CounterCommand, Replies, Reply, Write};
 use crate::{Caller, ServiceError};
 
 /// A count that was added to an earlier one.
-pub(super) struct Joined {
-    /// Its place in the batch.
-    place: usize,
+pub(super) struct CoalescedCount {
+    /// Its index in the batch.
+    index: usize,
     /// The index of the write that it is a part of.
     write: usize,
     /// The amount that it adds to the counter.
@@ -25,20 +25,20 @@ pub(super) struct Joined {
 pub(super) fn authorize_and_join(
     batch: Vec<Result<Write, ServiceError>>,
     caller: &Caller,
-) -> (Vec<Result<Write, ServiceError>>, Vec<Joined>) {
+) -> (Vec<Result<Write, ServiceError>>, Vec<CoalescedCount>) {
     let has_several = batch.len() > 1;
     let mut writes: Vec<Result<Write, ServiceError>> = Vec::with_capacity(batch.len());
     let mut last: BTreeMap<EntityId, usize> = BTreeMap::new();
     let (mut joined, mut refused) = (Vec::new(), Vec::new());
-    for (place, next) in batch.into_iter().enumerate() {
+    for (index, next) in batch.into_iter().enumerate() {
         if let Ok(next) = &next {
             let refusal = next.authorize(caller).err();
             if let Some(&write) = last.get(&next.id)
                 && let Ok(before) = &mut writes[write]
                 && let Some(change) = join(before, next)
             {
-                joined.push(Joined {
-                    place,
+                joined.push(CoalescedCount {
+                    index,
                     write,
                     change,
                 });
@@ -86,16 +86,16 @@ fn join(write: &mut Write, next: &Write) -> Option<i128> {
 }
 
 /// Adds the replies to the `joined` counts. Each reply shows the counter without the counts after it.
-pub(super) fn reply_to_all(mut replies: Replies, joined: &[Joined]) -> Replies {
+pub(super) fn reply_to_all(mut replies: Replies, joined: &[CoalescedCount]) -> Replies {
     let mut added = Vec::with_capacity(joined.len());
     for count in joined.iter().rev() {
-        added.push((count.place, replies[count.write].clone()));
+        added.push((count.index, replies[count.write].clone()));
         if let Ok(Reply::Counter(counter)) = &mut replies[count.write] {
             counter.value -= count.change;
         }
     }
-    for (place, reply) in added.into_iter().rev() {
-        replies.insert(place, reply);
+    for (index, reply) in added.into_iter().rev() {
+        replies.insert(index, reply);
     }
     replies
 }

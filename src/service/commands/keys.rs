@@ -20,7 +20,7 @@ use grapevine_model::{
 };
 
 use self::{
-    found::{Found, Needed, Reading},
+    found::{KeyEntities, LookupScope, SnapshotSource},
     operation::encode,
 };
 use super::{Reply, Writer};
@@ -205,7 +205,7 @@ fn at(id: &EntityId, collection: Collection) -> EntityId {
 
 /// Returns what has the key `id` in `collection`, which is one of [`KEY_COLLECTIONS`]. Of a set, it is the id that stands
 /// for the whole set.
-fn place(id: &EntityId, collection: Collection) -> Result<EntityId, ServiceError> {
+fn id_in(id: &EntityId, collection: Collection) -> Result<EntityId, ServiceError> {
     match collection {
         Collection::Sets => Ok(SetKey::new(id.key())?.id()),
         other => Ok(at(id, other)),
@@ -244,7 +244,7 @@ impl KeysCommand {
             let collection = operation.collection(only);
             let is_key = KEY_COLLECTIONS.contains(&collection);
             let collection = if is_key { collection } else { Collection::Kv };
-            caller.check(&place(id, collection)?)
+            caller.check(&id_in(id, collection)?)
         })
     }
 
@@ -254,8 +254,8 @@ impl KeysCommand {
         let changes = operations.iter();
         let changes = changes.filter(|(_, it)| !matches!(it, KeyOperation::Read(_)));
         changes.map(|(id, operation)| {
-            let place = place(id, operation.collection(Collection::Kv));
-            (place.unwrap_or_else(|_| id.clone()), operation.name())
+            let target = id_in(id, operation.collection(Collection::Kv));
+            (target.unwrap_or_else(|_| id.clone()), operation.name())
         })
     }
 
@@ -336,7 +336,7 @@ impl Reader {
         command: &KeysCommand,
         read_bytes: &mut usize,
     ) -> Result<Vec<KeyReply>, ServiceError> {
-        let mut source = Reading {
+        let mut source = SnapshotSource {
             reader: self,
             read_bytes,
         };
@@ -345,8 +345,8 @@ impl Reader {
         collect(operations.iter().map(|(id, operation)| match operation {
             KeyOperation::Read(query) => {
                 source.check()?;
-                let found = Found::find(id, &mut source, Needed::Shown)?;
-                query.answer(&found, &mut source)
+                let found = KeyEntities::find(id, &mut source, LookupScope::Visible)?;
+                query.evaluate(&found, &mut source)
             }
             _ => Err(ServiceError::internal("a read must change nothing")),
         }))

@@ -67,12 +67,14 @@ impl MapCommand {
             let write = write_of(edit, now_ms);
             let of_map = || {
                 Map::read(edit.entity, now_ms)
-                    .map(|map| Tag::of(&map.to_json()))
+                    .map(|map| Tag::from_json(&map.to_json()))
                     .transpose()
             };
             let of_field = |name: &str| {
                 let value = write.get(name);
-                value.map(|value| Tag::of(&value.to_json())).transpose()
+                value
+                    .map(|value| Tag::from_json(&value.to_json()))
+                    .transpose()
             };
             let is_new = !write.exists();
             let written = |cells| Ok(reply(edit.entity, cells, now_ms, is_new));
@@ -101,7 +103,7 @@ impl MapCommand {
                     preconditions.check_write(|| of_field(&name))?;
                     map::check_field(&name)?;
                     let is_new = write.get(&name).is_none();
-                    let value = FieldValue::of_json(value)?;
+                    let value = FieldValue::from_json(value)?;
                     let json = value.to_json();
                     let cells = write.change(&[(name, Some(value))].into());
                     Ok((cells, Reply::Field { json, is_new }))
@@ -150,7 +152,7 @@ fn values(fields: Object<String, Value>) -> Result<FieldChanges, ServiceError> {
     present
         .map(|(name, value)| {
             map::check_field(&name)?;
-            Ok((name, Some(FieldValue::of_json(value)?)))
+            Ok((name, Some(FieldValue::from_json(value)?)))
         })
         .collect()
 }

@@ -6,16 +6,16 @@ use std::{
 };
 
 use grapevine_crdt::{Dot, Rank, Timestamp};
-use grapevine_model::{EntityId, Meeting, OfflineEdit};
+use grapevine_model::{EntityId, MergeContext, OfflineEdit};
 
 use super::{Reply, Writer};
 use crate::ServiceError;
 
-/// An edit that merges as if a replica had made it at the time `wanted`. [`Meeting`] explains the times.
+/// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`] explains the times.
 #[derive(Debug)]
 pub struct OfflineCommand {
     pub(crate) edit: OfflineEdit,
-    pub(crate) wanted: Timestamp,
+    pub(crate) requested_time: Timestamp,
     pub(crate) forgotten: Rank,
     pub(crate) until: Timestamp,
     /// The writes of the earlier edits of this request to the same entity. The client had seen them.
@@ -34,7 +34,7 @@ impl OfflineCommand {
             .expect("the store catches a panic of an edit");
         let context = writer.context;
         let (reply, written) = writer.write(id, |edit| {
-            let (cells, fate) = self.edit.bring(Meeting {
+            let (cells, outcome) = self.edit.bring(MergeContext {
                 entity: edit.entity,
                 frontier: edit.frontier,
                 vector: edit.vector,
@@ -42,7 +42,7 @@ impl OfflineCommand {
                 time: edit.time,
                 own: &own,
                 forgotten: self.forgotten,
-                wanted: self.wanted,
+                edit_time: self.requested_time,
                 region: context.region,
                 writer: context.writer,
                 until: self.until,
@@ -52,7 +52,7 @@ impl OfflineCommand {
             let written = (!cells.is_empty()).then_some(edit.dot);
             let seen = own.iter().copied().chain(written).collect();
             let version = self.edit.version_after(&after, &seen, edit.vector);
-            Ok((cells, (Reply::Merged { fate, version }, written)))
+            Ok((cells, (Reply::Merged { outcome, version }, written)))
         })?;
         own.extend(written);
         Ok(reply)

@@ -2,7 +2,9 @@
 
 use grapevine_api::{FieldNumber, Message, Number, SetChange, TopicSettings};
 use grapevine_contacts::{Contact, Entry, Photo};
-use grapevine_model::{Collection, Counter, EntityId, EntityVersion, Fate, GROUP_SEPARATOR, Tally};
+use grapevine_model::{
+    Collection, Counter, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR, Tally,
+};
 
 use super::KeyReply;
 use crate::Tag;
@@ -89,7 +91,7 @@ pub enum Reply {
     /// The result of an edit that was made offline.
     Merged {
         /// The outcome of the edit.
-        fate: Fate,
+        outcome: EditOutcome,
         /// The new version of the entity, for the client's next edit.
         version: EntityVersion,
     },
@@ -114,7 +116,7 @@ impl Reply {
             Self::Map { fields, .. } => serde_json::to_vec(fields).map_or(0, |json| json.len()),
             Self::Field { json, .. } => json.to_string().len(),
             Self::Keys(replies) => replies.iter().map(KeyReply::bytes).sum(),
-            Self::Merged { fate, .. } => fate
+            Self::Merged { outcome, .. } => outcome
                 .later()
                 .iter()
                 .map(|later| later.value.to_string().len())

@@ -6,22 +6,22 @@ use super::{
     Reply, Write,
     writer::{Context, MAX_READ_BYTES, Writer, check_holder},
 };
-use crate::{ServiceError, Written};
+use crate::{ServiceError, WriteReceipt};
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes are refused before
 /// they run, because even a small write may return a large entity.
 const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
 
 /// The reply to a write, with the writes that a node must have to show the result.
-pub(super) type Outcome = Result<(Reply, Vec<Written>), ServiceError>;
+pub(super) type Outcome = Result<(Reply, Vec<WriteReceipt>), ServiceError>;
 
-/// Passes the writes to `run` in order, until the commit is full. `run` also gets the place of the write, and adds the size
+/// Passes the writes to `run` in order, until the commit is full. `run` also gets the index of the write, and adds the size
 /// of the entities that it reads to its last argument.
 pub(super) fn run_all(
     writes: Vec<Result<Write, ServiceError>>,
     batch: &mut BatchWriter<'_, '_>,
     mut run: impl FnMut(usize, Write, &mut BatchWriter<'_, '_>, &mut usize) -> Outcome,
-) -> Made {
+) -> CommitResult {
     let (mut bytes, mut read_bytes) = (0_usize, 0);
     let mut replies = Vec::with_capacity(writes.len());
     let mut writes = writes.into_iter();
@@ -40,7 +40,7 @@ pub(super) fn run_all(
             batch.check_space().err().map(|_| Full::Batch)
         };
     }
-    Made {
+    CommitResult {
         replies,
         rest: writes.collect(),
         full,
@@ -60,7 +60,7 @@ impl Write {
         if let Some(fence) = &fence {
             check_holder(fence, batch)?;
         }
-        batch.together(|batch| {
+        batch.atomically(|batch| {
             let mut writer = Writer {
                 batch,
                 context,
@@ -78,7 +78,7 @@ impl Write {
 }
 
 /// The result of a commit.
-pub(crate) struct Made {
+pub(crate) struct CommitResult {
     /// The replies.
     pub(crate) replies: Vec<Outcome>,
     /// The writes that were not tried.

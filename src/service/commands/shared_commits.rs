@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{
     Write,
     hot_keys::HotKeys,
-    request::{Made, run_all},
+    request::{CommitResult, run_all},
     writer::Context,
 };
 use crate::ServiceError;
@@ -26,7 +26,7 @@ const MAX_OWN_WRITES: usize = 256;
 const MAX_GATHER_ROUNDS: usize = 16;
 
 type Request = (Vec<Result<Write, ServiceError>>, Context);
-type Client = oneshot::Sender<Result<Made, ServiceError>>;
+type Client = oneshot::Sender<Result<CommitResult, ServiceError>>;
 
 /// The queue of the task that commits. The task ends when this is dropped.
 pub(crate) struct SharedCommits(mpsc::Sender<(Request, Client)>);
@@ -43,11 +43,11 @@ impl SharedCommits {
         &self,
         writes: Vec<Result<Write, ServiceError>>,
         context: Context,
-    ) -> Result<Made, ServiceError> {
-        let (client, made) = oneshot::channel();
+    ) -> Result<CommitResult, ServiceError> {
+        let (client, receiver) = oneshot::channel();
         let sent = self.0.send(((writes, context), client)).await;
         sent.map_err(|_ended| StoreError::Closed)?;
-        made.await.map_err(|_ended| StoreError::Closed)?
+        receiver.await.map_err(|_ended| StoreError::Closed)?
     }
 }
 
@@ -61,9 +61,9 @@ async fn keep_committing(store: Store, mut queue: mpsc::Receiver<(Request, Clien
             .write_batch_on(thread, |batch| run(requests, batch))
             .await
         {
-            Ok((made, rest)) => {
-                for (made, client) in made.into_iter().zip(clients.by_ref()) {
-                    let _gone = client.send(Ok(made));
+            Ok((results, rest)) => {
+                for (result, client) in results.into_iter().zip(clients.by_ref()) {
+                    let _gone = client.send(Ok(result));
                 }
                 waiting.extend(rest.into_iter().zip(clients));
             }
@@ -98,8 +98,11 @@ async fn gather(
 }
 
 /// Runs requests until the commit is large enough. Returns their results, and the other requests.
-fn run(requests: Vec<Request>, batch: &mut BatchWriter<'_, '_>) -> (Vec<Made>, Vec<Request>) {
-    let mut all: Vec<Made> = Vec::with_capacity(requests.len());
+fn run(
+    requests: Vec<Request>,
+    batch: &mut BatchWriter<'_, '_>,
+) -> (Vec<CommitResult>, Vec<Request>) {
+    let mut all: Vec<CommitResult> = Vec::with_capacity(requests.len());
     // All requests run at the same time, so no key expires between two commands that share a write.
     let now_ms = requests
         .iter()
@@ -113,15 +116,15 @@ fn run(requests: Vec<Request>, batch: &mut BatchWriter<'_, '_>) -> (Vec<Made>, V
         && let Some((writes, context)) = requests.next()
     {
         let context = Context { now_ms, ..context };
-        let made = run_all(writes, batch, |place, write, batch, read_bytes| {
-            hot_keys.run((all.len(), place), write, &context, batch, read_bytes)
+        let result = run_all(writes, batch, |index, write, batch, read_bytes| {
+            hot_keys.run((all.len(), index), write, &context, batch, read_bytes)
         });
-        bytes += made.bytes + batch.take_size();
-        count += made.replies.len();
-        all.push(made);
+        bytes += result.bytes + batch.take_size();
+        count += result.replies.len();
+        all.push(result);
     }
-    for ((request, place), error) in hot_keys.finish(batch) {
-        all[request].replies[place] = Err(error);
+    for ((request, index), error) in hot_keys.finish(batch) {
+        all[request].replies[index] = Err(error);
     }
     (all, requests.collect())
 }

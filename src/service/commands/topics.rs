@@ -7,7 +7,7 @@
 use grapevine_api::{Message, MessageBody, RetentionBody};
 use grapevine_crdt::LwwMap;
 use grapevine_model::{
-    EntityId, MessageDraft, MessageId, PostedUnder, Retention, Topic, TopicEntity, read_topic_key,
+    EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
 };
 
 use super::{Command, Reply, Write, Writer};
@@ -70,20 +70,20 @@ impl Service {
     pub fn set_retention(
         &self,
         topic: &Topic,
-        asked: RetentionBody,
+        body: RetentionBody,
         preconditions: Preconditions,
     ) -> Result<Write, ServiceError> {
         let RetentionBody {
             retain_count: count,
             retain_seconds: seconds,
-        } = asked;
-        for (field, asked, most) in [
+        } = body;
+        for (field, value, max) in [
             ("retain_count", count, self.retention.count),
             ("retain_seconds", seconds, self.retention.seconds),
         ] {
-            let most = most.unwrap_or(u64::MAX);
-            if asked.is_some_and(|asked| !(1..=most).contains(&asked)) {
-                let detail = format!("{field} must be null or a whole number from 1 to {most}");
+            let max = max.unwrap_or(u64::MAX);
+            if value.is_some_and(|value| !(1..=max).contains(&value)) {
+                let detail = format!("{field} must be null or a whole number from 1 to {max}");
                 return Err(ServiceError::invalid(field, detail));
             }
         }
@@ -117,10 +117,10 @@ impl TopicCommand {
                 let (topic, _settings) = read_topic_key(id.key()).ok_or_else(no_message)?;
                 writer.write(id, |edit| {
                     preconditions.check_write(|| {
-                        Tag::of(&Retention::read(edit.entity).shown(&topic)).map(Some)
+                        Tag::from_json(&Retention::read(edit.entity).to_api(&topic)).map(Some)
                     })?;
                     let cell = retention.put(edit.dot, edit.time);
-                    Ok((vec![cell], Reply::Topic(retention.shown(&topic))))
+                    Ok((vec![cell], Reply::Topic(retention.to_api(&topic))))
                 })
             }
         }
@@ -136,21 +136,20 @@ fn post(
 ) -> Result<Message, ServiceError> {
     let (topic, mut id) = message_id(id)?;
     if let Some(request) = request {
-        let ours = PostedUnder {
+        let ours = PostRecord {
             id,
             digest: draft.digest(),
         };
-        id = writer.write(
-            &topic.request_id(&request),
-            |edit| match PostedUnder::read(edit.entity) {
-                Some(held) if held.digest == ours.digest => Ok((Vec::new(), held.id)),
+        id = writer.write(&topic.request_id(&request), |edit| {
+            match PostRecord::read(edit.entity) {
+                Some(stored) if stored.digest == ours.digest => Ok((Vec::new(), stored.id)),
                 Some(_) => Err(refused("this idempotency key was used for another message")),
                 None if edit.entity.is_empty() => {
                     Ok((vec![ours.put(edit.dot, edit.time)], ours.id))
                 }
                 None => Err(deleted()),
-            },
-        )?;
+            }
+        })?;
         draft.request = Some(request);
     }
     writer.write(&topic.message_id(&id), |edit| {
@@ -162,7 +161,7 @@ fn post(
             Err(deleted())
         }
     })?;
-    Ok(draft.shown(&topic, id))
+    Ok(draft.to_api(&topic, id))
 }
 
 /// Deletes a message, and the record of its idempotency key.
@@ -174,8 +173,8 @@ fn delete(
     let (topic, message) = message_id(id)?;
     let request = writer.write(id, |edit| {
         let draft = MessageDraft::read(edit.entity);
-        let shown = draft.clone().map(|draft| draft.shown(&topic, message));
-        preconditions.check_write(|| Ok(shown.as_ref().map(message_tag)))?;
+        let current = draft.clone().map(|draft| draft.to_api(&topic, message));
+        preconditions.check_write(|| Ok(current.as_ref().map(message_tag)))?;
         let draft = draft.ok_or_else(no_message)?;
         Ok((LwwMap::new(edit.entity).remove(edit.dot), draft.request))
     })?;

@@ -6,7 +6,7 @@ use grapevine_model::{Collection, EntityId, register_cell};
 use grapevine_store::{BatchWriter, Edit};
 
 use super::maps::write_of;
-use crate::{ServiceError, Written, fencing};
+use crate::{ServiceError, WriteReceipt, fencing};
 
 /// The approximate size limit for all entities that one request reads to change them. All other writes wait meanwhile,
 /// because there is only one writer.
@@ -33,7 +33,7 @@ pub(super) struct Writer<'c, 'b, 'a, 'w> {
     pub(super) context: &'c Context,
     /// The lease that the client holds, if the write names one.
     pub(super) fence: Option<Fence>,
-    pub(super) written: Vec<Written>,
+    pub(super) written: Vec<WriteReceipt>,
     /// The approximate size of the entities that were read, in bytes.
     pub(super) read_bytes: usize,
     /// The number of members of the sets that were deleted.
@@ -78,7 +78,7 @@ impl Writer<'_, '_, '_, '_> {
             if fence > context.entity.fence() && id.collection() == Collection::Maps {
                 cells = write_of(&context, now_ms).whole(&cells);
             }
-            let written = Written::of(id, &context, &cells);
+            let written = WriteReceipt::new(id, &context, &cells);
             Ok::<_, ServiceError>((cells, (value, written)))
         })?;
         self.written.push(written);

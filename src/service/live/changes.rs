@@ -45,8 +45,8 @@ impl Service {
         let positions = Arc::clone(self.checkpoints.positions());
         let (caller, now_ms) = (caller.clone(), self.clock.unix_ms());
         long_read(move || {
-            let is_asked = filter.takes(&caller);
-            let takes = |id: &EntityId| is_listed(id.collection()) && is_asked(id);
+            let matches_filter = filter.takes(&caller);
+            let takes = |id: &EntityId| is_listed(id.collection()) && matches_filter(id);
             let page = positions.read(&snapshot, position, since, budget, &takes)?;
             let items = page.entities.iter();
             let items =
@@ -134,7 +134,7 @@ pub(crate) fn change(
         Collection::Maps => map_entry(id.key(), entity, now_ms).map(|map| json!(map)),
         Collection::Sets => {
             let member = Member::read(id.key(), entity)?;
-            let version = EntityVersion::of(entity).to_text();
+            let version = EntityVersion::from_entity(entity).to_text();
             let value = Some(json!({ "member": member.to_json(), "version": version }));
             let mut change = Change::new(id.collection().name(), &member.set, value);
             change.deleted = !member.is_in;
@@ -142,9 +142,9 @@ pub(crate) fn change(
         }
         Collection::Topics => match read_topic_key(id.key())? {
             (topic, TopicEntity::Message(id)) => {
-                MessageDraft::read(entity).map(|draft| json!(draft.shown(&topic, id)))
+                MessageDraft::read(entity).map(|draft| json!(draft.to_api(&topic, id)))
             }
-            (topic, TopicEntity::Settings) => Some(json!(Retention::read(entity).shown(&topic))),
+            (topic, TopicEntity::Settings) => Some(json!(Retention::read(entity).to_api(&topic))),
             (_, TopicEntity::Request) => return None,
         },
         Collection::Members | Collection::Tokens | Collection::Checkpoints | Collection::Fences => {

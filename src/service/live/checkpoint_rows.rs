@@ -7,8 +7,8 @@ use std::{
 };
 
 use grapevine_model::{
-    Checkpoint, Collection, Cut, EntityId, HeldWrites, Horizon, Keeping, Kept, Moment, Origin,
-    PartitionId,
+    Checkpoint, CheckpointKey, CheckpointRetention, Collection, Cut, EntityId, Horizon, Moment,
+    Origin, PartitionId, StoredWrites,
 };
 use grapevine_store::{Range, Rows, State, StoreError, list_within, read_entity};
 
@@ -21,13 +21,13 @@ pub fn cut_at<R: Rows + ?Sized>(
     horizon: &Horizon,
 ) -> Result<Option<Cut>, StoreError> {
     let [from, to] = Checkpoint::keys_upto(moment);
-    let Some(last) = held(rows, &from, &to)?.pop() else {
+    let Some(last) = stored_ids(rows, &from, &to)?.pop() else {
         return Ok(None);
     };
     let checkpoint = read_entity(rows, &last)?
         .as_ref()
         .and_then(Checkpoint::read);
-    let ours = HeldWrites::of(&state.cut());
+    let ours = StoredWrites::from_cut(&state.cut());
     let cut = checkpoint.map(|checkpoint| checkpoint.cut(&ours));
     Ok(cut.filter(|cut| retains_deletions(state, horizon, cut)))
 }
@@ -54,8 +54,9 @@ pub(super) fn covered_moment<R: Rows + ?Sized>(
         return Ok(Some(moment));
     }
     let [from, to] = Checkpoint::keys_upto(moment);
-    let ids = held(rows, &from, &to)?;
-    let Some((_, Kept { group, .. })) = ids.last().and_then(|id| Checkpoint::read_key(id.key()))
+    let ids = stored_ids(rows, &from, &to)?;
+    let Some((_, CheckpointKey { group, .. })) =
+        ids.last().and_then(|id| Checkpoint::read_key(id.key()))
     else {
         return Ok(None);
     };
@@ -66,7 +67,7 @@ pub(super) fn covered_moment<R: Rows + ?Sized>(
 /// Returns true if there is a checkpoint for a moment or for an earlier one.
 pub fn knows<R: Rows + ?Sized>(rows: &R, moment: Moment) -> Result<bool, StoreError> {
     let [from, to] = Checkpoint::keys_upto(moment);
-    Ok(!held(rows, &from, &to)?.is_empty())
+    Ok(!stored_ids(rows, &from, &to)?.is_empty())
 }
 
 /// Returns true if this node holds everything that an incarnation held at a moment. Each later checkpoint of that
@@ -78,11 +79,11 @@ pub fn holds<R: Rows + ?Sized>(
     moment: Moment,
 ) -> Result<bool, StoreError> {
     let [from, to] = Checkpoint::keys_from(moment);
-    let held = held(rows, &from, &to)?;
-    let ours = HeldWrites::of(&state.cut());
-    for id in held.last().into_iter().chain(held.first()) {
+    let ids = stored_ids(rows, &from, &to)?;
+    let ours = StoredWrites::from_cut(&state.cut());
+    for id in ids.last().into_iter().chain(ids.first()) {
         let checkpoint = read_entity(rows, id)?.as_ref().and_then(Checkpoint::read);
-        if checkpoint.is_some_and(|checkpoint| checkpoint.is_held_in(&ours)) {
+        if checkpoint.is_some_and(|checkpoint| checkpoint.is_covered_by(&ours)) {
             return Ok(true);
         }
     }
@@ -102,7 +103,7 @@ pub fn horizon<R: Rows + ?Sized>(rows: &R) -> Result<Horizon, StoreError> {
 pub(crate) fn horizons<R: Rows + ?Sized>(rows: &R) -> Result<Vec<(EntityId, Horizon)>, StoreError> {
     let [from, to] = Horizon::KEYS;
     let mut horizons = Vec::new();
-    for id in held(rows, from, to)? {
+    for id in stored_ids(rows, from, to)? {
         let horizon = read_entity(rows, &id)?.as_ref().and_then(Horizon::read);
         horizons.extend(horizon.map(|horizon| (id, horizon)));
     }
@@ -111,55 +112,56 @@ pub(crate) fn horizons<R: Rows + ?Sized>(rows: &R) -> Result<Vec<(EntityId, Hori
 
 /// What to do about old checkpoints.
 #[derive(Debug, Default)]
-pub struct Tidying {
+pub struct PrunePlan {
     /// The checkpoints that are no longer needed.
-    pub needless: Vec<EntityId>,
+    pub obsolete: Vec<EntityId>,
     /// The new horizon, if the remaining checkpoints raise it.
     pub horizon: Option<Horizon>,
 }
 
-impl Tidying {
+impl PrunePlan {
     /// Returns what to do at `now_ms`. `members` are the incarnations that have not ended.
     pub fn due<R: Rows + ?Sized>(
         rows: &R,
         state: &State,
-        keeping: Keeping,
+        keeping: CheckpointRetention,
         members: &BTreeSet<Origin>,
         now_ms: u64,
     ) -> Result<Self, StoreError> {
         let members: BTreeSet<String> = members.iter().map(Origin::to_string).collect();
-        let mut incarnations: BTreeMap<String, Vec<(EntityId, Kept)>> = BTreeMap::new();
-        for id in held(rows, "0", Horizon::KEYS[0])? {
-            if let Some((origin, kept)) = Checkpoint::read_key(id.key()) {
+        let mut incarnations: BTreeMap<String, Vec<(EntityId, CheckpointKey)>> = BTreeMap::new();
+        for id in stored_ids(rows, "0", Horizon::KEYS[0])? {
+            if let Some((origin, key)) = Checkpoint::read_key(id.key()) {
                 let of_origin = incarnations.entry(origin.to_owned()).or_default();
-                of_origin.push((id, kept));
+                of_origin.push((id, key));
             }
         }
         // The state of a member without a checkpoint is unknown.
-        let all_told = members
+        let all_reported = members
             .iter()
             .all(|member| incarnations.contains_key(member));
-        let ours = HeldWrites::of(&state.cut());
+        let ours = StoredWrites::from_cut(&state.cut());
         let mut tidying = Self::default();
         let mut covered: Option<Horizon> = None;
         let mut is_old = false;
-        for (origin, kept) in incarnations {
-            let times: Vec<Kept> = kept.iter().map(|(_, kept)| *kept).collect();
+        for (origin, entries) in incarnations {
+            let times: Vec<CheckpointKey> = entries.iter().map(|(_, key)| *key).collect();
             let needed = keeping.needed(&times, now_ms, !members.contains(&origin));
-            let (needed, needless): (Vec<_>, Vec<_>) = kept
+            let (needed, obsolete): (Vec<_>, Vec<_>) = entries
                 .into_iter()
-                .partition(|(_, kept)| needed.contains(kept));
+                .partition(|(_, key)| needed.contains(key));
             tidying
-                .needless
-                .extend(needless.into_iter().map(|(id, _)| id));
-            let Some((first, kept)) = needed.first() else {
+                .obsolete
+                .extend(obsolete.into_iter().map(|(id, _)| id));
+            let Some((first, key)) = needed.first() else {
                 continue;
             };
-            is_old |= kept.unix_ms <= keeping.good_from_ms(now_ms);
-            let held = read_entity(rows, first)?.unwrap_or_default();
+            is_old |= key.unix_ms <= keeping.good_from_ms(now_ms);
+            let stored = read_entity(rows, first)?.unwrap_or_default();
             let first = Horizon {
-                cut: Checkpoint::read(&held).map_or_else(Cut::default, |held| held.cut(&ours)),
-                time: Checkpoint::written(&held).unwrap_or_default(),
+                cut: Checkpoint::read(&stored)
+                    .map_or_else(Cut::default, |stored| stored.cut(&ours)),
+                time: Checkpoint::written(&stored).unwrap_or_default(),
             };
             match &mut covered {
                 Some(covered) => covered.meet(&first),
@@ -168,7 +170,7 @@ impl Tidying {
         }
         let before = horizon(rows)?;
         // Unless one of the checkpoints is old enough, the horizon could cover deletions that are only a moment old.
-        let covered = covered.filter(|_| is_old && all_told);
+        let covered = covered.filter(|_| is_old && all_reported);
         tidying.horizon = covered.filter(|covered| !before.cut.includes(&covered.cut));
         if let Some(horizon) = &mut tidying.horizon {
             horizon.join(&before);
@@ -178,9 +180,13 @@ impl Tidying {
 }
 
 /// Returns the checkpoints, or horizons, with keys between `from` and `to`, in key order.
-fn held<R: Rows + ?Sized>(rows: &R, from: &str, to: &str) -> Result<Vec<EntityId>, StoreError> {
+fn stored_ids<R: Rows + ?Sized>(
+    rows: &R,
+    from: &str,
+    to: &str,
+) -> Result<Vec<EntityId>, StoreError> {
     let range = Range {
-        partition: PartitionId::of_checkpoints(),
+        partition: PartitionId::checkpoints(),
         collection: Collection::Checkpoints,
         from,
         exclusive: false,

@@ -12,8 +12,8 @@ use std::{convert::Infallible, sync::Arc};
 use grapevine_cluster::MemberList;
 use grapevine_crdt::{FieldCell, ReplicaId};
 use grapevine_model::{
-    Checkpoint, Collection, EntityId, Horizon, Keeping, Kept, Moment, Origin, Position,
-    SessionToken, remove_checkpoint,
+    Checkpoint, CheckpointKey, CheckpointRetention, Collection, EntityId, Horizon, Moment, Origin,
+    Position, SessionToken, remove_checkpoint,
 };
 use grapevine_store::{Edit, Snapshot, State, Store, StoreError, WriteError};
 use grapevine_util::clock::WallClock;
@@ -22,7 +22,7 @@ use tokio::sync::{Mutex, Notify};
 use crate::{
     activity::Activity,
     live::{
-        checkpoint_rows::{Tidying, horizons},
+        checkpoint_rows::{PrunePlan, horizons},
         positions::Positions,
     },
 };
@@ -33,18 +33,18 @@ const ACTIVE_FOR_MS: u64 = 10 * 60 * 1_000;
 
 /// How long deletions are remembered, and how much space they may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Remembering {
+pub struct TombstoneRetention {
     /// How long positions are valid and checkpoints are kept.
-    pub keeping: Keeping,
+    pub keeping: CheckpointRetention,
     /// The maximum size in bytes of remembered deletions. Above this limit, the oldest are forgotten sooner.
     pub max_bytes: u64,
 }
 
-impl Default for Remembering {
+impl Default for TombstoneRetention {
     /// Seven days, 1 GiB.
     fn default() -> Self {
         Self {
-            keeping: Keeping {
+            keeping: CheckpointRetention {
                 good_for_ms: 7 * 24 * 60 * 60 * 1_000,
                 period_ms: 10_000,
             },
@@ -55,7 +55,7 @@ impl Default for Remembering {
 
 /// The last checkpoint that this node wrote.
 #[derive(Debug, Default)]
-struct Published {
+struct LastCheckpoint {
     incarnation: Option<ReplicaId>,
     /// The last commit that it covers.
     changed: u64,
@@ -69,22 +69,26 @@ pub struct Checkpoints {
     store: Store,
     positions: Arc<Positions>,
     clock: Arc<dyn WallClock>,
-    remembering: Remembering,
-    published: Mutex<Published>,
-    wanted: Notify,
+    tombstone_retention: TombstoneRetention,
+    published: Mutex<LastCheckpoint>,
+    requested: Notify,
 }
 
 impl Checkpoints {
     /// The checkpoints of the node that holds `store`.
     #[must_use]
-    pub fn new(store: Store, clock: Arc<dyn WallClock>, remembering: Remembering) -> Self {
+    pub fn new(
+        store: Store,
+        clock: Arc<dyn WallClock>,
+        tombstone_retention: TombstoneRetention,
+    ) -> Self {
         Self {
             positions: Arc::new(Positions::new(store.clone())),
             store,
             clock,
-            remembering,
+            tombstone_retention,
             published: Mutex::default(),
-            wanted: Notify::new(),
+            requested: Notify::new(),
         }
     }
 
@@ -104,15 +108,15 @@ impl Checkpoints {
         let is_ours = published.incarnation.is_some()
             && published.incarnation == self.store.replica()
             && self.positions.incarnation() == published.incarnation;
-        let held = published
+        let stored = published
             .id
             .as_ref()
             .map(|id| snapshot.entity(id))
             .transpose()?;
-        let is_held = held
+        let is_stored = stored
             .flatten()
-            .is_some_and(|held| Checkpoint::read(&held).is_some());
-        if is_ours && is_held && published.changed == snapshot.changed() {
+            .is_some_and(|stored| Checkpoint::read(&stored).is_some());
+        if is_ours && is_stored && published.changed == snapshot.changed() {
             return Ok(());
         }
         let now_ms = self.clock.unix_ms();
@@ -122,8 +126,8 @@ impl Checkpoints {
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
         let is_active =
             |replica| members.contains(&replica) || published.activity.includes(replica);
-        let checkpoint = Checkpoint::of(&snapshot.state().cut(), is_active);
-        let kept = Kept {
+        let checkpoint = Checkpoint::new(&snapshot.state().cut(), is_active);
+        let stamp = CheckpointKey {
             group: snapshot.changed(),
             unix_ms: now_ms,
         };
@@ -134,12 +138,12 @@ impl Checkpoints {
             let cell = is_same.then(|| checkpoint.put(edit.dot, edit.time));
             Ok((cell.into_iter().collect(), is_same))
         };
-        let id = Checkpoint::id(Origin::from(replica), kept);
+        let id = Checkpoint::id(Origin::from(replica), stamp);
         if self.write(id.clone(), put).await? {
             published.id = Some(id);
             published.incarnation = Some(replica);
-            published.changed = kept.group;
-            self.positions.begin(replica, kept.group);
+            published.changed = stamp.group;
+            self.positions.begin(replica, stamp.group);
         }
         Ok(())
     }
@@ -170,12 +174,12 @@ impl Checkpoints {
         }
         token.forget(|partition| &snapshot.state().partition(partition).vector);
         token.insert_moment(position.moment);
-        self.wanted.notify_one();
+        self.requested.notify_one();
     }
 
     /// Waits until a checkpoint is needed before the next regular one.
-    pub async fn wanted(&self) {
-        self.wanted.notified().await;
+    pub async fn requested(&self) {
+        self.requested.notified().await;
     }
 
     /// The positions that refer to these checkpoints.
@@ -191,8 +195,8 @@ impl Checkpoints {
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
         let members = members.into_iter().map(Origin::from).collect();
         let (state, now_ms) = (snapshot.state(), self.clock.unix_ms());
-        let due = Tidying::due(&*snapshot, state, self.keeping(state), &members, now_ms)?;
-        for id in due.needless {
+        let due = PrunePlan::due(&*snapshot, state, self.keeping(state), &members, now_ms)?;
+        for id in due.obsolete {
             if is_chosen(id.key()) {
                 self.remove(id).await?;
             }
@@ -208,7 +212,7 @@ impl Checkpoints {
     /// How long a position is valid, and how long a repeated offline edit is recognized, in milliseconds.
     #[must_use]
     pub const fn good_for_ms(&self) -> u64 {
-        self.remembering.keeping.good_for_ms
+        self.tombstone_retention.keeping.good_for_ms
     }
 
     /// Returns what every valid position covers.
@@ -218,9 +222,11 @@ impl Checkpoints {
 
     /// Returns how long to keep deletions: as long as the settings say, or shorter if they take too much
     /// space.
-    fn keeping(&self, state: &State) -> Keeping {
-        let Remembering { keeping, max_bytes } = self.remembering;
-        let bytes = state.partitions().map(|(_, held)| held.remembered_bytes);
+    fn keeping(&self, state: &State) -> CheckpointRetention {
+        let TombstoneRetention { keeping, max_bytes } = self.tombstone_retention;
+        let bytes = state
+            .partitions()
+            .map(|(_, partition)| partition.remembered_bytes);
         let bytes = bytes.fold(0, u64::saturating_add);
         if bytes <= max_bytes {
             return keeping;
@@ -231,7 +237,7 @@ impl Checkpoints {
             max_bytes,
             "deletions take more space than remember_deletions_mib allows; the oldest are forgotten, and older positions become invalid"
         );
-        Keeping {
+        CheckpointRetention {
             good_for_ms: u64::try_from(share).unwrap_or(0),
             ..keeping
         }

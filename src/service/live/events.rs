@@ -91,25 +91,25 @@ impl Changes {
 pub(crate) struct WaitingEvent {
     /// The number of the last commit in the event.
     pub(crate) group: u64,
-    held: Mutex<Held>,
+    slot: Mutex<MeteredEvent>,
 }
 
 impl WaitingEvent {
     /// Returns the event, or [`Event::Overflow`] if it waited too long.
     pub(crate) fn event(&self) -> Event {
-        self.held.lock().expect(NOT_POISONED).event.clone()
+        self.slot.lock().expect(NOT_POISONED).event.clone()
     }
 }
 
 /// An event, with its bytes in the total of all waiting events.
 #[derive(Debug)]
-struct Held {
+struct MeteredEvent {
     event: Event,
     bytes: usize,
     all: Arc<AtomicUsize>,
 }
 
-impl Held {
+impl MeteredEvent {
     fn new(event: Event, all: &Arc<AtomicUsize>) -> Self {
         let bytes = match &event {
             Event::Changes(changes) => changes.bytes(),
@@ -121,7 +121,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for MeteredEvent {
     fn drop(&mut self) {
         self.all.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -137,8 +137,8 @@ pub(crate) struct WaitingEvents {
 impl WaitingEvents {
     /// Keeps an event until every listener has it. `group` is the number of its last commit.
     pub(crate) fn keep(&mut self, group: u64, event: Event) -> Arc<WaitingEvent> {
-        let held = Mutex::new(Held::new(event, &self.all));
-        let event = Arc::new(WaitingEvent { group, held });
+        let slot = Mutex::new(MeteredEvent::new(event, &self.all));
+        let event = Arc::new(WaitingEvent { group, slot });
         self.events.push_back(Arc::downgrade(&event));
         self.bound(MAX_WAITING_BYTES);
         event
@@ -152,7 +152,8 @@ impl WaitingEvents {
                 if bytes <= max_bytes && self.events.len() <= MAX_WAITING_EVENTS {
                     break;
                 }
-                *event.held.lock().expect(NOT_POISONED) = Held::new(Event::Overflow, &self.all);
+                *event.slot.lock().expect(NOT_POISONED) =
+                    MeteredEvent::new(Event::Overflow, &self.all);
             }
             self.events.pop_front();
         }

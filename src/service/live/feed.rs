@@ -28,11 +28,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Caller, Positions, Service, ServiceError,
+    fair_semaphore::{FairSemaphore, pause_for},
     live::{
         changes::change,
         events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
     },
-    places::{Places, pause_for},
     topics::listed_message,
 };
 
@@ -52,14 +52,14 @@ const MAX_INLINE_BYTES: usize = 65_536;
 const MAX_CHANGE_BYTES: usize = 1_048_576;
 /// The maximum number of listeners that hold a large page of missed changes.
 const MAX_CATCHING_UP: usize = 128;
-/// One of so many places is kept for clients other than public web pages.
-const KEPT_PLACE_OF: usize = 10;
+/// One of so many permits is kept for clients other than public web pages.
+const RESERVED_PERMIT_RATIO: usize = 10;
 
 /// The receiver of the events for one listener.
 pub(crate) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
 
-/// The place of one listener.
-pub(crate) type Place = OwnedSemaphorePermit;
+/// The permit of one listener.
+pub(crate) type ListenerPermit = OwnedSemaphorePermit;
 
 /// The channels of the running task.
 #[derive(Debug)]
@@ -77,12 +77,12 @@ fn lock(channels: &Mutex<Option<Channels>>) -> MutexGuard<'_, Option<Channels>> 
 #[derive(Debug)]
 pub struct Feed {
     channels: Arc<Mutex<Option<Channels>>>,
-    places: Arc<Semaphore>,
-    /// The places for large pages of missed changes.
-    pub(crate) catching_up: Places,
+    permits: Arc<Semaphore>,
+    /// The permits for large pages of missed changes.
+    pub(crate) catching_up: FairSemaphore,
     max_listeners: usize,
     heartbeat: Duration,
-    /// Set when a client was refused because all places were taken.
+    /// Set when a client was refused because all permits were taken.
     is_full: Arc<AtomicBool>,
     closing: CancellationToken,
 }
@@ -93,8 +93,8 @@ impl Feed {
     pub fn new(max_listeners: usize, heartbeat: Duration) -> Self {
         Self {
             channels: Arc::default(),
-            places: Arc::new(Semaphore::new(max_listeners)),
-            catching_up: Places::new(MAX_CATCHING_UP),
+            permits: Arc::new(Semaphore::new(max_listeners)),
+            catching_up: FairSemaphore::new(MAX_CATCHING_UP),
             max_listeners,
             heartbeat,
             is_full: Arc::default(),
@@ -110,7 +110,7 @@ impl Feed {
     /// Returns the number of listeners.
     #[must_use]
     pub fn listeners(&self) -> usize {
-        self.max_listeners - self.places.available_permits()
+        self.max_listeners - self.permits.available_permits()
     }
 
     /// Returns the number of listeners of a topic.
@@ -121,13 +121,13 @@ impl Feed {
         channel.map_or(0, broadcast::Sender::receiver_count)
     }
 
-    /// Returns a place for a listener. If all are taken, the feed looks for listeners whose connection is dead, so that
-    /// a place becomes free soon.
-    pub(crate) fn place(&self, caller: &Caller) -> Result<Place, ServiceError> {
-        let place = self.places.clone().try_acquire_owned();
-        let kept = self.max_listeners / KEPT_PLACE_OF;
-        let is_allowed = !caller.is_public() || self.places.available_permits() >= kept;
-        place.ok().filter(|_| is_allowed).ok_or_else(|| {
+    /// Returns a permit for a listener. If all are taken, the feed looks for listeners whose connection is dead, so that
+    /// a permit becomes free soon.
+    pub(crate) fn try_acquire(&self, caller: &Caller) -> Result<ListenerPermit, ServiceError> {
+        let permit = self.permits.clone().try_acquire_owned();
+        let reserved = self.max_listeners / RESERVED_PERMIT_RATIO;
+        let is_allowed = !caller.is_public() || self.permits.available_permits() >= reserved;
+        permit.ok().filter(|_| is_allowed).ok_or_else(|| {
             self.is_full.store(true, Ordering::Relaxed);
             let detail =
                 "this node has the maximum number of listeners; try again, or ask another node";

@@ -12,12 +12,12 @@ use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_within};
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::{
-    Caller, PositionError, Service, ServiceError,
+    Caller, PositionError, Service, ServiceError, fair_semaphore,
     live::{
         events::{ChangeItem, Changes, Event},
-        feed::{Events, Place, change_item, message_item},
+        feed::{Events, ListenerPermit, change_item, message_item},
     },
-    long_read, places,
+    long_read,
 };
 
 /// The size of a page of missed changes.
@@ -38,7 +38,7 @@ pub struct Filter {
 }
 
 /// The missed changes that are still to be sent.
-enum Missed {
+enum Backlog {
     /// All changes since a position.
     Changes(Since),
     /// These messages of a topic.
@@ -61,14 +61,14 @@ enum Subject {
 
 /// The commit up to which a listener has everything. A snapshot would keep old pages and memtables in use for as long as
 /// the client listens.
-struct Sent {
+struct SendCursor {
     group: u64,
     position: Option<Position>,
     /// The vector of the partition, if the client listens to a topic.
     vector: VersionVector,
 }
 
-impl Sent {
+impl SendCursor {
     fn at(snapshot: &Snapshot, subject: &Subject, service: &Service) -> Self {
         let vector = match subject {
             Subject::Everything(_) => VersionVector::default(),
@@ -92,15 +92,15 @@ pub struct Listener {
     caller: Caller,
     subject: Subject,
     events: Events,
-    sent: Sent,
+    sent: SendCursor,
     /// Whether a change from the feed was sent already. Until then, skipped events can be read from the store again.
     is_live: bool,
-    missed: Missed,
+    missed: Backlog,
     /// The first event to send.
     first: Option<Changes>,
-    /// A place from the first large page of missed changes until the last page is sent.
-    catching_up: Option<places::Place>,
-    _place: Place,
+    /// A permit from the first large page of missed changes until the last page is sent.
+    catching_up: Option<fair_semaphore::FairPermit>,
+    _permit: ListenerPermit,
 }
 
 impl Service {
@@ -116,21 +116,21 @@ impl Service {
         if let Some(since) = &since {
             self.wait_for_position(&caller, since).await?;
         }
-        let place = self.feed.place(&caller)?;
+        let permit = self.feed.try_acquire(&caller)?;
         let events = self.feed.watch(&self);
         let (sent, _) = self.checkpoints.now().await?;
         let subject = Subject::Everything(filter);
         let mut listener = Listener {
-            sent: Sent::at(&sent, &subject, &self),
+            sent: SendCursor::at(&sent, &subject, &self),
             subject,
-            missed: since.map_or(Missed::Nothing, Missed::Changes),
+            missed: since.map_or(Backlog::Nothing, Backlog::Changes),
             service: self,
             caller,
             events,
             is_live: false,
             first: None,
             catching_up: None,
-            _place: place,
+            _permit: permit,
         };
         // Read the first page now, so that a position that is too old is refused before anything is sent.
         let first = listener.read_missed().await?;
@@ -151,7 +151,7 @@ impl Service {
         if let Some(since) = &since {
             self.wait_for_position(&caller, since).await?;
         }
-        let place = self.feed.place(&caller)?;
+        let permit = self.feed.try_acquire(&caller)?;
         let events = self.feed.listen(&self, &topic);
         let (sent, _) = self.checkpoints.now().await?;
         let missed = match (since, from) {
@@ -166,7 +166,7 @@ impl Service {
                 };
                 long_read(read).await?
             }
-            (None, Some(from)) => Missed::Scan {
+            (None, Some(from)) => Backlog::Scan {
                 seen: VersionVector::default(),
                 from: topic
                     .message_id(&MessageId::first_at(from))
@@ -174,11 +174,11 @@ impl Service {
                     .to_owned(),
                 exclusive: false,
             },
-            (None, None) => Missed::Nothing,
+            (None, None) => Backlog::Nothing,
         };
         let subject = Subject::Messages(topic);
         let mut listener = Listener {
-            sent: Sent::at(&sent, &subject, &self),
+            sent: SendCursor::at(&sent, &subject, &self),
             subject,
             missed,
             service: self,
@@ -187,9 +187,9 @@ impl Service {
             is_live: false,
             first: None,
             catching_up: None,
-            _place: place,
+            _permit: permit,
         };
-        if matches!(listener.missed, Missed::Nothing) {
+        if matches!(listener.missed, Backlog::Nothing) {
             listener.first = Some(listener.up_to_here(Vec::new()));
         }
         Ok(listener)
@@ -213,7 +213,7 @@ impl Listener {
             return Event::Changes(Arc::new(first));
         }
         loop {
-            if !matches!(self.missed, Missed::Nothing) && self.caller.check_valid().is_err() {
+            if !matches!(self.missed, Backlog::Nothing) && self.caller.check_valid().is_err() {
                 return Event::End;
             }
             match self.read_missed().await {
@@ -267,7 +267,7 @@ impl Listener {
         self.missed = match &self.subject {
             Subject::Everything(_) => {
                 let position = self.sent.position.ok_or(PositionError::Gone)?;
-                Missed::Changes(Since::Position(position))
+                Backlog::Changes(Since::Position(position))
             }
             Subject::Messages(topic) => {
                 let seen = self.sent.vector.clone();
@@ -275,20 +275,20 @@ impl Listener {
                 long_read(move || Ok(missed_messages(&snapshot, &topic, seen)?)).await?
             }
         };
-        self.sent = Sent::at(&now, &self.subject, &self.service);
+        self.sent = SendCursor::at(&now, &self.subject, &self.service);
         Ok(())
     }
 
     /// Reads the next page of missed changes, if any are left.
     async fn read_missed(&mut self) -> Result<Option<Changes>, ServiceError> {
-        let page = match mem::replace(&mut self.missed, Missed::Nothing) {
-            Missed::Nothing => {
+        let page = match mem::replace(&mut self.missed, Backlog::Nothing) {
+            Backlog::Nothing => {
                 self.catching_up = None;
                 return Ok(None);
             }
-            Missed::Changes(since) => self.read_changes(since).await?,
-            Missed::Messages(ids) => self.read_messages(ids).await?,
-            Missed::Scan {
+            Backlog::Changes(since) => self.read_changes(since).await?,
+            Backlog::Messages(ids) => self.read_messages(ids).await?,
+            Backlog::Scan {
                 seen,
                 from,
                 exclusive,
@@ -296,9 +296,9 @@ impl Listener {
         };
         if page.are_large() && self.catching_up.is_none() {
             let detail = "too many listeners read missed changes at the moment; try again";
-            let place = self.service.feed.catching_up.take(&self.caller);
+            let permit = self.service.feed.catching_up.try_acquire(&self.caller);
             self.catching_up =
-                Some(place.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
+                Some(permit.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
         }
         Ok(Some(page))
     }
@@ -313,8 +313,8 @@ impl Listener {
         let (read, caller) = (snapshot.clone(), self.caller.clone());
         let now_ms = self.service.clock.unix_ms();
         let (items, since) = long_read(move || {
-            let asked = filter.takes(&caller);
-            let takes = |id: &EntityId| id.collection().is_of_users() && asked(id);
+            let matches_filter = filter.takes(&caller);
+            let takes = |id: &EntityId| id.collection().is_of_users() && matches_filter(id);
             let page = positions.read(&read, position, Some(since), PAGE, &takes)?;
             let ids = page.entities.iter().map(|(id, _)| id);
             let items = ids.filter_map(|id| change_item(&read, id, now_ms));
@@ -323,8 +323,10 @@ impl Listener {
         .await?;
         match since {
             // The next read has the changes that arrived in the meantime.
-            Since::Page(_) | Since::Completed { .. } => self.missed = Missed::Changes(since),
-            Since::Position(_) => self.sent = Sent::at(&snapshot, &self.subject, &self.service),
+            Since::Page(_) | Since::Completed { .. } => self.missed = Backlog::Changes(since),
+            Since::Position(_) => {
+                self.sent = SendCursor::at(&snapshot, &self.subject, &self.service)
+            }
         }
         Ok(Changes::new(items, Some(since.to_text())))
     }
@@ -335,12 +337,12 @@ impl Listener {
     ) -> Result<Changes, ServiceError> {
         let snapshot = self.service.store.snapshot();
         let (items, ids) = long_read(move || {
-            let (mut items, mut bytes, mut looked_up) = (Vec::new(), 0, 0);
-            while looked_up < PAGE.entities
+            let (mut items, mut bytes, mut lookups) = (Vec::new(), 0, 0);
+            while lookups < PAGE.entities
                 && bytes < PAGE.bytes
                 && let Some(id) = ids.pop_front()
             {
-                looked_up += 1;
+                lookups += 1;
                 if let Some(item) = message_item(&snapshot, &id) {
                     bytes += item.json.len();
                     items.push(item);
@@ -352,7 +354,7 @@ impl Listener {
         if ids.is_empty() {
             return Ok(self.up_to_here(items));
         }
-        self.missed = Missed::Messages(ids);
+        self.missed = Backlog::Messages(ids);
         Ok(Changes::new(items, None))
     }
 
@@ -405,7 +407,7 @@ impl Listener {
         let Some(from) = next else {
             return Ok(self.up_to_here(items));
         };
-        self.missed = Missed::Scan {
+        self.missed = Backlog::Scan {
             seen,
             from,
             exclusive: true,
@@ -437,7 +439,7 @@ fn missed_messages(
     snapshot: &Snapshot,
     topic: &Topic,
     seen: VersionVector,
-) -> Result<Missed, StoreError> {
+) -> Result<Backlog, StoreError> {
     let partition = topic.settings_id().partition();
     let prefix = topic.prefix();
     let budget = DeltaBudget {
@@ -446,7 +448,7 @@ fn missed_messages(
     };
     let page = snapshot.delta(partition, &seen, None, budget)?;
     if page.next.is_some() {
-        return Ok(Missed::Scan {
+        return Ok(Backlog::Scan {
             seen,
             from: format!("{prefix}0"),
             exclusive: false,
@@ -456,5 +458,5 @@ fn missed_messages(
     let ids = ids.filter(|id| id.collection() == Collection::Topics);
     let mut ids: Vec<EntityId> = ids.filter(|id| id.key().starts_with(&prefix)).collect();
     ids.sort_unstable();
-    Ok(Missed::Messages(ids.into()))
+    Ok(Backlog::Messages(ids.into()))
 }

@@ -30,7 +30,7 @@ const NOT_POISONED: &str = "no holder of the lock panics";
 struct Moments {
     /// The incarnation and the commit of its first checkpoint, once there is one.
     incarnation: Option<(ReplicaId, u64)>,
-    held: BTreeMap<u64, State>,
+    states: BTreeMap<u64, State>,
 }
 
 /// Gives positions, and finds what they stand for.
@@ -67,7 +67,7 @@ impl Positions {
         {
             *moments = Moments {
                 incarnation: Some((replica, group)),
-                held: BTreeMap::new(),
+                states: BTreeMap::new(),
             };
         }
     }
@@ -82,14 +82,14 @@ impl Positions {
         if self.store.replica() != Some(replica) || group < first {
             return None;
         }
-        let state = moments.held.entry(group);
+        let state = moments.states.entry(group);
         let state = state.or_insert_with(|| snapshot.state().clone());
         let own_writes = writes_of(state, replica);
         let own_checkpoints = own_checkpoints(state, replica);
-        if moments.held.len() > MAX_MOMENTS {
-            let older = moments.held.keys().copied().take(MAX_MOMENTS / 2);
+        if moments.states.len() > MAX_MOMENTS {
+            let older = moments.states.keys().copied().take(MAX_MOMENTS / 2);
             for group in older.step_by(2).collect::<Vec<_>>() {
-                moments.held.remove(&group);
+                moments.states.remove(&group);
             }
         }
         Some(Position {
@@ -145,8 +145,8 @@ impl Positions {
     /// Counts the writes that are missing in `state`, of those that the incarnation of `position` had made by then.
     #[must_use]
     pub fn lacking(position: &Position, state: &State) -> u64 {
-        let held = state.partition(PartitionId::of_checkpoints());
-        let mut replicas = held.vector.iter().map(|(replica, _)| replica);
+        let partition = state.partition(PartitionId::checkpoints());
+        let mut replicas = partition.vector.iter().map(|(replica, _)| replica);
         // An incarnation writes a checkpoint before it gives a position. If none is here, all its writes count as
         // missing.
         let replica = replicas.find(|replica| Origin::from(*replica) == position.moment.origin);
@@ -178,10 +178,7 @@ impl Positions {
 
     /// Returns what every valid position covers. Deletions beyond it are still remembered.
     pub fn horizon(&self, snapshot: &Snapshot) -> Result<Arc<Horizon>, StoreError> {
-        let steps = snapshot
-            .state()
-            .partition(PartitionId::of_checkpoints())
-            .steps;
+        let steps = snapshot.state().partition(PartitionId::checkpoints()).steps;
         let mut known = self.horizon.lock().expect(NOT_POISONED);
         if let Some((at, horizon)) = &*known
             && *at == steps
@@ -211,7 +208,11 @@ impl Positions {
     fn remembered(&self, moment: Moment) -> Option<State> {
         let is_ours = self.is_ours(moment);
         let moments = self.moments();
-        moments.held.get(&moment.group).filter(|_| is_ours).cloned()
+        moments
+            .states
+            .get(&moment.group)
+            .filter(|_| is_ours)
+            .cloned()
     }
 
     fn is_ours(&self, moment: Moment) -> bool {
@@ -225,11 +226,13 @@ impl Positions {
 }
 
 fn writes_of(state: &State, replica: ReplicaId) -> u64 {
-    let held = state.partitions().map(|(_, held)| held.vector.get(replica));
-    held.fold(0, |writes, seq| writes.saturating_add(seq.get()))
+    let seqs = state
+        .partitions()
+        .map(|(_, partition)| partition.vector.get(replica));
+    seqs.fold(0, |writes, seq| writes.saturating_add(seq.get()))
 }
 
 fn own_checkpoints(state: &State, replica: ReplicaId) -> u64 {
-    let held = state.partition(PartitionId::of_checkpoints());
-    held.vector.get(replica).get()
+    let partition = state.partition(PartitionId::checkpoints());
+    partition.vector.get(replica).get()
 }

@@ -7,10 +7,10 @@
 
 use grapevine_crdt::Entity;
 use grapevine_model::{
-    Cut, EntityId, LogPlace, Moment, PartitionId, Position, Reading, Since, vector_term,
+    Cut, EntityId, LogCursor, Moment, PageCursor, PartitionId, Position, Since, vector_term,
 };
 use grapevine_store::{
-    ChangesPage, ChangesPlace, DeltaBudget, Rows, State, StoreError, read_changes,
+    ChangesCursor, ChangesPage, DeltaBudget, Rows, State, StoreError, read_changes,
 };
 
 use crate::live::checkpoint_rows::covered_moment;
@@ -59,13 +59,13 @@ pub fn read_since<R: Rows + ?Sized>(
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
     let reading = match begins {
-        Some(Since::Page(reading)) => Reading {
+        Some(Since::Page(reading)) => PageCursor {
             upto: covered_moment(rows, state, Some(position.moment.origin), reading.upto)?
                 .ok_or(PositionError::Gone)?,
             newest: position,
             ..reading
         },
-        None | Some(Since::Position(_) | Since::Completed { .. }) => Reading {
+        None | Some(Since::Position(_) | Since::Completed { .. }) => PageCursor {
             since: begins.as_ref().and_then(Since::base),
             upto: position.moment,
             newest: position,
@@ -78,7 +78,7 @@ pub fn read_since<R: Rows + ?Sized>(
     let base = base.as_ref();
     let replicas = state.partition(reading.partition).vector.iter();
     let replicas = replicas.map(|(replica, _)| replica);
-    let cursor = ChangesPlace {
+    let cursor = ChangesCursor {
         partition: reading.partition,
         after: reading.after.and_then(|after| after.dot(replicas)),
         has_same_base: reading.base_hash == Some(base_hash(base, reading.partition)),
@@ -90,9 +90,9 @@ pub fn read_since<R: Rows + ?Sized>(
             upto: reading.upto,
             newest: position,
         },
-        Some(next) => Since::Page(Reading {
+        Some(next) => Since::Page(PageCursor {
             partition: next.partition,
-            after: next.after.map(LogPlace::behind),
+            after: next.after.map(LogCursor::behind),
             base_hash: next.has_same_base.then(|| base_hash(base, next.partition)),
             ..reading
         }),

@@ -7,9 +7,11 @@ use grapevine_contacts::{Contact, IndexList, read_contact};
 use grapevine_store::{Rows, StoreError};
 use serde::{Deserialize, Serialize};
 
-use super::walk::{Budget, CONTACT_WORK, FoundContact, Taken, after_prefix, load_contact, walk};
+use super::walk::{
+    Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
+};
 
-/// The most contacts that one group lists.
+/// Maximum number of contacts that one group lists.
 pub const MAX_DUPLICATES_PER_GROUP: usize = 100;
 
 const fn list(reason: Reason) -> IndexList {
@@ -22,40 +24,40 @@ const fn list(reason: Reason) -> IndexList {
 
 /// The end of a page: all groups up to `value` were visited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DuplicatePlace {
+pub struct DuplicateCursor {
     reason: Reason,
     value: String,
 }
 
 /// Calls `visit` for each group after `after`: first by phone number, then by e-mail address, then by name.
-/// Returns the place after which the next page begins, or `None` if this was the last page.
+/// Returns the cursor after which the next page begins, or `None` if this was the last page.
 ///
 /// Cost: one index row for each number, address and name, and one seek for each contact that is listed.
 pub fn list_duplicates<E: From<StoreError>>(
     rows: &dyn Rows,
-    mut after: Option<DuplicatePlace>,
-    visit: &mut dyn FnMut(Duplicates) -> Result<Taken, E>,
-) -> Result<Option<DuplicatePlace>, E> {
+    mut after: Option<DuplicateCursor>,
+    visit: &mut dyn FnMut(Duplicates) -> Result<VisitOutcome, E>,
+) -> Result<Option<DuplicateCursor>, E> {
     let mut budget = Budget::new();
-    let first = after.as_ref().map(|place| place.reason);
+    let first = after.as_ref().map(|cursor| cursor.reason);
     for reason in Reason::ALL {
         if first.is_some_and(|first| reason < first) {
             continue;
         }
-        let mut place = after.take().unwrap_or(DuplicatePlace {
+        let mut cursor = after.take().unwrap_or(DuplicateCursor {
             reason,
             value: String::new(),
         });
-        while let Some(step) = next_shared(rows, &place, &mut budget)? {
+        while let Some(step) = next_shared(rows, &cursor, &mut budget)? {
             let value = match step {
                 Step::Shared(value) => value,
-                Step::Spent(value) => return Ok(Some(DuplicatePlace { reason, value })),
+                Step::Spent(value) => return Ok(Some(DuplicateCursor { reason, value })),
             };
             let group = read_group(rows, reason, &value, &mut budget)?;
-            if group.contacts.len() > 1 && visit(group)? == Taken::Full {
-                return Ok(Some(place));
+            if group.contacts.len() > 1 && visit(group)? == VisitOutcome::Full {
+                return Ok(Some(cursor));
             }
-            place.value = value;
+            cursor.value = value;
         }
     }
     Ok(None)
@@ -69,16 +71,16 @@ enum Step {
     Spent(String),
 }
 
-/// Finds the next value after `place` that several contacts share.
+/// Finds the next value after `cursor` that several contacts share.
 fn next_shared(
     rows: &dyn Rows,
-    place: &DuplicatePlace,
+    cursor: &DuplicateCursor,
     budget: &mut Budget,
 ) -> Result<Option<Step>, StoreError> {
-    let list = list(place.reason);
-    let from = after_prefix(&list.start(&place.value, false));
+    let list = list(cursor.reason);
+    let from = after_prefix(&list.start(&cursor.value, false));
     let end = after_prefix(&list.start("", true));
-    let mut current = place.value.clone();
+    let mut current = cursor.value.clone();
     walk(rows, &from, &end, &mut |_, row| {
         // Contacts without a name do not share one.
         if row.first.is_empty() {

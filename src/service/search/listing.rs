@@ -7,7 +7,9 @@ use grapevine_crdt::Entity;
 use grapevine_model::EntityId;
 use grapevine_store::{Rows, StoreError, Table};
 
-use super::walk::{Budget, CONTACT_WORK, FoundContact, Taken, after_prefix, load_contact, walk};
+use super::walk::{
+    Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
+};
 
 /// A group of at most this many contacts is read and sorted on request. For a larger group, the sorted list
 /// of all contacts is read and filtered.
@@ -15,8 +17,8 @@ const MAX_SORTED: usize = 1_000;
 /// How many rows of a list are read at once.
 const ROWS_AT_ONCE: usize = 64;
 
-/// Calls `visit` for each contact after the place `after` in `order`; with a `group`, only for its contacts.
-/// Returns the place after which the next page begins, or `None` if this was the last page.
+/// Calls `visit` for each contact after the sort key `after` in `order`; with a `group`, only for its contacts.
+/// Returns the sort key after which the next page begins, or `None` if this was the last page.
 ///
 /// Cost: one seek, and one for each contact. For a small group: one for each contact of the group.
 pub fn list_contacts<E: From<StoreError>>(
@@ -24,64 +26,64 @@ pub fn list_contacts<E: From<StoreError>>(
     order: ContactOrder,
     group: Option<&str>,
     after: Option<&[u8]>,
-    visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<Taken, E>,
+    visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<VisitOutcome, E>,
 ) -> Result<Option<Vec<u8>>, E> {
     let mut budget = Budget::new();
     let after = after.unwrap_or_default();
-    let mut places = match group {
-        Some(group) => Places::of_group(rows, order, group, after, &mut budget)?,
+    let mut sort_keys = match group {
+        Some(group) => SortKeys::for_group(rows, order, group, after, &mut budget)?,
         None => None,
     }
-    .unwrap_or_else(|| Places::of_all(order, after));
+    .unwrap_or_else(|| SortKeys::all(order, after));
     let mut last = after.to_vec();
     loop {
-        let Some(place) = places.next(rows, &mut budget)? else {
-            return Ok(places.reached().map(|reached| reached.max(last)));
+        let Some(sort_key) = sort_keys.next(rows, &mut budget)? else {
+            return Ok(sort_keys.reached().map(|reached| reached.max(last)));
         };
         if !budget.spend(CONTACT_WORK) {
             return Ok(Some(last));
         }
-        let contact = contact_at(rows, &place, &mut budget)?
+        let contact = contact_at(rows, &sort_key, &mut budget)?
             .filter(|contact| group.is_none_or(|group| contact.terms.groups.contains(group)));
         if let Some(contact) = contact
-            && visit(&contact.id, &contact.entity)? == Taken::Full
+            && visit(&contact.id, &contact.entity)? == VisitOutcome::Full
         {
             return Ok(Some(last));
         }
-        last = place;
+        last = sort_key;
     }
 }
 
 fn contact_at(
     rows: &dyn Rows,
-    place: &[u8],
+    sort_key: &[u8],
     budget: &mut Budget,
 ) -> Result<Option<FoundContact>, StoreError> {
-    let id = place.iter().position(|byte| *byte == 0);
-    let id = id.and_then(|zero| core::str::from_utf8(&place[zero + 1..]).ok());
+    let id = sort_key.iter().position(|byte| *byte == 0);
+    let id = id.and_then(|zero| core::str::from_utf8(&sort_key[zero + 1..]).ok());
     id.map_or(Ok(None), |id| load_contact(rows, id, budget))
 }
 
-/// The places of contacts in sorted order.
-struct Places {
+/// The sort keys of contacts in sorted order.
+struct SortKeys {
     order: ContactOrder,
-    /// The places that were read, and not yet returned.
-    held: VecDeque<Vec<u8>>,
+    /// The sort keys that were read, and not yet returned.
+    buffer: VecDeque<Vec<u8>>,
     /// The last row that was read; `None` if there are no more.
     from: Option<Vec<u8>>,
 }
 
-impl Places {
-    fn of_all(order: ContactOrder, after: &[u8]) -> Self {
+impl SortKeys {
+    fn all(order: ContactOrder, after: &[u8]) -> Self {
         Self {
             order,
-            held: VecDeque::new(),
+            buffer: VecDeque::new(),
             from: Some(OrderRow::after(order.by, after)),
         }
     }
 
-    /// The places of a group's contacts; `None` if the group is too large to be sorted on request.
-    fn of_group(
+    /// The sort keys of a group's contacts; `None` if the group is too large to be sorted on request.
+    fn for_group(
         rows: &dyn Rows,
         order: ContactOrder,
         group: &str,
@@ -100,41 +102,41 @@ impl Places {
         if full.is_some() {
             return Ok(None);
         }
-        let mut held = Vec::new();
+        let mut buffer = Vec::new();
         for id in ids {
             budget.spend(1);
-            let place =
-                load_contact(rows, &id, budget)?.map(|contact| order.place(&id, &contact.entity));
-            held.extend(place.filter(|place| place.as_slice() > after));
+            let sort_key = load_contact(rows, &id, budget)?
+                .map(|contact| order.sort_key(&id, &contact.entity));
+            buffer.extend(sort_key.filter(|sort_key| sort_key.as_slice() > after));
         }
-        held.sort_unstable();
+        buffer.sort_unstable();
         Ok(Some(Self {
             order,
-            held: held.into(),
+            buffer: buffer.into(),
             from: None,
         }))
     }
 
-    /// Returns the next place; `None` at the end, or if the page has used up its work.
+    /// Returns the next sort key; `None` at the end, or if the page has used up its work.
     fn next(
         &mut self,
         rows: &dyn Rows,
         budget: &mut Budget,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        while self.held.is_empty()
+        while self.buffer.is_empty()
             && self.from.is_some()
             && budget.spend(ROWS_AT_ONCE)
             && let Some(from) = self.from.take()
         {
             self.read(rows, &from)?;
         }
-        Ok(self.held.pop_front())
+        Ok(self.buffer.pop_front())
     }
 
-    /// Returns the place up to which all rows were read; `None` if there are no more rows.
+    /// Returns the sort key up to which all rows were read; `None` if there are no more rows.
     fn reached(&self) -> Option<Vec<u8>> {
         let row = self.from.as_deref().map(OrderRow::read);
-        row.map(|row| row.map_or_else(Vec::new, |row| row.place.to_vec()))
+        row.map(|row| row.map_or_else(Vec::new, |row| row.sort_key.to_vec()))
     }
 
     /// Reads the next rows, and keeps those of the language.
@@ -144,7 +146,7 @@ impl Places {
         rows.scan(Table::Search, from, true, &end, &mut |key, _| {
             read += 1;
             if let Some(row) = OrderRow::read(key).filter(|row| row.is_in(self.order.locale)) {
-                self.held.push_back(row.place.to_vec());
+                self.buffer.push_back(row.sort_key.to_vec());
             }
             if read < ROWS_AT_ONCE {
                 return ControlFlow::Continue(());

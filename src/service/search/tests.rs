@@ -94,10 +94,10 @@ impl Book {
         }
     }
 
-    fn place(&self, order: ContactOrder, id: &str) -> Vec<u8> {
+    fn sort_key(&self, order: ContactOrder, id: &str) -> Vec<u8> {
         let key = EntityId::new(Collection::Contacts, id).expect("the id is valid");
         let entity = read_entity(&self.rows, &key).expect("the rows are readable");
-        order.place(id, &entity.expect("the contact was just listed"))
+        order.sort_key(id, &entity.expect("the contact was just listed"))
     }
 
     fn all(&self) -> BTreeMap<String, ContactTerms> {
@@ -105,7 +105,10 @@ impl Book {
             .filter_map(|number| {
                 let entity =
                     read_entity(&self.rows, &id(number)).expect("the rows are readable")?;
-                Some((id(number).key().to_owned(), ContactTerms::of(&entity)?))
+                Some((
+                    id(number).key().to_owned(),
+                    ContactTerms::from_entity(&entity)?,
+                ))
             })
             .collect()
     }
@@ -115,15 +118,15 @@ impl Book {
 fn page(
     limit: usize,
     ids: &mut Vec<String>,
-) -> impl FnMut(&EntityId, &Entity) -> Result<Taken, StoreError> {
+) -> impl FnMut(&EntityId, &Entity) -> Result<VisitOutcome, StoreError> {
     let mut count = 0;
     move |id, _| {
         if count == limit {
-            return Ok(Taken::Full);
+            return Ok(VisitOutcome::Full);
         }
         count += 1;
         ids.push(id.key().to_owned());
-        Ok(Taken::Yes)
+        Ok(VisitOutcome::Yes)
     }
 }
 
@@ -205,7 +208,7 @@ fn people() -> impl Strategy<Value = Vec<(usize, Option<Person>)>> {
 fn query() -> impl Strategy<Value = String> {
     let beginning = prop_oneof![
         (0..WORDS.len(), 1..9_usize)
-            .prop_map(|(word, most)| WORDS[word].chars().take(most).collect::<String>()),
+            .prop_map(|(word, max_chars)| WORDS[word].chars().take(max_chars).collect::<String>()),
         Just("+44".to_owned()),
         Just("020".to_owned()),
         Just("x".to_owned()),
@@ -226,13 +229,13 @@ proptest! {
         book.write_all(&steps);
         for group in [None, Some(WORDS[group])] {
             let order = ContactOrder { by, locale: SortLocale::named(locale).expect("the locale is supported") };
-            let mut wanted: Vec<(Vec<u8>, String)> = book.all().into_iter()
+            let mut expected: Vec<(Vec<u8>, String)> = book.all().into_iter()
                 .filter(|(_, terms)| group.is_none_or(|group| terms.groups.contains(group)))
-                .map(|(id, _)| (book.place(order, &id), id))
+                .map(|(id, _)| (book.sort_key(order, &id), id))
                 .collect();
-            wanted.sort();
-            let wanted: Vec<String> = wanted.into_iter().map(|(_, id)| id).collect();
-            prop_assert_eq!(listed(&mut book, order, group, limit, |_| ()), wanted);
+            expected.sort();
+            let expected: Vec<String> = expected.into_iter().map(|(_, id)| id).collect();
+            prop_assert_eq!(listed(&mut book, order, group, limit, |_| ()), expected);
         }
     }
 
@@ -246,13 +249,13 @@ proptest! {
         let group = group.map(|group| WORDS[group]);
         let all = book.all();
         let in_group = |terms: &ContactTerms| group.is_none_or(|group| terms.groups.contains(group));
-        let wanted: BTreeSet<&String> = all.iter()
+        let expected: BTreeSet<&String> = all.iter()
             .filter(|(_, terms)| in_group(terms) && query.finds(terms).is_some())
             .map(|(id, _)| id)
             .collect();
         let found = found(&mut book, &query, group, limit, |_| ());
-        prop_assert_eq!(found.len(), wanted.len(), "{:?} {:?}", found, wanted);
-        prop_assert_eq!(found.iter().collect::<BTreeSet<_>>(), wanted);
+        prop_assert_eq!(found.len(), expected.len(), "{:?} {:?}", found, expected);
+        prop_assert_eq!(found.iter().collect::<BTreeSet<_>>(), expected);
         if let [words] = query.readings() && let [word] = words.as_slice() {
             let mut ranked = found.clone();
             ranked.sort_by_key(|id| (rank(&all[id], word), id.clone()));
@@ -282,11 +285,11 @@ proptest! {
         book.write_all(&steps);
         let query = ContactQuery::read(&text).expect("the query is valid");
         let touched: BTreeSet<String> = meanwhile.iter().map(|(number, _)| id(*number).key().to_owned()).collect();
-        let kept: BTreeMap<String, ContactTerms> = book.all().into_iter()
+        let retained: BTreeMap<String, ContactTerms> = book.all().into_iter()
             .filter(|(id, _)| !touched.contains(id))
             .collect();
         let untouched = |ids: Vec<String>| {
-            let ids: Vec<String> = ids.into_iter().filter(|id| kept.contains_key(id)).collect();
+            let ids: Vec<String> = ids.into_iter().filter(|id| retained.contains_key(id)).collect();
             let set: BTreeSet<String> = ids.iter().cloned().collect();
             assert_eq!(set.len(), ids.len(), "no contact comes twice");
             set
@@ -297,50 +300,50 @@ proptest! {
                 book.write(*number, person.as_ref());
             }
         });
-        prop_assert_eq!(untouched(all), kept.keys().cloned().collect::<BTreeSet<_>>());
+        prop_assert_eq!(untouched(all), retained.keys().cloned().collect::<BTreeSet<_>>());
         let found = found(&mut book, &query, None, limit, |book| {
             if let Some((number, person)) = pending.next() {
                 book.write(*number, person.as_ref());
             }
         });
-        let wanted: BTreeSet<String> = kept.iter()
+        let expected: BTreeSet<String> = retained.iter()
             .filter(|(_, terms)| query.finds(terms).is_some())
             .map(|(id, _)| id.clone())
             .collect();
-        prop_assert_eq!(untouched(found), wanted);
+        prop_assert_eq!(untouched(found), expected);
     }
 
     #[test]
     fn duplicates_are_the_same_as_when_all_contacts_are_read(steps in people(), limit in 1..4_usize) {
         let mut book = Book::default();
         book.write_all(&steps);
-        let mut wanted: BTreeMap<(DuplicateReason, String), BTreeSet<String>> = BTreeMap::new();
+        let mut expected: BTreeMap<(DuplicateReason, String), BTreeSet<String>> = BTreeMap::new();
         for (id, terms) in book.all() {
             let phones = terms.phones.into_iter().map(|value| (DuplicateReason::Phone, value));
             let emails = terms.emails.into_iter().map(|value| (DuplicateReason::Email, value));
             for key in phones.chain(emails).chain([(DuplicateReason::Name, terms.name)]) {
-                wanted.entry(key).or_default().insert(id.clone());
+                expected.entry(key).or_default().insert(id.clone());
             }
         }
-        wanted.retain(|_, ids| ids.len() > 1);
+        expected.retain(|_, ids| ids.len() > 1);
         let (mut found, mut after) = (Vec::new(), None);
         loop {
             let mut count = 0;
             let next = list_duplicates(&book.rows, after, &mut |group| {
                 if count == limit {
-                    return Ok::<_, StoreError>(Taken::Full);
+                    return Ok::<_, StoreError>(VisitOutcome::Full);
                 }
                 count += 1;
                 let ids = group.contacts.into_iter().map(|named| named.id).collect();
                 found.push(((group.reason, group.value), ids));
-                Ok(Taken::Yes)
+                Ok(VisitOutcome::Yes)
             });
             after = next.expect("the rows are readable");
             if after.is_none() {
                 break;
             }
         }
-        prop_assert_eq!(found, wanted.into_iter().collect::<Vec<_>>());
+        prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
     }
 }
 
@@ -359,7 +362,7 @@ fn search_reads_only_the_contacts_that_have_the_rarest_word() {
         book.write(number, Some(&person(vec![2], None)));
     }
     book.write(500, Some(&person(vec![2], Some(7))));
-    let counting = Counting::new(&book.rows);
+    let counting = CountingRows::new(&book.rows);
     let query = ContactQuery::read("anna luk").expect("the query is valid");
     let mut ids = Vec::new();
     let next = search(&counting, &query, None, None, &mut page(10, &mut ids))
@@ -398,7 +401,7 @@ fn a_page_that_finds_nothing_still_has_a_limit() {
         }),
     );
     let query = ContactQuery::read("ann strasse").expect("the query is valid");
-    let counting = Counting::new(&book.rows);
+    let counting = CountingRows::new(&book.rows);
     // No word is rare, so the later queries ask for a group that has only one contact.
     let (mut ids, mut after, mut pages) = (Vec::new(), None, 0);
     loop {
@@ -440,7 +443,7 @@ fn a_sorted_page_reads_no_rows_of_other_orders() {
             by,
             ..ContactOrder::default()
         };
-        let counting = Counting::new(&book.rows);
+        let counting = CountingRows::new(&book.rows);
         let mut ids = Vec::new();
         list_contacts(&counting, order, None, None, &mut page(10, &mut ids))
             .expect("the rows are readable");
@@ -451,13 +454,13 @@ fn a_sorted_page_reads_no_rows_of_other_orders() {
 }
 
 /// Counts what is read.
-struct Counting<'a> {
+struct CountingRows<'a> {
     rows: &'a MemoryRows,
     gets: Cell<usize>,
     scanned: Cell<usize>,
 }
 
-impl<'a> Counting<'a> {
+impl<'a> CountingRows<'a> {
     fn new(rows: &'a MemoryRows) -> Self {
         let (gets, scanned) = (Cell::new(0), Cell::new(0));
         Self {
@@ -468,7 +471,7 @@ impl<'a> Counting<'a> {
     }
 }
 
-impl Rows for Counting<'_> {
+impl Rows for CountingRows<'_> {
     fn get(
         &self,
         table: grapevine_store::Table,

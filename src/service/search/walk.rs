@@ -7,15 +7,15 @@ use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Rows, StoreError, Table, read_entity};
 
-/// The most work of one page, in units: an index row costs 1, a contact that is read costs `CONTACT_WORK`,
+/// Maximum work of one page, in units: an index row costs 1, a contact that is read costs `CONTACT_WORK`,
 /// and 1 more for each KiB that it holds.
 pub const MAX_WORK_PER_PAGE: usize = 50_000;
 /// The work of reading a contact.
 pub(super) const CONTACT_WORK: usize = 10;
 
-/// The answer of a visitor to a contact.
+/// The response of a visitor to a contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
+pub enum VisitOutcome {
     /// The contact is on the page.
     Yes,
     /// The page is full. The contact begins the next page.
@@ -62,7 +62,7 @@ pub(super) fn load_contact(
     };
     let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
     budget.spend(values.map(<[u8]>::len).sum::<usize>() / 1_024);
-    Ok(ContactTerms::of(&entity).map(|terms| FoundContact { id, entity, terms }))
+    Ok(ContactTerms::from_entity(&entity).map(|terms| FoundContact { id, entity, terms }))
 }
 
 /// Gets the key of a row and its content. `Break` ends the walk.

@@ -6,7 +6,7 @@
 //!
 //! In each leg, one word is the *driver*: the one with the fewest index rows. The leg walks the driver's rows: exact
 //! matches before longer words, and names before other fields. A contact may have several of these rows. It is shown
-//! only at the first one. So a place is a leg, its driver and a row, and the server keeps no state between pages.
+//! only at the first one. So a cursor is a leg, its driver and a row, and the server keeps no state between pages.
 
 use std::ops::ControlFlow;
 
@@ -19,14 +19,16 @@ use grapevine_model::EntityId;
 use grapevine_store::{Rows, StoreError};
 use serde::{Deserialize, Serialize};
 
-use super::walk::{Budget, CONTACT_WORK, FoundContact, Taken, after_prefix, load_contact, walk};
+use super::walk::{
+    Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
+};
 
 /// How many rows of a word are counted to find the rarest word.
 const MAX_COUNTED_ROWS: usize = 256;
 
 /// The end of a page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SearchPlace {
+pub struct SearchCursor {
     reading: u8,
     /// Whether this is the leg of contacts that have all words in their names.
     in_names: bool,
@@ -78,14 +80,14 @@ impl Stretch {
 }
 
 /// Calls `visit` for each contact that `query` finds after `after`, best match first; with a `group`, only
-/// for its contacts. Returns the place after which the next page begins, or `None` if this was the last page.
+/// for its contacts. Returns the cursor after which the next page begins, or `None` if this was the last page.
 pub fn search<E: From<StoreError>>(
     rows: &dyn Rows,
     query: &ContactQuery,
     group: Option<&str>,
-    after: Option<SearchPlace>,
-    visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<Taken, E>,
-) -> Result<Option<SearchPlace>, E> {
+    after: Option<SearchCursor>,
+    visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<VisitOutcome, E>,
+) -> Result<Option<SearchCursor>, E> {
     let mut budget = Budget::new();
     let mut resumed = after;
     for (reading, words) in query.readings().iter().enumerate() {
@@ -94,7 +96,7 @@ pub fn search<E: From<StoreError>>(
             if (in_names && words.len() < 2)
                 || resumed
                     .as_ref()
-                    .is_some_and(|place| leg < (place.reading, !place.in_names))
+                    .is_some_and(|cursor| leg < (cursor.reading, !cursor.in_names))
             {
                 continue;
             }
@@ -103,12 +105,13 @@ pub fn search<E: From<StoreError>>(
             } else {
                 &EVERYWHERE[..]
             };
-            let place = resumed.take().filter(|place| {
-                leg == (place.reading, !place.in_names) && usize::from(place.driver) < words.len()
+            let cursor = resumed.take().filter(|cursor| {
+                leg == (cursor.reading, !cursor.in_names)
+                    && usize::from(cursor.driver) < words.len()
             });
-            let place = match place {
-                Some(place) => place,
-                None => SearchPlace {
+            let cursor = match cursor {
+                Some(cursor) => cursor,
+                None => SearchCursor {
                     reading: small(reading),
                     in_names,
                     driver: small(rarest(rows, words, stretches, &mut budget)?),
@@ -121,10 +124,10 @@ pub fn search<E: From<StoreError>>(
                 query,
                 group,
                 words,
-                driver: &words[usize::from(place.driver)],
+                driver: &words[usize::from(cursor.driver)],
                 stretches,
             };
-            if let Some(next) = leg.walk(place, &mut budget, visit)? {
+            if let Some(next) = leg.walk(cursor, &mut budget, visit)? {
                 return Ok(Some(next));
             }
         }
@@ -143,7 +146,7 @@ fn rarest(
         return Ok(0);
     }
     let mut best = (usize::MAX, usize::MAX, 0);
-    for (place, word) in words.iter().enumerate() {
+    for (index, word) in words.iter().enumerate() {
         let mut count = 0;
         for list in [IndexList::NameWords, IndexList::OtherWords] {
             if !stretches.iter().any(|stretch| stretch.list == list) {
@@ -163,7 +166,7 @@ fn rarest(
             }
         }
         budget.spend(count);
-        best = best.min((count, usize::MAX - word.len(), place));
+        best = best.min((count, usize::MAX - word.len(), index));
     }
     Ok(best.2)
 }
@@ -185,21 +188,21 @@ struct Leg<'a> {
 impl Leg<'_> {
     fn walk<E: From<StoreError>>(
         &self,
-        mut place: SearchPlace,
+        mut cursor: SearchCursor,
         budget: &mut Budget,
-        visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<Taken, E>,
-    ) -> Result<Option<SearchPlace>, E> {
-        let first = usize::from(place.stretch);
+        visit: &mut dyn FnMut(&EntityId, &Entity) -> Result<VisitOutcome, E>,
+    ) -> Result<Option<SearchCursor>, E> {
+        let first = usize::from(cursor.stretch);
         for (number, stretch) in self.stretches.iter().enumerate().skip(first) {
             if number > first {
-                place.after.clear();
+                cursor.after.clear();
             }
-            place.stretch = small(number);
+            cursor.stretch = small(number);
             let (start, end) = stretch.bounds(self.driver);
-            // A client can send any place, also one outside of this range.
-            let resumes = place.after > start && place.after < end;
+            // A client can send any cursor, also one outside of this range.
+            let resumes = cursor.after > start && cursor.after < end;
             let from = if resumes {
-                [&place.after[..], &[0]].concat()
+                [&cursor.after[..], &[0]].concat()
             } else {
                 start
             };
@@ -207,24 +210,24 @@ impl Leg<'_> {
                 if !budget.spend(1) {
                     return Ok(ControlFlow::Break(()));
                 }
-                if self.may_show(&place, *stretch, row) {
+                if self.may_show(&cursor, *stretch, row) {
                     if !budget.spend(CONTACT_WORK) {
                         return Ok(ControlFlow::Break(()));
                     }
                     let contact = load_contact(self.rows, row.id, budget)?;
                     if let Some(contact) =
-                        contact.filter(|contact| self.shows(&place, contact, row))
-                        && visit(&contact.id, &contact.entity)? == Taken::Full
+                        contact.filter(|contact| self.shows(&cursor, contact, row))
+                        && visit(&contact.id, &contact.entity)? == VisitOutcome::Full
                     {
                         return Ok(ControlFlow::Break(()));
                     }
                 }
-                place.after.clear();
-                place.after.extend_from_slice(key);
+                cursor.after.clear();
+                cursor.after.extend_from_slice(key);
                 Ok::<_, E>(ControlFlow::Continue(()))
             })?;
             if full.is_some() {
-                return Ok(Some(place));
+                return Ok(Some(cursor));
             }
         }
         Ok(None)
@@ -232,11 +235,11 @@ impl Leg<'_> {
 
     /// Decides from the row alone whether its contact may belong here. This saves reading contacts that have
     /// the driver in their names, but not the other words.
-    fn may_show(&self, place: &SearchPlace, stretch: Stretch, row: IndexRow<'_>) -> bool {
+    fn may_show(&self, cursor: &SearchCursor, stretch: Stretch, row: IndexRow<'_>) -> bool {
         let has =
             |word: &String| name_words(row.name).any(|found| found.starts_with(word.as_str()));
         let all = self.words.iter().all(has);
-        if place.in_names {
+        if cursor.in_names {
             return all
                 && first_of(name_words(row.name), self.driver)
                     == Some((!stretch.exact, row.first));
@@ -245,12 +248,12 @@ impl Leg<'_> {
         !(all && self.words.len() > 1)
     }
 
-    fn shows(&self, place: &SearchPlace, contact: &FoundContact, row: IndexRow<'_>) -> bool {
+    fn shows(&self, cursor: &SearchCursor, contact: &FoundContact, row: IndexRow<'_>) -> bool {
         let terms = &contact.terms;
         terms.name == row.name
-            && self.query.finds(terms) == Some(usize::from(place.reading))
+            && self.query.finds(terms) == Some(usize::from(cursor.reading))
             && self.group.is_none_or(|group| terms.groups.contains(group))
-            && if place.in_names {
+            && if cursor.in_names {
                 terms.name_words.contains(row.first)
             } else {
                 first_row(terms, self.driver) == Some((row.list, row.first))

@@ -30,9 +30,9 @@ pub struct Export {
     source: Source,
     since: Cut,
     writer: BundleWriter<Vec<u8>>,
-    left: Box<dyn Iterator<Item = PartitionId> + Send>,
+    remaining: Box<dyn Iterator<Item = PartitionId> + Send>,
     /// The partition that is being written.
-    open: Option<Open>,
+    open: Option<OpenPartition>,
     /// The numbers of written partitions and entities.
     written: (u64, u64),
     ended: bool,
@@ -43,10 +43,10 @@ enum Source {
     /// Each partition in the state in which it is when it is written.
     Live(Store),
     /// Everything from one moment.
-    Moment(Arc<Snapshot>),
+    Snapshot(Arc<Snapshot>),
 }
 
-struct Open {
+struct OpenPartition {
     id: PartitionId,
     snapshot: Arc<Snapshot>,
     base: VersionVector,
@@ -56,21 +56,21 @@ struct Open {
 impl Export {
     /// Exports the writes of `store` that `since` does not cover.
     pub fn new(store: Store, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
-        Self::of(Source::Live(store), header, since)
+        Self::from_source(Source::Live(store), header, since)
     }
 
     /// Exports everything in `snapshot`. A store can be made from this bundle
     /// ([`restore`](super::restore())).
     pub fn backup(snapshot: Arc<Snapshot>, header: BundleHeader) -> Result<Self, BundleError> {
-        Self::of(Source::Moment(snapshot), header, Cut::default())
+        Self::from_source(Source::Snapshot(snapshot), header, Cut::default())
     }
 
-    fn of(source: Source, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
+    fn from_source(source: Source, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
         Ok(Self {
             source,
             since,
             writer: BundleWriter::begin(Vec::new(), header)?,
-            left: Box::new(PartitionId::all()),
+            remaining: Box::new(PartitionId::all()),
             open: None,
             written: (0, 0),
             ended: false,
@@ -82,7 +82,7 @@ impl Export {
         if let Some(open) = self.open.take() {
             return self.page(open);
         }
-        let Some(id) = self.left.next() else {
+        let Some(id) = self.remaining.next() else {
             let (partitions, entities) = self.written;
             self.writer.section(&Section::End {
                 partitions,
@@ -93,11 +93,11 @@ impl Export {
         };
         let snapshot = match &self.source {
             Source::Live(store) => store.snapshot(),
-            Source::Moment(snapshot) => Arc::clone(snapshot),
+            Source::Snapshot(snapshot) => Arc::clone(snapshot),
         };
-        let head = PartitionHead::of(snapshot.state(), id, self.since.vector(id))?;
+        let head = PartitionHead::new(snapshot.state(), id, self.since.vector(id))?;
         if let Some(head) = head {
-            self.open = Some(Open {
+            self.open = Some(OpenPartition {
                 id,
                 snapshot,
                 base: head.base.clone(),
@@ -109,7 +109,7 @@ impl Export {
         Ok(())
     }
 
-    fn page(&mut self, mut open: Open) -> Result<(), BundleError> {
+    fn page(&mut self, mut open: OpenPartition) -> Result<(), BundleError> {
         let mut damaged = Vec::new();
         let page =
             open.snapshot

@@ -20,7 +20,7 @@ const MAGIC: &[u8; 8] = b"GVBUNDLE";
 /// The version of the format. Files of other versions are refused.
 pub const BUNDLE_VERSION: u8 = 6;
 
-/// The most bytes of a section without its length: 112 MiB, as for a frame between peers. One entity must
+/// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers. One entity must
 /// fit, because it is never split.
 pub const MAX_SECTION_BYTES: usize = 112 * 1024 * 1024;
 
@@ -342,11 +342,11 @@ mod tests {
     #[test]
     fn a_bundle_with_any_damaged_or_missing_byte_is_refused() {
         let bytes = bundle();
-        for place in 0..bytes.len() {
+        for offset in 0..bytes.len() {
             let mut damaged = bytes.clone();
-            damaged[place] ^= 0x10;
-            assert!(read(&damaged).is_err(), "byte {place}");
-            assert!(read(&bytes[..place]).is_err(), "cut off at {place}");
+            damaged[offset] ^= 0x10;
+            assert!(read(&damaged).is_err(), "byte {offset}");
+            assert!(read(&bytes[..offset]).is_err(), "cut off at {offset}");
         }
         let longer = [&bytes[..], b"x"].concat();
         assert!(matches!(read(&longer), Err(BundleError::Damaged(_))));

@@ -24,13 +24,13 @@ pub struct PartitionHead {
 
 impl PartitionHead {
     /// Returns the head of a partition for a node that already has `known`. `None` if that node has
-    /// everything in `held`.
-    pub fn of(
-        held: &State,
+    /// everything in `state`.
+    pub fn new(
+        state: &State,
         partition: PartitionId,
         known: &VersionVector,
     ) -> Result<Option<Self>, BundleError> {
-        let ours = held.partition(partition);
+        let ours = state.partition(partition);
         // A node without data cannot have anything that was garbage-collected here.
         if !known.is_empty() && !known.includes(&ours.frontier.vector) {
             return Err(BundleError::Gone);
@@ -42,7 +42,7 @@ impl PartitionHead {
             base,
             vector: ours.vector.clone(),
             frontier: ours.frontier.as_ref().clone(),
-            clock: held.clock(),
+            clock: state.clock(),
         }))
     }
 

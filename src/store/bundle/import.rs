@@ -19,13 +19,13 @@ use crate::{Store, StoreError};
 /// How far the clock of a bundle may be ahead of this node's clock. The limit is the same as for peers.
 const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
 /// How many steps may wait for the store at once.
-const MAX_PENDING_STEPS: usize = 8;
-/// The most replicas in a version vector. The limit is the same as for peers.
+const MAX_PENDING_OPS: usize = 8;
+/// Maximum number of replicas in a version vector. The limit is the same as for peers.
 const MAX_VECTOR_ENTRIES: usize = 65_536;
 
 /// The result of an import.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Imported {
+pub struct ImportStats {
     /// The name of the node that wrote the bundle.
     pub from: String,
     /// The number of partitions in the bundle.
@@ -58,14 +58,14 @@ enum Piece {
 }
 
 /// Checks that `input` is a complete bundle, and returns what it contains.
-pub fn verify(input: impl Read) -> Result<Imported, BundleError> {
+pub fn verify(input: impl Read) -> Result<ImportStats, BundleError> {
     let (_, imported) = walk(input, &mut |_, _| Ok(()))?;
     Ok(imported)
 }
 
 /// Checks that `input` is a complete bundle of everything, such as a backup. Returns its header and what it
 /// contains.
-pub fn verify_backup(input: impl Read) -> Result<(BundleHeader, Imported), BundleError> {
+pub fn verify_backup(input: impl Read) -> Result<(BundleHeader, ImportStats), BundleError> {
     walk(input, &mut |_, piece| match piece {
         Piece::Partition(head) if !head.base.is_empty() => Err(BundleError::Partial),
         Piece::Partition(_) | Piece::Page(_) | Piece::Done(_) => Ok(()),
@@ -75,7 +75,7 @@ pub fn verify_backup(input: impl Read) -> Result<(BundleHeader, Imported), Bundl
 impl Importer {
     /// Imports the bundle `input`, or refuses it before anything is applied. Blocks, so call it on a thread
     /// of a runtime where that is allowed.
-    pub fn import(&self, mut input: impl Read + Seek) -> Result<Imported, BundleError> {
+    pub fn import(&self, mut input: impl Read + Seek) -> Result<ImportStats, BundleError> {
         let mut missing: u64 = 0;
         let (header, mut imported) = walk(&mut input, &mut |header, piece| {
             if let Piece::Partition(head) = piece {
@@ -93,7 +93,7 @@ impl Importer {
             return Err(BundleError::Base { missing });
         }
         input.rewind()?;
-        let mut steps = Steps::new(&self.store);
+        let mut ops = PendingOps::new(&self.store);
         let mut current: Option<(PartitionId, Timestamp)> = None;
         walk(&mut input, &mut |header, piece| match piece {
             Piece::Partition(head) => {
@@ -112,11 +112,11 @@ impl Importer {
                     entities,
                     claim,
                 };
-                steps.take(op, clock)
+                ops.enqueue(op, clock)
             }
             Piece::Done(head) => {
                 // The partition's vector may be claimed only after all its pages were stored.
-                steps.settle()?;
+                ops.settle()?;
                 let op = Op {
                     partition: head.partition,
                     entities: Vec::new(),
@@ -125,10 +125,10 @@ impl Importer {
                         frontier: head.frontier,
                     },
                 };
-                steps.take(op, head.clock)
+                ops.enqueue(op, head.clock)
             }
         })?;
-        imported.changes = steps.finish()?;
+        imported.changes = ops.finish()?;
         Ok(imported)
     }
 
@@ -158,12 +158,12 @@ impl Importer {
 fn walk(
     input: impl Read,
     visit: &mut dyn FnMut(&BundleHeader, Piece) -> Result<(), BundleError>,
-) -> Result<(BundleHeader, Imported), BundleError> {
+) -> Result<(BundleHeader, ImportStats), BundleError> {
     let damaged = |why: &str| BundleError::Damaged(why.to_owned());
     let (mut reader, header) = BundleReader::begin(input)?;
-    let mut imported = Imported {
+    let mut imported = ImportStats {
         from: header.node.clone(),
-        ..Imported::default()
+        ..ImportStats::default()
     };
     let mut current: Option<PartitionHead> = None;
     loop {
@@ -231,9 +231,9 @@ fn check_head(head: &PartitionHead) -> Result<(), BundleError> {
 fn check_page(head: &PartitionHead, entities: &[EntityCells]) -> Result<(), BundleError> {
     for entity in entities {
         entity.check(head.partition, head.clock)?;
-        let wanted = |dot| !head.base.covers(dot);
+        let is_new = |dot| !head.base.covers(dot);
         let mut dots = entity.cells.iter().map(|cell| cell.cell.dot);
-        if entity.cells.is_empty() || !dots.all(wanted) {
+        if entity.cells.is_empty() || !dots.all(is_new) {
             let why = format!(
                 "{} has no cells, or cells that do not belong to the bundle",
                 entity.id
@@ -245,14 +245,14 @@ fn check_page(head: &PartitionHead, entities: &[EntityCells]) -> Result<(), Bund
 }
 
 /// Steps that wait for the store, in order, a few at once.
-struct Steps<'a> {
+struct PendingOps<'a> {
     store: &'a Store,
     runtime: Handle,
     pending: VecDeque<oneshot::Receiver<Result<Outcome, StoreError>>>,
     changes: u64,
 }
 
-impl<'a> Steps<'a> {
+impl<'a> PendingOps<'a> {
     fn new(store: &'a Store) -> Self {
         Self {
             store,
@@ -262,8 +262,8 @@ impl<'a> Steps<'a> {
         }
     }
 
-    fn take(&mut self, op: Op, clock: Timestamp) -> Result<(), BundleError> {
-        if self.pending.len() >= MAX_PENDING_STEPS {
+    fn enqueue(&mut self, op: Op, clock: Timestamp) -> Result<(), BundleError> {
+        if self.pending.len() >= MAX_PENDING_OPS {
             self.settle_one()?;
         }
         let outcome = self.runtime.block_on(self.store.enqueue(op, clock))?;

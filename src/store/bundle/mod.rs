@@ -23,5 +23,5 @@ mod tests;
 pub use export::Export;
 pub use format::{BUNDLE_VERSION, BundleError, BundleHeader, MAX_SECTION_BYTES};
 pub use head::PartitionHead;
-pub use import::{Imported, Importer, verify, verify_backup};
-pub use restore::{RestoreError, Restored, restore};
+pub use import::{ImportStats, Importer, verify, verify_backup};
+pub use restore::{RestoreError, RestoreSummary, restore};

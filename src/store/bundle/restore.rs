@@ -24,8 +24,8 @@ use grapevine_model::Schema;
 use grapevine_util::clock::WallClock;
 use tokio::runtime::Handle;
 
-use super::{BundleError, BundleHeader, Imported, Importer, verify_backup};
-use crate::{STORE_FILES, Store, StoreError, StoreOptions, make_directory};
+use super::{BundleError, BundleHeader, ImportStats, Importer, verify_backup};
+use crate::{STORE_FILES, Store, StoreError, StoreOptions, create_directory};
 
 /// The directory in which the store is made before its files are moved to their place.
 const PARTIAL: &str = "restore.partial";
@@ -34,11 +34,11 @@ const NOT_OURS: &str = "lost+found";
 
 /// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreSummary {
     /// The origin of the backup.
     pub header: BundleHeader,
     /// The contents of the backup.
-    pub contents: Imported,
+    pub contents: ImportStats,
 }
 
 /// The reason why nothing was restored. Everything that was created is removed again.
@@ -71,7 +71,7 @@ pub fn restore(
     directory: &Path,
     clock: Arc<dyn WallClock>,
     schema: &'static Schema,
-) -> Result<Restored, RestoreError> {
+) -> Result<RestoreSummary, RestoreError> {
     let open = || {
         File::open(file)
             .map(BufReader::new)
@@ -82,15 +82,15 @@ pub fn restore(
         directory: directory.to_owned(),
         source,
     };
-    let made = prepare(directory)?;
+    let created = prepare(directory)?;
     let partial = directory.join(PARTIAL);
     let restored = fill(&partial, open()?, &header, clock, schema)
-        .and_then(|()| put_in_place(&partial, directory).map_err(failed));
+        .and_then(|()| install_files(&partial, directory).map_err(failed));
     match restored {
-        Ok(()) => Ok(Restored { header, contents }),
+        Ok(()) => Ok(RestoreSummary { header, contents }),
         Err(error) => {
             let _left_behind = fs::remove_dir_all(&partial);
-            if made {
+            if created {
                 let _left_behind = fs::remove_dir(directory);
             }
             Err(error)
@@ -108,7 +108,7 @@ fn prepare(directory: &Path) -> Result<bool, RestoreError> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            make_directory(directory).map_err(failed)?;
+            create_directory(directory).map_err(failed)?;
             return Ok(true);
         }
         Err(error) => return Err(failed(error)),
@@ -144,14 +144,14 @@ fn fill(
         // A new store has no evictions and imports everything.
         evicted: |_| Ok(BTreeSet::new()),
     };
-    let taken_in = importer.import(input);
+    let import_result = importer.import(input);
     Handle::current().block_on(store.close());
-    taken_in?;
+    import_result?;
     Ok(())
 }
 
 /// Moves the files to their place, the write-ahead log last: without it, `data.redb` does not open.
-fn put_in_place(partial: &Path, directory: &Path) -> io::Result<()> {
+fn install_files(partial: &Path, directory: &Path) -> io::Result<()> {
     for name in STORE_FILES {
         fs::rename(partial.join(name), directory.join(name))?;
     }
@@ -215,7 +215,7 @@ mod tests {
         }
     }
 
-    async fn restored(file: &Path, directory: &Path) -> Result<Restored, RestoreError> {
+    async fn restored(file: &Path, directory: &Path) -> Result<RestoreSummary, RestoreError> {
         let (file, directory) = (file.to_owned(), directory.to_owned());
         let restore = move || restore(&file, &directory, Arc::new(SystemClock), SCHEMA);
         spawn_blocking(restore)
@@ -276,8 +276,8 @@ mod tests {
         assert!(!forgotten.frontier.is_empty(), "{forgotten:?}");
         assert_eq!(theirs.state().root(), ours.state().root());
         for partition in PartitionId::all() {
-            let state = |of: &crate::Snapshot| {
-                let state = of.state().partition(partition);
+            let state = |snapshot: &crate::Snapshot| {
+                let state = snapshot.state().partition(partition);
                 (state.vector.clone(), state.frontier.clone(), state.garbage)
             };
             assert_eq!(state(&theirs), state(&ours));
@@ -321,14 +321,14 @@ mod tests {
         let store = backed_up(&at.path().join("ann"), &file).await;
         let bytes = fs::read(&file).expect("a file");
         let (wrong, directory) = (at.path().join("wrong"), at.path().join("bob"));
-        for place in [0, 8, bytes.len() / 2, bytes.len() - 1] {
+        for offset in [0, 8, bytes.len() / 2, bytes.len() - 1] {
             let mut damaged = bytes.clone();
-            damaged[place] ^= 1;
-            for damaged in [&damaged[..], &bytes[..place]] {
+            damaged[offset] ^= 1;
+            for damaged in [&damaged[..], &bytes[..offset]] {
                 fs::write(&wrong, damaged).expect("the file can be written");
                 let refused = restored(&wrong, &directory).await;
                 assert!(matches!(refused, Err(RestoreError::Bundle(_))));
-                assert!(!directory.exists(), "byte {place}");
+                assert!(!directory.exists(), "byte {offset}");
             }
         }
         // A bundle with only a part of the data is not a backup.

@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 use super::{
-    BundleError, BundleHeader, Export, Imported, Importer,
+    BundleError, BundleHeader, Export, ImportStats, Importer,
     format::{BundleWriter, Section},
     head::PartitionHead,
     verify,
@@ -61,7 +61,7 @@ fn header(cluster: &str) -> BundleHeader {
     }
 }
 
-fn held(store: &Store) -> Cut {
+fn current_cut(store: &Store) -> Cut {
     store.snapshot().state().cut()
 }
 
@@ -81,7 +81,7 @@ const WRITER: Uuid = Uuid::from_u128(7);
 
 type ReadEvicted = fn(&Store) -> Result<BTreeSet<Uuid>, StoreError>;
 
-async fn import(store: &Store, bytes: &[u8]) -> Result<Imported, BundleError> {
+async fn import(store: &Store, bytes: &[u8]) -> Result<ImportStats, BundleError> {
     import_among(store, bytes, |_| Ok(BTreeSet::new())).await
 }
 
@@ -89,7 +89,7 @@ async fn import_among(
     store: &Store,
     bytes: &[u8],
     evicted: ReadEvicted,
-) -> Result<Imported, BundleError> {
+) -> Result<ImportStats, BundleError> {
     let reader = Importer {
         store: store.clone(),
         cluster: "fleet".to_owned(),
@@ -111,15 +111,15 @@ async fn stores_that_exchange_bundles_converge_and_repeated_imports_change_nothi
     }
     write(&ann, "both", "ann").await;
     write(&bob, "both", "bob").await;
-    let first = exported(&ann, &held(&bob));
+    let first = exported(&ann, &current_cut(&bob));
     let imported = import(&bob, &first).await.expect("the bundle fits");
     assert!(imported.entities >= 201 && imported.changes > 0);
-    import(&ann, &exported(&bob, &held(&ann)))
+    import(&ann, &exported(&bob, &current_cut(&ann)))
         .await
         .expect("the bundle fits");
     assert_eq!(root(&ann), root(&bob));
     remove(&ann, "a0").await;
-    let second = exported(&ann, &held(&bob));
+    let second = exported(&ann, &current_cut(&bob));
     assert_eq!(
         verify(&second[..])
             .expect("the bundle is complete")
@@ -142,8 +142,8 @@ async fn a_bundle_that_needs_missing_writes_is_refused_as_a_whole() {
     // The partition that could be imported comes first in the file.
     assert!(id("three").partition() < id("one").partition());
     write(&ann, "one", "1").await;
-    let first = exported(&ann, &held(&bob));
-    let between = held(&ann);
+    let first = exported(&ann, &current_cut(&bob));
+    let between = current_cut(&ann);
     write(&ann, "one", "2").await;
     write(&ann, "three", "2").await;
     let second = exported(&ann, &between);
@@ -171,13 +171,13 @@ async fn a_damaged_truncated_or_foreign_bundle_is_refused_before_anything_is_app
         write(&ann, &number.to_string(), "x").await;
     }
     let bytes = exported(&ann, &Cut::default());
-    for place in (0..bytes.len()).step_by(7).chain([bytes.len() - 1]) {
+    for offset in (0..bytes.len()).step_by(7).chain([bytes.len() - 1]) {
         let mut damaged = bytes.clone();
-        damaged[place] ^= 1;
-        assert!(import(&bob, &damaged).await.is_err(), "byte {place}");
+        damaged[offset] ^= 1;
+        assert!(import(&bob, &damaged).await.is_err(), "byte {offset}");
         assert!(
-            import(&bob, &bytes[..place]).await.is_err(),
-            "cut at {place}"
+            import(&bob, &bytes[..offset]).await.is_err(),
+            "cut at {offset}"
         );
     }
     let foreign = Export::new(ann.clone(), header("other"), Cut::default());
@@ -384,7 +384,7 @@ async fn a_bundle_from_or_for_an_evicted_store_is_refused() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (ann, bob) = (open(&directory, "ann"), open(&directory, "bob"));
     write(&ann, "a", "ann").await;
-    let bundle = exported(&ann, &held(&bob));
+    let bundle = exported(&ann, &current_cut(&bob));
     let before = root(&bob);
     let by = import_among(&bob, &bundle, |_| Ok(BTreeSet::from([WRITER]))).await;
     assert!(matches!(by, Err(BundleError::Evicted { ours: false })));

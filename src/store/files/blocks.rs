@@ -144,8 +144,8 @@ impl Replicas {
         let mut entries = Vec::with_capacity(stored.0.len());
         for (step, seq) in stored.0 {
             let next = number.checked_add(step);
-            let place = next.and_then(|next| usize::try_from(next).ok());
-            let id = place.and_then(|place| self.ids.get(place));
+            let index = next.and_then(|next| usize::try_from(next).ok());
+            let id = index.and_then(|index| self.ids.get(index));
             let (Some(next), Some(id)) = (next, id) else {
                 return Err(StoreError::Key(REPLICAS_NAME));
             };
@@ -170,7 +170,7 @@ mod tests {
     fn vector(entries: &[(u8, u64)]) -> VersionVector {
         let entries = entries
             .iter()
-            .map(|(of, seq)| (incarnation(*of), Seq::new(*seq)));
+            .map(|(replica, seq)| (incarnation(*replica), Seq::new(*seq)));
         entries.collect()
     }
 

@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{
     PartitionState, State, StoreError, Table, layout,
+    maintenance::alarm::{Alarm, FileNumber},
     rows::Order,
-    upkeep::alarm::{Alarm, FileNumber},
 };
 
 type Bytewise = TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -188,7 +188,7 @@ impl Data {
 
     /// Builds the search index from the entities, unless a current one exists. It uses many transactions to
     /// limit the memory. After an interruption, the next start builds the index from the beginning.
-    pub(crate) fn make_search(&self) -> Result<(), StoreError> {
+    pub(crate) fn build_search_index(&self) -> Result<(), StoreError> {
         if self.has_current_search()? {
             return Ok(());
         }
@@ -303,8 +303,8 @@ impl Data {
             vector.advance(replica, Seq::new(seq));
         }
         let mut state = State::default();
-        for (partition, held) in PartitionId::all().zip(partitions) {
-            state.set(partition, held);
+        for (partition, partition_state) in PartitionId::all().zip(partitions) {
+            state.set(partition, partition_state);
         }
         state.observe(mark.clock);
         Ok((mark, state))

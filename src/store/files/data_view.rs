@@ -11,12 +11,12 @@ use redb::{AccessGuard, ReadOnlyTable, ReadableTable};
 
 use super::{
     long_values,
-    packs::{self, Opened, Value},
+    packs::{self, PackIndex, Value},
 };
 use crate::{
     StoreError, Table,
+    maintenance::alarm::{Alarm, FileNumber},
     rows::Order,
-    upkeep::alarm::{Alarm, FileNumber},
 };
 
 type OpenTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
@@ -92,7 +92,7 @@ impl DataView {
         pack: &'a [u8],
     ) -> Result<Cow<'a, [u8]>, StoreError> {
         if !value.is_long() {
-            return Ok(Cow::Borrowed(&pack[value.place.clone()]));
+            return Ok(Cow::Borrowed(&pack[value.range.clone()]));
         }
         let read = long_values::read(&self.long_values, table, key, value.length);
         read.map(Cow::Owned).map_err(|error| self.failed(error))
@@ -122,7 +122,7 @@ impl DataView {
             from: from.map(<[u8]>::to_vec),
             to: to.map(<[u8]>::to_vec),
             pack: None,
-            opened: Opened::default(),
+            pack_index: PackIndex::default(),
             left: 0..0,
             view: self,
         })
@@ -130,7 +130,7 @@ impl DataView {
 
     fn failed(&self, error: redb::StorageError) -> StoreError {
         // A closed file raises the alarm too: perhaps it could not be reopened yet.
-        self.alarm.raise_of(self.number);
+        self.alarm.raise_for(self.number);
         StoreError::storage(error)
     }
 }
@@ -144,7 +144,7 @@ pub(crate) struct StoredRange<'a> {
     to: Bound<Vec<u8>>,
     /// The open pack, and its rows that are not read yet.
     pack: Option<AccessGuard<'a, &'static [u8]>>,
-    opened: Opened,
+    pack_index: PackIndex,
     left: Range<usize>,
     view: &'a DataView,
 }
@@ -156,13 +156,13 @@ impl StoredRange<'_> {
             let Some((first, pack)) = pack.map_err(|error| self.view.failed(error))? else {
                 return Ok(None);
             };
-            self.opened.read(first.value(), pack.value());
-            self.left = self.opened.between(&self.from, &self.to);
+            self.pack_index.read(first.value(), pack.value());
+            self.left = self.pack_index.between(&self.from, &self.to);
             self.pack = Some(pack);
         }
         let row = self.order.next_of(&mut self.left);
         Ok(row.zip(self.pack.as_ref()).map(|(row, pack)| {
-            let (key, value) = self.opened.row(row);
+            let (key, value) = self.pack_index.row(row);
             StoredRow {
                 key,
                 value,

@@ -29,7 +29,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
 
 /// The free space that a full disk must have again before the store writes to it. With less, the next batch
 /// would fail too.
-const ROOM_BYTES: usize = 4 * 1024 * 1024;
+const MIN_FREE_BYTES: usize = 4 * 1024 * 1024;
 
 /// A temporary file that tests whether there is space.
 const PROBE: &str = "room.probe";
@@ -80,9 +80,9 @@ fn open_file(path: &Path) -> Result<File, std::io::Error> {
 /// at a file size limit.
 fn probe(path: &Path, longest: u64) -> Result<(), std::io::Error> {
     let mut file = File::create(path)?;
-    file.write_all(&vec![0; ROOM_BYTES])?;
+    file.write_all(&vec![0; MIN_FREE_BYTES])?;
     file.sync_data()?;
-    file.set_len(longest.saturating_add(ROOM_BYTES as u64))
+    file.set_len(longest.saturating_add(MIN_FREE_BYTES as u64))
 }
 
 /// Empties a file whose creation was interrupted by a crash. redb writes the magic number last, and does not
@@ -109,7 +109,7 @@ pub(crate) fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
 const MAGIC_BYTES: usize = 9;
 
 /// Creates a directory and its parents if they do not exist. Only the owner has access.
-pub(crate) fn make_directory(path: &Path) -> Result<(), std::io::Error> {
+pub(crate) fn create_directory(path: &Path) -> Result<(), std::io::Error> {
     let mut builder = fs::DirBuilder::new();
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);

@@ -14,20 +14,20 @@ use super::data::Data;
 use crate::{
     State, StoreError,
     error::Fault,
-    upkeep::alarm::Alarm,
-    writing::publication::{Frozen, Publication, Work},
+    maintenance::alarm::Alarm,
+    writing::publication::{FrozenGeneration, Publication, Work},
 };
 
 /// The running thread. If this handle is dropped, the thread flushes everything and then ends.
 #[derive(Debug)]
 pub(crate) struct Flusher {
     publication: Arc<Publication>,
-    thread: Option<JoinHandle<Ended>>,
+    thread: Option<JoinHandle<FlusherExit>>,
 }
 
 /// The result of a flusher that has ended.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct FlusherExit {
     pub(crate) data: Data,
     /// True if the file failed and must be reopened.
     pub(crate) failed: bool,
@@ -62,7 +62,7 @@ impl Flusher {
 
     /// Ends the thread, after it has flushed everything if `drain` is true. Returns `None` if the thread has
     /// panicked.
-    pub(crate) fn end(mut self, drain: bool) -> Option<Ended> {
+    pub(crate) fn end(mut self, drain: bool) -> Option<FlusherExit> {
         self.publication.end_flusher(drain);
         self.thread.take()?.join().ok()
     }
@@ -92,7 +92,7 @@ impl Drop for PanicWatch<'_> {
     }
 }
 
-/// The niceness of the thread: it gets a tenth of a busy processor.
+/// The niceness of the thread: it gets a tenth of a busy CPU.
 #[cfg(target_os = "linux")]
 const NICENESS: i32 = 10;
 
@@ -109,7 +109,7 @@ const MAX_READ_WAIT: Duration = Duration::from_millis(100);
 
 /// Frees the memory of a generation that no new reader sees. Freeing takes tens of milliseconds. So this thread
 /// waits for the last readers: otherwise a reader or the writer would free it.
-fn free(frozen: Arc<Frozen>) {
+fn free(frozen: Arc<FrozenGeneration>) {
     let deadline = Instant::now() + MAX_READ_WAIT;
     while Arc::strong_count(&frozen) > 1 && Instant::now() < deadline {
         thread::sleep(Duration::from_millis(1));
@@ -117,7 +117,7 @@ fn free(frozen: Arc<Frozen>) {
     drop(frozen);
 }
 
-fn run(publication: &Publication, data: Data, mut state: State, alarm: &Alarm) -> Ended {
+fn run(publication: &Publication, data: Data, mut state: State, alarm: &Alarm) -> FlusherExit {
     while let Work::Apply(frozen) = publication.next_work() {
         let started = Instant::now();
         let view = data
@@ -143,11 +143,11 @@ fn run(publication: &Publication, data: Data, mut state: State, alarm: &Alarm) -
                 tracing::error!(%error, "cannot flush the memtable to data.redb");
                 publication.flusher_failed(Fault::from(&error));
                 alarm.raise();
-                return Ended { data, failed: true };
+                return FlusherExit { data, failed: true };
             }
         }
     }
-    Ended {
+    FlusherExit {
         data,
         failed: false,
     }

@@ -117,17 +117,17 @@ impl Generation {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Calls `take` with the newest version of every row of a table, in order. Only for a generation that
+    /// Calls `visit` with the newest version of every row of a table, in order. Only for a generation that
     /// gets no more groups.
     pub(crate) fn newest(
         &self,
         table: Table,
-        mut take: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), StoreError>,
+        mut visit: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         for shard in &self.tables[table.index()] {
             let rows = sorted(shard);
             for (key, version) in rows.range((Bound::Unbounded, Bound::Unbounded), u64::MAX) {
-                take(key, rows.value(version))?;
+                visit(key, rows.value(version))?;
             }
         }
         Ok(())
@@ -145,8 +145,8 @@ impl Generation {
 
     /// Returns how full the generation is.
     pub(crate) fn percent(&self, limits: &BatchLimits) -> usize {
-        let of = |used: usize, limit: usize| used.saturating_mul(100) / limit;
-        of(self.len(), limits.rows).max(of(self.bytes(), limits.bytes))
+        let percent_of = |used: usize, limit: usize| used.saturating_mul(100) / limit;
+        percent_of(self.len(), limits.rows).max(percent_of(self.bytes(), limits.bytes))
     }
 
     /// Returns the memory that the rows take, in bytes.

@@ -29,8 +29,8 @@ type Key = &'static [u8];
 /// A value in a pack.
 #[derive(Clone, Debug)]
 pub(super) struct Value {
-    /// Its place in the pack. A long value has none.
-    pub(super) place: Range<usize>,
+    /// Its position in the pack. A long value has none.
+    pub(super) range: Range<usize>,
     pub(super) length: usize,
 }
 
@@ -40,21 +40,21 @@ impl Value {
     }
 }
 
-/// A row: the place of its key in [`Opened::keys`], and its value.
+/// A row: the position of its key in [`PackIndex::keys`], and its value.
 #[derive(Clone, Debug)]
 struct Row {
     key: Range<usize>,
     value: Value,
 }
 
-/// The places of the rows of one pack.
+/// The positions of the rows of one pack.
 #[derive(Debug, Default)]
-pub(super) struct Opened {
+pub(super) struct PackIndex {
     keys: Vec<u8>,
     rows: Vec<Row>,
 }
 
-impl Opened {
+impl PackIndex {
     /// Finds the rows of a pack. Damage ends the pack, so that the rows before it can be read. The next
     /// exchange with a peer repairs the others.
     pub(super) fn read(&mut self, first: &[u8], pack: &[u8]) {
@@ -118,13 +118,13 @@ impl Entry {
         let (shared, suffix) = (read_number(pack, at)?, read_number(pack, at)?);
         let length = read_number(pack, at)?;
         let suffix = *at..at.checked_add(suffix)?;
-        let held = if length > MAX_SHORT_BYTES { 0 } else { length };
-        let place = suffix.end..suffix.end.checked_add(held)?;
-        *at = place.end;
-        (place.end <= pack.len()).then_some(Self {
+        let inline_length = if length > MAX_SHORT_BYTES { 0 } else { length };
+        let range = suffix.end..suffix.end.checked_add(inline_length)?;
+        *at = range.end;
+        (range.end <= pack.len()).then_some(Self {
             shared,
             suffix,
-            value: Value { place, length },
+            value: Value { range, length },
         })
     }
 }
@@ -184,13 +184,13 @@ fn common_length(one: &[u8], other: &[u8]) -> usize {
 }
 
 /// A pack with its key, as redb returns them.
-type Stored<'a> = (AccessGuard<'a, Key>, AccessGuard<'a, Key>);
+type StoredPack<'a> = (AccessGuard<'a, Key>, AccessGuard<'a, Key>);
 
 /// Returns the pack that holds `key`, if there is such a row. Rows after `key` can be in it too.
 pub(super) fn pack_of<'a>(
     table: &'a impl ReadableTable<Key, Key>,
     key: &[u8],
-) -> Result<Option<Stored<'a>>, StorageError> {
+) -> Result<Option<StoredPack<'a>>, StorageError> {
     let before = table.upper_bound(Bound::Included(key))?.peek_prev()?;
     Ok(before.filter(|(first, _)| first.value().first() == key.first()))
 }
@@ -201,7 +201,7 @@ pub(super) struct Merger<'t, 'txn> {
     long_values: LongValues<'t, 'txn>,
     /// The pack into which the changes go, and its rows that are not merged yet.
     pack: Vec<u8>,
-    opened: Opened,
+    pack_index: PackIndex,
     left: Range<usize>,
     /// The first key that does not belong to the open pack. `None` if there is no open pack.
     end: Option<Bound<Vec<u8>>>,
@@ -230,7 +230,7 @@ impl<'t, 'txn> Merger<'t, 'txn> {
             table,
             long_values,
             pack: Vec::new(),
-            opened: Opened::default(),
+            pack_index: PackIndex::default(),
             left: 0..0,
             end: None,
             replaced: Vec::new(),
@@ -253,8 +253,8 @@ impl<'t, 'txn> Merger<'t, 'txn> {
         let long = long.unwrap_or_default();
         self.long_values.replace(key, before, long)?;
         if let Some(value) = value {
-            let held = if long.is_empty() { value } else { &[] };
-            self.run.push(key, held, value.len());
+            let inline = if long.is_empty() { value } else { &[] };
+            self.run.push(key, inline, value.len());
             self.run.grows_at_end = true;
         }
         if self.run.bytes.len() >= MAX_RUN_BYTES {
@@ -277,7 +277,7 @@ impl<'t, 'txn> Merger<'t, 'txn> {
             Some(next) => Bound::Excluded(vec![next]),
             None => Bound::Unbounded,
         };
-        let has_start = |(first, _): &Stored<'_>| first.value().first() == Some(&start);
+        let has_start = |(first, _): &StoredPack<'_>| first.value().first() == Some(&start);
         let mut packs = self.table.upper_bound(Bound::Included(key))?;
         let pack = match packs.peek_prev()?.filter(has_start) {
             Some(pack) => Some(pack),
@@ -298,8 +298,8 @@ impl<'t, 'txn> Merger<'t, 'txn> {
         }
         self.end = Some(end);
         if let Some(first) = first {
-            self.opened.read(&first, &self.pack);
-            self.left = 0..self.opened.len();
+            self.pack_index.read(&first, &self.pack);
+            self.left = 0..self.pack_index.len();
             self.replaced.push(first);
         }
         Ok(())
@@ -309,16 +309,16 @@ impl<'t, 'txn> Merger<'t, 'txn> {
     /// value, it returns the length.
     fn merge_until(&mut self, key: Option<&[u8]>) -> usize {
         while !self.left.is_empty() {
-            let (held, value) = self.opened.row(self.left.start);
-            if key.is_some_and(|key| held > key) {
+            let (stored_key, value) = self.pack_index.row(self.left.start);
+            if key.is_some_and(|key| stored_key > key) {
                 break;
             }
             self.left.start += 1;
-            if key == Some(held) {
+            if key == Some(stored_key) {
                 return if value.is_long() { value.length } else { 0 };
             }
-            let bytes = &self.pack[value.place.clone()];
-            self.run.push(held, bytes, value.length);
+            let bytes = &self.pack[value.range.clone()];
+            self.run.push(stored_key, bytes, value.length);
             self.run.grows_at_end = false;
         }
         0
@@ -344,8 +344,8 @@ impl<'t, 'txn> Merger<'t, 'txn> {
             first = next;
         }
         for replaced in self.replaced.drain(..) {
-            let is_there = |(row, _): &(usize, _)| self.run.key(*row) == replaced;
-            if !packs.iter().any(is_there) {
+            let exists = |(row, _): &(usize, _)| self.run.key(*row) == replaced;
+            if !packs.iter().any(exists) {
                 self.table.remove(replaced.as_slice())?;
             }
         }
@@ -369,10 +369,10 @@ impl Run {
         self.bytes.extend_from_slice(key);
         let middle = self.bytes.len();
         self.bytes.extend_from_slice(value);
-        let place = middle..self.bytes.len();
+        let range = middle..self.bytes.len();
         self.rows.push(Row {
             key: start..middle,
-            value: Value { place, length },
+            value: Value { range, length },
         });
     }
 
@@ -384,7 +384,7 @@ impl Run {
     fn length(&self, rows: Range<usize>) -> usize {
         let length = |row: usize| {
             let Row { key, value } = &self.rows[row];
-            3 + key.len() - self.shared[row] + value.place.len()
+            3 + key.len() - self.shared[row] + value.range.len()
         };
         rows.map(length).sum()
     }
@@ -405,7 +405,7 @@ impl Run {
             write_number(&mut pack, key.len() - shared);
             write_number(&mut pack, row.value.length);
             pack.extend_from_slice(&key[shared..]);
-            pack.extend_from_slice(&self.bytes[row.value.place.clone()]);
+            pack.extend_from_slice(&self.bytes[row.value.range.clone()]);
             if number > first && pack.len() > limit {
                 pack.truncate(length);
                 return (pack, number);
@@ -427,8 +427,8 @@ impl Run {
         self.rows.drain(..first);
         self.shared.drain(..first);
         for Row { key, value } in &mut self.rows {
-            for place in [key, &mut value.place] {
-                *place = place.start - start..place.end - start;
+            for range in [key, &mut value.range] {
+                *range = range.start - start..range.end - start;
             }
         }
     }

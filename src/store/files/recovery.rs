@@ -10,13 +10,13 @@ use uuid::Uuid;
 
 use super::{
     data::{Data, Mark},
-    disk::{Disk, make_directory, sync_directory},
+    disk::{Disk, create_directory, sync_directory},
     memtable::Generation,
     wal::Wal,
 };
 use crate::{
-    Snapshot, State, StoreError, StoreOptions, WriteBatch, upkeep::alarm::Alarm,
-    writing::publication::Held,
+    Snapshot, State, StoreError, StoreOptions, WriteBatch, maintenance::alarm::Alarm,
+    writing::publication::LiveData,
 };
 
 pub(crate) const WAL: &str = "wal.log";
@@ -53,8 +53,8 @@ pub(crate) struct Files {
 }
 
 /// The data of the store, as read from the files.
-pub(crate) struct Recovered {
-    pub(crate) held: Held,
+pub(crate) struct RecoveredState {
+    pub(crate) live: LiveData,
     /// The state of `data.redb` alone.
     pub(crate) base: State,
 }
@@ -64,24 +64,24 @@ impl Opener {
     /// processes.
     pub(crate) fn open(&self) -> Result<Files, StoreError> {
         let directory = &self.options.directory;
-        make_directory(directory).map_err(|source| self.directory_error(source))?;
-        let is_there = |name| {
+        create_directory(directory).map_err(|source| self.directory_error(source))?;
+        let exists = |name| {
             directory
                 .join(name)
                 .try_exists()
                 .map_err(|source| self.directory_error(source))
         };
-        let (wal_is_there, data_is_there) = (is_there(WAL)?, is_there(DATA)?);
-        if !wal_is_there {
+        let (wal_exists, data_exists) = (exists(WAL)?, exists(DATA)?);
+        if !wal_exists {
             for name in EARLIER_WALS {
-                if is_there(name)? {
+                if exists(name)? {
                     return Err(StoreError::OtherVersion {
                         directory: directory.clone(),
                     });
                 }
             }
         }
-        if data_is_there && !wal_is_there {
+        if data_exists && !wal_exists {
             return Err(StoreError::FileMissing {
                 missing: WAL,
                 present: DATA,
@@ -89,15 +89,15 @@ impl Opener {
         }
         // A start on a full disk needs the space of the reserve.
         self.has_space(0);
-        let new_store_id = (!data_is_there).then(Uuid::now_v7);
+        let new_store_id = (!data_exists).then(Uuid::now_v7);
         let wal = self.open_wal(new_store_id)?;
-        if !data_is_there && !wal.is_empty() {
+        if !data_exists && !wal.is_empty() {
             return Err(StoreError::FileMissing {
                 missing: DATA,
                 present: WAL,
             });
         }
-        if !wal_is_there {
+        if !wal_exists {
             sync_directory(directory).map_err(|source| self.directory_error(source))?;
         }
         let data = self.open_data(wal.store_id())?;
@@ -109,15 +109,15 @@ impl Opener {
     /// Opens both files, and returns an error if one does not exist.
     pub(crate) fn open_existing(&self) -> Result<Files, StoreError> {
         let directory = &self.options.directory;
-        let is_there = |name| {
+        let exists = |name| {
             let there = directory.join(name).try_exists();
             there.map_err(|source| self.directory_error(source))
         };
         for (name, other) in [(WAL, DATA), (DATA, WAL)] {
-            if is_there(name)? {
+            if exists(name)? {
                 continue;
             }
-            return Err(if is_there(other)? {
+            return Err(if exists(other)? {
                 StoreError::FileMissing {
                     missing: name,
                     present: other,
@@ -180,14 +180,14 @@ impl Opener {
 
     /// Reads all data. The memtable gets what is only in the write-ahead log. It has space for all of it after a crash, so the
     /// start need not write to `data.redb`, which could take seconds.
-    pub(crate) fn recover(&self, files: &mut Files) -> Result<Recovered, StoreError> {
+    pub(crate) fn recover(&self, files: &mut Files) -> Result<RecoveredState, StoreError> {
         let mut limits = self.options.batch();
         if !self.has_space(0) {
             limits.rows = limits.rows.min(ROWS_ON_A_FULL_DISK);
             limits.bytes = limits.bytes.min(BYTES_ON_A_FULL_DISK);
         }
         let Files { wal, data } = files;
-        data.make_search()?;
+        data.build_search_index()?;
         let (mut mark, mut base) = data.load()?;
         let mut applied = mark.number;
         let mut view = data.view()?;
@@ -207,7 +207,7 @@ impl Opener {
             };
             let mut write_batch =
                 WriteBatch::new(&snapshot, core::mem::take(&mut state), self.options.schema)
-                    .remembering(self.options.history);
+                    .with_history(self.options.history);
             write_batch.replay(group)?;
             let (_, changes) = write_batch.finish(number);
             active.put(changes.rows, number);
@@ -234,14 +234,14 @@ impl Opener {
             rows = active.len(),
             "opened the store"
         );
-        Ok(Recovered {
-            held: Held::new(active, view, state, mark, applied),
+        Ok(RecoveredState {
+            live: LiveData::new(active, view, state, mark, applied),
             base,
         })
     }
 
     /// Compacts `data.redb` if the options ask for it and more than half of the file is free.
-    pub(crate) fn compact_if_asked(&self, files: &mut Files) -> Result<(), StoreError> {
+    pub(crate) fn compact_if_configured(&self, files: &mut Files) -> Result<(), StoreError> {
         if !self.options.compact_at_start {
             return Ok(());
         }

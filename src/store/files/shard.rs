@@ -19,11 +19,11 @@ use crate::rows::between;
 /// A longer value is shared, and not copied into the buffer.
 const MAX_COPIED_BYTES: usize = 1_024;
 
-/// A place in the buffer, or in one of the lists.
+/// A position in the buffer, or in one of the lists.
 type Index = u32;
 
-fn index(place: usize) -> Index {
-    Index::try_from(place).expect("a generation is far smaller than 4 GiB")
+fn index(position: usize) -> Index {
+    Index::try_from(position).expect("a generation is far smaller than 4 GiB")
 }
 
 #[derive(Debug)]
@@ -105,8 +105,8 @@ impl Shard {
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
         group: u64,
     ) -> impl DoubleEndedIterator<Item = (&[u8], &Version)> + use<'_> {
-        let places = between(&self.sorted, |row| self.key(*row), (from, to));
-        let rows = self.sorted[places].iter();
+        let positions = between(&self.sorted, |row| self.key(*row), (from, to));
+        let rows = self.sorted[positions].iter();
         rows.filter_map(move |row| Some((self.key(*row), self.version(*row, group)?)))
     }
 
@@ -114,15 +114,15 @@ impl Shard {
     pub(super) fn value(&self, version: &Version) -> Option<&[u8]> {
         match &version.value {
             Value::Deleted => None,
-            Value::Copied(place) => Some(self.bytes(place)),
-            Value::Shared(place) => Some(&self.shared[*place as usize]),
+            Value::Copied(range) => Some(self.bytes(range)),
+            Value::Shared(position) => Some(&self.shared[*position as usize]),
         }
     }
 
     /// Like [`Self::value`], for use without the lock of the shard.
     pub(super) fn owned_value(&self, version: &Version) -> Option<Bytes> {
         match &version.value {
-            Value::Shared(place) => Some(self.shared[*place as usize].clone()),
+            Value::Shared(position) => Some(self.shared[*position as usize].clone()),
             Value::Deleted | Value::Copied(_) => self.value(version).map(Bytes::copy_from_slice),
         }
     }
@@ -140,10 +140,11 @@ impl Shard {
         self.sorted.resize(self.rows.len(), 0);
         // From the back, so that each old row moves once.
         for (smaller, row) in new.into_iter().enumerate().rev() {
-            let place = self.sorted[..end].partition_point(|old| self.key(*old) < self.key(row));
-            self.sorted.copy_within(place..end, place + smaller + 1);
-            self.sorted[place + smaller] = row;
-            end = place;
+            let position = self.sorted[..end].partition_point(|old| self.key(*old) < self.key(row));
+            self.sorted
+                .copy_within(position..end, position + smaller + 1);
+            self.sorted[position + smaller] = row;
+            end = position;
         }
     }
 
@@ -168,8 +169,8 @@ impl Shard {
         self.bytes(&self.rows[row as usize].key)
     }
 
-    fn bytes(&self, place: &Range<Index>) -> &[u8] {
-        &self.buffer[place.start as usize..place.end as usize]
+    fn bytes(&self, range: &Range<Index>) -> &[u8] {
+        &self.buffer[range.start as usize..range.end as usize]
     }
 
     fn append(&mut self, bytes: &[u8]) -> Range<Index> {

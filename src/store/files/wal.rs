@@ -5,7 +5,7 @@
 //! again as soon as `data.redb` has all groups in it. So nearly every commit overwrites allocated blocks: one
 //! write, one sync, and nothing for the file system to remember.
 //!
-//! A start looks for records at every aligned place. Each one begins with the *marker* of the file: 16 random
+//! A start looks for records at every aligned position. Each one begins with the *marker* of the file: 16 random
 //! bytes that no client knows, so no stored value can look like a record. Group numbers are contiguous and
 //! never start again, so the number tells an old record of a reused segment from a new one. Every record also
 //! has a *chain*, a hash over the chain of the record before and its own bytes. `data.redb` stores the chain of
@@ -23,7 +23,7 @@ use redb::StorageBackend;
 use uuid::Uuid;
 
 use super::data::Mark;
-use crate::{Group, StoreError};
+use crate::{CommitGroup, StoreError};
 
 const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
@@ -48,7 +48,7 @@ const BEFORE: Range<usize> = 28..44;
 const CHAIN: Range<usize> = 44..60;
 
 /// The greatest buffer that is kept for the next record.
-const MAX_KEPT_BYTES: usize = 1024 * 1024;
+const MAX_RETAINED_BYTES: usize = 1024 * 1024;
 
 type Marker = [u8; 16];
 
@@ -67,12 +67,12 @@ pub(crate) struct Wal {
     marker: Marker,
     /// For each segment, the last group that has bytes in it.
     segments: Vec<u64>,
-    /// The next record begins here if it fits. This and all other places are counted from the end of the
+    /// The next record begins here if it fits. This and all other positions are counted from the end of the
     /// header.
     next: usize,
     /// The last record that was read or written.
     last: Range<usize>,
-    /// The numbers and places of all records, in order, until they are replayed.
+    /// The numbers and positions of all records, in order, until they are replayed.
     found: Vec<(u64, usize)>,
     /// The buffer for the next record.
     record: Vec<u8>,
@@ -134,33 +134,33 @@ impl Wal {
         self.segments.is_empty()
     }
 
-    /// Returns the numbers and places of all records, in order, before they are replayed.
+    /// Returns the numbers and positions of all records, in order, before they are replayed.
     #[cfg(test)]
     pub(crate) fn found(&self) -> Vec<(u64, usize)> {
-        let place_in_file = |(number, place): &(u64, usize)| (*number, HEADER_BYTES + place);
-        self.found.iter().map(place_in_file).collect()
+        let file_offset = |(number, position): &(u64, usize)| (*number, HEADER_BYTES + position);
+        self.found.iter().map(file_offset).collect()
     }
 
     /// Appends a group, durably, and returns the chain after it. `before` is the chain of the group before, and
     /// `applied` the last group in `data.redb`.
     pub(crate) fn append(
         &mut self,
-        group: &Group,
+        group: &CommitGroup,
         before: u128,
         applied: u64,
     ) -> Result<u128, StoreError> {
         let mut record = core::mem::take(&mut self.record);
         let chain = encode_record(&mut record, &self.marker, group, before)?;
-        let start = self.free_place(record.len(), applied);
-        let place = start..start + record.len();
-        if place.end > self.length() {
-            self.grow(place.end.div_ceil(SEGMENT_BYTES))?;
+        let start = self.free_position(record.len(), applied);
+        let range = start..start + record.len();
+        if range.end > self.length() {
+            self.grow(range.end.div_ceil(SEGMENT_BYTES))?;
         }
         self.write(start, &record)?;
         self.file.sync_data().map_err(StoreError::storage)?;
-        self.has_written(place, group.number);
+        self.mark_written(range, group.number);
         record.clear();
-        record.shrink_to(MAX_KEPT_BYTES);
+        record.shrink_to(MAX_RETAINED_BYTES);
         self.record = record;
         Ok(chain)
     }
@@ -170,18 +170,18 @@ impl Wal {
     pub(crate) fn replay(
         &mut self,
         mark: &Mark,
-        mut take: impl FnMut(Group, u128) -> Result<(), StoreError>,
+        mut take: impl FnMut(CommitGroup, u128) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let found = core::mem::take(&mut self.found);
-        if let Some((place, record)) = self.read_group(&found, mark.number, |_| true)? {
+        if let Some((position, record)) = self.read_group(&found, mark.number, |_| true)? {
             if record.chain != mark.chain {
                 return Err(StoreError::Diverged { group: mark.number });
             }
-            self.has_written(place..place + record.bytes.len(), 0);
+            self.mark_written(position..position + record.bytes.len(), 0);
         }
         let mut chain = mark.chain;
         let mut number = mark.number.saturating_add(1);
-        while let Some((place, record)) =
+        while let Some((position, record)) =
             self.read_group(&found, number, |record| record.before == chain)?
         {
             let group =
@@ -190,7 +190,7 @@ impl Wal {
                     source,
                 })?;
             chain = record.chain;
-            self.has_written(place..place + record.bytes.len(), number);
+            self.mark_written(position..position + record.bytes.len(), number);
             take(group, chain)?;
             number = number.saturating_add(1);
         }
@@ -212,11 +212,11 @@ impl Wal {
     /// Gives the space of all segments but one back to the file system, unless the file has a group after
     /// `mark`.
     pub(crate) fn compact(&mut self, mark: &Mark) -> Result<(), StoreError> {
-        for (number, place) in self.found.iter().rev() {
+        for (number, position) in self.found.iter().rev() {
             if *number <= mark.number {
                 break;
             }
-            if self.read_record(*place)?.is_some() {
+            if self.read_record(*position)?.is_some() {
                 return Ok(());
             }
         }
@@ -232,9 +232,9 @@ impl Wal {
         self.segments.len() * SEGMENT_BYTES
     }
 
-    /// Returns a place for a record of `bytes` bytes: after the last one, in free segments elsewhere, or at the
+    /// Returns a position for a record of `bytes` bytes: after the last one, in free segments elsewhere, or at the
     /// end of the file, which must then grow.
-    fn free_place(&self, bytes: usize, applied: u64) -> usize {
+    fn free_position(&self, bytes: usize, applied: u64) -> usize {
         let is_free = |start: &usize| {
             let end = start + bytes;
             // The rest of the segment with the last record has nothing that is still needed.
@@ -274,11 +274,11 @@ impl Wal {
         Ok(())
     }
 
-    /// Records that the group `number` is at `place`.
-    fn has_written(&mut self, place: Range<usize>, number: u64) {
-        self.segments[place.start / SEGMENT_BYTES..place.end.div_ceil(SEGMENT_BYTES)].fill(number);
-        self.next = place.end.next_multiple_of(ALIGNMENT);
-        self.last = place;
+    /// Records that the group `number` is at `range`.
+    fn mark_written(&mut self, range: Range<usize>, number: u64) {
+        self.segments[range.start / SEGMENT_BYTES..range.end.div_ceil(SEGMENT_BYTES)].fill(number);
+        self.next = range.end.next_multiple_of(ALIGNMENT);
+        self.last = range;
     }
 
     fn find_records(&self) -> Result<Vec<(u64, usize)>, StoreError> {
@@ -297,7 +297,7 @@ impl Wal {
         Ok(found)
     }
 
-    /// Reads the group `number` and returns its place. If there are several such records, one that `follows` is
+    /// Reads the group `number` and returns its position. If there are several such records, one that `follows` is
     /// preferred. Returns an error if there are only others.
     fn read_group(
         &self,
@@ -306,9 +306,9 @@ impl Wal {
         follows: impl Fn(&Record) -> bool,
     ) -> Result<Option<(usize, Record)>, StoreError> {
         let mut diverged = false;
-        for place in places(found, number) {
-            match self.read_record(place)? {
-                Some(record) if follows(&record) => return Ok(Some((place, record))),
+        for position in positions(found, number) {
+            match self.read_record(position)? {
+                Some(record) if follows(&record) => return Ok(Some((position, record))),
                 Some(_) => diverged = true,
                 None => {}
             }
@@ -319,17 +319,17 @@ impl Wal {
         Ok(None)
     }
 
-    /// Reads the record at a place. Returns `None` if it is not as it was written.
-    fn read_record(&self, place: usize) -> Result<Option<Record>, StoreError> {
+    /// Reads the record at a position. Returns `None` if it is not as it was written.
+    fn read_record(&self, position: usize) -> Result<Option<Record>, StoreError> {
         let mut head = [0; HEAD_BYTES];
-        self.read(place, &mut head)?;
+        self.read(position, &mut head)?;
         let length =
             usize::try_from(u32::from_be_bytes(field(&head, LENGTH))).unwrap_or(usize::MAX);
-        if length < HEAD_BYTES || length > self.length() - place {
+        if length < HEAD_BYTES || length > self.length() - position {
             return Ok(None);
         }
         let mut bytes = vec![0; length];
-        self.read(place, &mut bytes)?;
+        self.read(position, &mut bytes)?;
         let chain = u128::from_be_bytes(field(&bytes, CHAIN));
         bytes[CHAIN].fill(0);
         Ok((short_hash(&bytes) == chain).then(|| Record {
@@ -342,13 +342,13 @@ impl Wal {
     /// Returns an error if the file has a group after the missing group `expected`.
     fn check_end(&self, found: &[(u64, usize)], expected: u64) -> Result<(), StoreError> {
         let later = found.partition_point(|(number, _)| *number <= expected);
-        for (number, place) in &found[later..] {
-            if self.read_record(*place)?.is_none() {
+        for (number, position) in &found[later..] {
+            if self.read_record(*position)?.is_none() {
                 continue;
             }
-            let damaged = places(found, expected).next();
+            let damaged = positions(found, expected).next();
             let after_last = (!self.last.is_empty()).then_some(self.next);
-            let offset = HEADER_BYTES + damaged.or(after_last).unwrap_or(*place);
+            let offset = HEADER_BYTES + damaged.or(after_last).unwrap_or(*position);
             return Err(StoreError::WalGap {
                 expected,
                 found: *number,
@@ -358,23 +358,23 @@ impl Wal {
         Ok(())
     }
 
-    fn read(&self, place: usize, bytes: &mut [u8]) -> Result<(), StoreError> {
-        let offset = (HEADER_BYTES + place) as u64;
+    fn read(&self, position: usize, bytes: &mut [u8]) -> Result<(), StoreError> {
+        let offset = (HEADER_BYTES + position) as u64;
         self.file.read(offset, bytes).map_err(StoreError::storage)
     }
 
-    fn write(&self, place: usize, bytes: &[u8]) -> Result<(), StoreError> {
-        let offset = (HEADER_BYTES + place) as u64;
+    fn write(&self, position: usize, bytes: &[u8]) -> Result<(), StoreError> {
+        let offset = (HEADER_BYTES + position) as u64;
         self.file.write(offset, bytes).map_err(StoreError::storage)
     }
 }
 
-/// Returns the places of the records with `number`.
-fn places(found: &[(u64, usize)], number: u64) -> impl Iterator<Item = usize> {
+/// Returns the positions of the records with `number`.
+fn positions(found: &[(u64, usize)], number: u64) -> impl Iterator<Item = usize> {
     let first = found.partition_point(|(other, _)| *other < number);
     let same = found[first..].iter();
     same.take_while(move |(other, _)| *other == number)
-        .map(|(_, place)| *place)
+        .map(|(_, position)| *position)
 }
 
 /// Writes the record of `group` into `record`, and returns its chain. `before` is the chain of the record
@@ -382,7 +382,7 @@ fn places(found: &[(u64, usize)], number: u64) -> impl Iterator<Item = usize> {
 pub(crate) fn encode_record(
     record: &mut Vec<u8>,
     marker: &Marker,
-    group: &Group,
+    group: &CommitGroup,
     before: u128,
 ) -> Result<u128, StoreError> {
     record.clear();
@@ -419,8 +419,8 @@ fn parse_header(header: &[u8], directory: &Path) -> Result<Option<(Uuid, Marker)
     Ok(is_sound.then_some((store_id, marker)))
 }
 
-fn field<const N: usize>(bytes: &[u8], place: Range<usize>) -> [u8; N] {
-    bytes[place]
+fn field<const N: usize>(bytes: &[u8], range: Range<usize>) -> [u8; N] {
+    bytes[range]
         .try_into()
         .expect("the place of a field is as long as the field")
 }

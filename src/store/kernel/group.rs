@@ -8,7 +8,7 @@ use crate::{RowChange, State, Table, layout};
 
 /// The content of one row in the write-ahead log: everything that a group commit applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Group {
+pub struct CommitGroup {
     /// The group number. Numbers are contiguous in the write-ahead log.
     pub number: u64,
     /// The high-water mark of the clock after the group.

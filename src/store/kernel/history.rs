@@ -3,7 +3,7 @@
 //!
 //! The operations and the limits alone determine these rows, so a replay creates the same ones. They are in
 //! no digest and no peer gets them, so nodes may store different versions. Two limits apply: the number of
-//! versions of an entity, and their age. Each new version deletes up to [`SWEPT_AT_ONCE`] versions that are
+//! versions of an entity, and their age. Each new version deletes up to [`MAX_SWEPT_VERSIONS`] versions that are
 //! too old, so old versions disappear faster than new ones come.
 
 use std::ops::ControlFlow;
@@ -17,7 +17,7 @@ use super::WriteBatch;
 use crate::{Rows, StoreError, Table, layout};
 
 /// The greatest number of expired versions that each new version deletes.
-const SWEPT_AT_ONCE: usize = 2;
+const MAX_SWEPT_VERSIONS: usize = 2;
 
 /// The limits of the history of entities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,15 +55,15 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         replaced: &[u8],
     ) -> Result<(), StoreError> {
         let [from, end] = layout::history_range(partition, id);
-        let mut held = Vec::new();
+        let mut versions = Vec::new();
         self.scan(Table::History, &from, false, &end, &mut |key, value| {
-            held.push((Bytes::copy_from_slice(key), layout::history_time(value)));
+            versions.push((Bytes::copy_from_slice(key), layout::history_time(value)));
             ControlFlow::Continue(())
         })?;
-        let last = held.last();
+        let last = versions.last();
         let number = last.map_or(0, |(key, _)| layout::history_number(key)) + 1;
-        let surplus = (held.len() + 1).saturating_sub(self.history.versions);
-        for (key, time) in held.into_iter().take(surplus) {
+        let surplus = (versions.len() + 1).saturating_sub(self.history.versions);
+        for (key, time) in versions.into_iter().take(surplus) {
             self.forget_version(key, time);
         }
         let key = layout::history_key(partition, id, number);
@@ -89,8 +89,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         };
         let (time, version) = layout::decode_version(&row)?;
         // A version of this group has no time yet.
-        let is_kept = time == Timestamp::ZERO || time >= self.history.forgotten_before(now);
-        Ok(is_kept.then_some(version))
+        let is_retained = time == Timestamp::ZERO || time >= self.history.forgotten_before(now);
+        Ok(is_retained.then_some(version))
     }
 
     fn forget_version(&mut self, key: Bytes, time: Timestamp) {
@@ -111,7 +111,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         self.rows
             .scan(Table::HistoryTimes, &from, true, &end, &mut |key, _| {
                 old.push(Bytes::copy_from_slice(key));
-                if old.len() == SWEPT_AT_ONCE {
+                if old.len() == MAX_SWEPT_VERSIONS {
                     ControlFlow::Break(())
                 } else {
                     ControlFlow::Continue(())

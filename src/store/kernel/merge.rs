@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 use grapevine_crdt::{Dot, Entity, Fence, Field, FieldCell, ReplicaId, Seq, VersionVector};
 use grapevine_model::{Claim, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState};
 
-use super::{WriteBatch, replace::Old};
+use super::{WriteBatch, replace::PreviousRows};
 use crate::{
     Rows, StoreError, Table,
     layout::{self, StoredEntity},
@@ -57,8 +57,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     ) -> Result<(), StoreError> {
         if state.unclaimed > 0 {
             for (replica, upto) in claimed.raised_above(&state.vector) {
-                let held = self.count_log(id, replica, state.vector.get(replica), upto)?;
-                state.unclaimed = state.unclaimed.saturating_sub(held);
+                let count = self.count_log(id, replica, state.vector.get(replica), upto)?;
+                state.unclaimed = state.unclaimed.saturating_sub(count);
             }
         }
         state.join(claimed);
@@ -101,7 +101,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         if cells.peek().is_none() {
             return Ok(false);
         }
-        let old = Old::of(id, &stored, self.schema);
+        let old = PreviousRows::new(id, &stored, self.schema);
         let mut entity = stored.entity;
         let before_bytes = value_bytes(&entity);
         let history = self.schema.hooks(id.collection()).history;
@@ -149,19 +149,19 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     /// that clears its own write would leave nothing.
     fn merge_cell(&mut self, entity: &mut Entity, incoming: &FieldCell) -> bool {
         let FieldCell { field, cell } = incoming;
-        let clash = entity.field(field).and_then(|held| {
-            let mut cells = held.cells();
-            cells.find(|held| held.dot == cell.dot && *held != cell)
+        let clash = entity.field(field).and_then(|stored| {
+            let mut cells = stored.cells();
+            cells.find(|stored| stored.dot == cell.dot && *stored != cell)
         });
-        if let Some(held) = clash {
+        if let Some(stored) = clash {
             self.clashes += 1;
-            if held > cell {
+            if stored > cell {
                 return false;
             }
             let mut greater = entity.clone();
-            greater.retain(|key, held| key != field || held.dot != cell.dot);
+            greater.retain(|key, stored| key != field || stored.dot != cell.dot);
             greater.merge_cell(incoming.clone());
-            let holds = |held: &Field| held.cells().any(|held| held == cell);
+            let holds = |stored: &Field| stored.cells().any(|stored| stored == cell);
             if !greater.field(field).is_some_and(holds) {
                 return false;
             }

@@ -2,16 +2,16 @@
 //! frontiers.
 //!
 //! A [`WriteBatch`] starts from the current rows and state. It applies operations one after another, and each
-//! sees those before it. In the end it yields the [`Group`] for the write-ahead log and the [`Changes`] to
+//! sees those before it. In the end it yields the [`CommitGroup`] for the write-ahead log and the [`Changes`] to
 //! publish. A replay of the logged group over the same rows and state yields the same changes: nothing here
 //! reads a clock or draws a random number.
 //!
-//! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `collect`, `rejoin` (with
+//! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
 //! `returning`, for evicted members), `repair`. `replace` is the only place where the row of an entity
 //! changes, together with its log rows, index rows and digest. `history` stores the earlier versions of
 //! entities.
 
-mod collect;
+mod gc;
 mod group;
 mod history;
 mod merge;
@@ -23,8 +23,8 @@ mod rows;
 mod weight;
 mod write_batch;
 
-pub use collect::Collected;
-pub use group::{Changes, Edit, Group};
+pub use gc::GcStats;
+pub use group::{Changes, CommitGroup, Edit};
 pub use history::HistoryLimits;
 pub(super) use merge::ONLY_DELETIONS;
 pub use merge::{MAX_ENTITY_BYTES, MAX_MERGED_BYTES};

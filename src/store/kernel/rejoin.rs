@@ -21,12 +21,12 @@ use grapevine_model::{
     CellName, EntityCells, EntityId, Frontier, PartitionId, PartitionState, Rejoin,
 };
 
-use super::{WriteBatch, merge::raise_frontier, replace::Old};
+use super::{WriteBatch, merge::raise_frontier, replace::PreviousRows};
 use crate::{Rows, StoreError};
 
 /// Issues dots and times, each once.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct DotAllocator {
     replica: ReplicaId,
     last: Seq,
     /// The greatest time that was issued; `None` before the first.
@@ -34,7 +34,7 @@ pub(super) struct Names {
     next: Timestamp,
 }
 
-impl Names {
+impl DotAllocator {
     /// Starts after the sequence number `last` of `replica`, with the time `first`.
     pub(super) const fn new(replica: ReplicaId, last: Seq, first: Timestamp) -> Self {
         Self {
@@ -63,7 +63,7 @@ impl Names {
 
 /// The rule for the times of rewritten cells.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Times<'a> {
+pub(super) enum TimePolicy<'a> {
     /// The time stays, but is raised above every garbage-collected time: another node may still hold a
     /// tombstone that is gone here and would win over the old time. It is not raised further, so that writes
     /// that were acknowledged in the meantime still win.
@@ -84,14 +84,14 @@ pub(super) enum Times<'a> {
 /// and none of the old cells stays beside them.
 pub(super) fn reissue(
     entity: &mut Entity,
-    names: &mut Names,
-    times: &Times<'_>,
+    allocator: &mut DotAllocator,
+    times: &TimePolicy<'_>,
     collected: Option<&VersionVector>,
     chosen: impl Fn(&FieldKey, &Cell) -> bool,
 ) -> Result<bool, StoreError> {
     let mut old: Vec<(FieldKey, Cell, CausalContext)> = Vec::new();
     for (field, cells) in entity.fields().filter(|(field, _)| field.is_timed()) {
-        let (cells, seen) = cells_to_rewrite(field, cells, names.replica, &chosen);
+        let (cells, seen) = cells_to_rewrite(field, cells, allocator.replica, &chosen);
         let cells = cells.into_iter();
         old.extend(cells.map(|cell| (field.clone(), cell, seen.clone())));
     }
@@ -101,23 +101,25 @@ pub(super) fn reissue(
     let mut first = None;
     for (field, cell, seen) in &old {
         let (dot, time) = match times {
-            Times::Raised => {
-                let time = least_winning_time(field, cell)?.max(names.next);
-                (names.next_from(time)?, time)
+            TimePolicy::Raised => {
+                let time = least_winning_time(field, cell)?.max(allocator.next);
+                (allocator.next_from(time)?, time)
             }
-            Times::Above(least) => {
+            TimePolicy::Above(least) => {
                 let least = least.get(field).copied().unwrap_or(Timestamp::ZERO);
-                let time = least_winning_time(field, cell)?.max(names.next).max(least);
-                (names.next_from(time)?, time)
+                let time = least_winning_time(field, cell)?
+                    .max(allocator.next)
+                    .max(least);
+                (allocator.next_from(time)?, time)
             }
-            Times::Replaced => names.next()?,
+            TimePolicy::Replaced => allocator.next()?,
         };
         first.get_or_insert(dot);
         let mut seen = seen.clone();
         if matches!(field, FieldKey::Attribute(_)) {
             seen.insert(cell.dot);
         }
-        entity.retain(|key, held| key != field || held.dot != cell.dot);
+        entity.retain(|key, stored| key != field || stored.dot != cell.dot);
         entity.merge_cell(FieldCell {
             field: field.clone(),
             cell: Cell {
@@ -140,12 +142,12 @@ pub(super) fn reissue(
 /// earlier markers go into the causal context.
 fn cells_to_rewrite(
     field: &FieldKey,
-    held: &Field,
+    stored: &Field,
     replica: ReplicaId,
     chosen: impl Fn(&FieldKey, &Cell) -> bool,
 ) -> (Vec<Cell>, CausalContext) {
     let mut seen = CausalContext::default();
-    let (mut cells, mut rest): (Vec<&Cell>, Vec<&Cell>) = held
+    let (mut cells, mut rest): (Vec<&Cell>, Vec<&Cell>) = stored
         .cells()
         .partition(|cell| !cell.is_marker() && chosen(field, cell));
     if cells.is_empty() || field.rule() != MergeRule::LatestWithMemory {
@@ -204,9 +206,9 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         self.claim(partition, state, &rejoin.vector)?;
         let mut changed = raise_frontier(state, &rejoin.frontier);
         let last = state.vector.get(issue.replica);
-        let mut names = Names::new(issue.replica, last, issue.time);
-        let held: BTreeMap<&EntityId, BTreeSet<CellName>> = rejoin
-            .held
+        let mut allocator = DotAllocator::new(issue.replica, last, issue.time);
+        let their_cells: BTreeMap<&EntityId, BTreeSet<CellName>> = rejoin
+            .stored
             .iter()
             .map(|(id, names)| (id, names.iter().copied().collect()))
             .collect();
@@ -227,7 +229,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         ids.extend(deletions.keys().copied().cloned());
         for id in ids {
             // Nothing of such a collection was garbage-collected, so the usual merge is enough.
-            if id.collection().rules().deletions.are_kept_for_ever() {
+            if id.collection().rules().deletions.are_retained_forever() {
                 continue;
             }
             let stored = match self.load(partition, &id) {
@@ -236,12 +238,12 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                 Err(StoreError::Row { .. }) => continue,
                 Err(error) => return Err(error),
             };
-            let old = Old::of(&id, &stored, self.schema);
+            let old = PreviousRows::new(&id, &stored, self.schema);
             let mut entity = stored.entity.clone();
             if let Some(bounds) = issue.outside {
-                replace_wrong_times(&mut entity, &mut names, bounds)?;
+                replace_wrong_times(&mut entity, &mut allocator, bounds)?;
             } else {
-                let theirs = held.get(&id).unwrap_or(&nothing);
+                let theirs = their_cells.get(&id).unwrap_or(&nothing);
                 let refreshes_theirs = rejoin.refresh_theirs
                     || (rejoin.returning && is_gone_here(&entity, theirs, &ours));
                 let sides = Sides {
@@ -255,19 +257,24 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                     let deletions = deletions.get(&id).copied();
                     let deletions = deletions.filter(|_| entity.fence().is_none());
                     let deletions = deletions.unwrap_or_default();
-                    sides.merge_entity_of_evicted(&mut entity, deletions, &mut names, frontier)?;
+                    sides.merge_entity_of_evicted(
+                        &mut entity,
+                        deletions,
+                        &mut allocator,
+                        frontier,
+                    )?;
                 } else {
-                    sides.merge_entity(&mut entity, &mut names, frontier)?;
+                    sides.merge_entity(&mut entity, &mut allocator, frontier)?;
                 }
             }
             if entity == stored.entity {
                 continue;
             }
-            state.advance(issue.replica, names.last);
+            state.advance(issue.replica, allocator.last);
             self.replace(partition, state, &id, &old, &entity)?;
             changed = true;
         }
-        if let Some(time) = names.latest {
+        if let Some(time) = allocator.latest {
             self.observe(time);
         }
         Ok(changed)
@@ -277,15 +284,15 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
 /// Rewrites the cells with a time outside the bounds. An entity that was hidden stays hidden.
 fn replace_wrong_times(
     entity: &mut Entity,
-    names: &mut Names,
+    allocator: &mut DotAllocator,
     (earliest, latest): (Timestamp, Timestamp),
 ) -> Result<(), StoreError> {
     let was_visible = entity.is_visible();
-    reissue(entity, names, &Times::Replaced, None, |_, cell| {
+    reissue(entity, allocator, &TimePolicy::Replaced, None, |_, cell| {
         cell.rank.time() < earliest || cell.rank.time() > latest
     })?;
     if !was_visible && entity.is_visible() {
-        let (dot, _) = names.next()?;
+        let (dot, _) = allocator.next()?;
         for cell in LwwMap::new(entity).remove(dot) {
             entity.merge_cell(cell);
         }
@@ -310,7 +317,7 @@ pub(super) struct Sides<'a> {
 /// network partition, but without the nodes that evicted it. A cell from the other side must not bring it
 /// back, and the nodes must end with the same data.
 fn is_gone_here(entity: &Entity, theirs: &BTreeSet<CellName>, ours: &VersionVector) -> bool {
-    let is_held_or_replaced = |name: &CellName| {
+    let is_stored_or_replaced = |name: &CellName| {
         let mut fields = entity.fields().filter(|(key, _)| name.is_of(key));
         fields.any(|(key, field)| {
             !matches!(key, FieldKey::Attribute(_))
@@ -321,7 +328,7 @@ fn is_gone_here(entity: &Entity, theirs: &BTreeSet<CellName>, ours: &VersionVect
     };
     let mut covered = theirs.iter().filter(|name| ours.covers(name.dot));
     covered.any(|name| {
-        !is_held_or_replaced(name) && !entity.clearings().any(|dots| dots.covers(name.dot))
+        !is_stored_or_replaced(name) && !entity.clearings().any(|dots| dots.covers(name.dot))
     })
 }
 
@@ -329,15 +336,15 @@ impl Sides<'_> {
     fn merge_entity(
         &self,
         entity: &mut Entity,
-        names: &mut Names,
+        allocator: &mut DotAllocator,
         frontier: &VersionVector,
     ) -> Result<(), StoreError> {
-        let we_held_none = entity.dots().iter().all(|dot| !self.ours.covers(*dot));
+        let we_had_none = entity.dots().iter().all(|dot| !self.ours.covers(*dot));
         self.drop_collected(entity);
         if !entity.is_visible() {
             return Ok(());
         }
-        let one_holds_none = self.theirs.is_empty() || (self.refreshes_theirs && we_held_none);
+        let one_holds_none = self.theirs.is_empty() || (self.refreshes_theirs && we_had_none);
         let clears = one_holds_none
             && !frontier.is_empty()
             && entity
@@ -346,16 +353,22 @@ impl Sides<'_> {
         if clears {
             // The clearing could cover some cells by chance. All cells are rewritten, so that the result does
             // not depend on which node still has the old ones.
-            reissue(entity, names, &Times::Raised, Some(frontier), |_, _| true)?;
+            reissue(
+                entity,
+                allocator,
+                &TimePolicy::Raised,
+                Some(frontier),
+                |_, _| true,
+            )?;
             return Ok(());
         }
         // A cell that now loses to an unchanged cell would win with a new time, so it is not rewritten.
         let winning: BTreeSet<FieldKey> = entity
             .fields()
-            .filter(|(key, field)| self.is_one_sided(key, field.shown()))
+            .filter(|(key, field)| self.is_one_sided(key, field.winner()))
             .map(|(key, _)| key.clone())
             .collect();
-        reissue(entity, names, &Times::Raised, None, |key, cell| {
+        reissue(entity, allocator, &TimePolicy::Raised, None, |key, cell| {
             winning.contains(key) && self.is_one_sided(key, cell)
         })?;
         Ok(())
@@ -369,7 +382,7 @@ impl Sides<'_> {
 
     /// Returns true if the peer has the cell.
     pub(super) fn is_theirs(&self, key: &FieldKey, cell: &Cell) -> bool {
-        self.theirs.contains(&CellName::of(key, cell))
+        self.theirs.contains(&CellName::new(key, cell))
     }
 
     /// Returns true if the cell must be rewritten: only we have it, or only the peer has it and the peer does
@@ -426,10 +439,16 @@ mod tests {
     fn rewritten(entity: &Entity, by: u8, chosen: Dot) -> Entity {
         let mut entity = entity.clone();
         let replica = ReplicaId::from_bytes([by; 16]);
-        let mut names = Names::new(replica, Seq::new(10), Timestamp::from_u64(1));
+        let mut allocator = DotAllocator::new(replica, Seq::new(10), Timestamp::from_u64(1));
         let is_chosen = |_: &FieldKey, cell: &Cell| cell.dot == chosen;
-        reissue(&mut entity, &mut names, &Times::Raised, None, is_chosen)
-            .expect("few names are used");
+        reissue(
+            &mut entity,
+            &mut allocator,
+            &TimePolicy::Raised,
+            None,
+            is_chosen,
+        )
+        .expect("few names are used");
         entity
     }
 
@@ -440,10 +459,10 @@ mod tests {
     fn a_trimmed_conflict_stays_trimmed_after_a_rewrite() {
         let bytes = |byte| Value::Bytes(vec![byte]);
         let trimmed = cell(dot(1, 1), 10, &[], bytes(1));
-        let shown = cell(dot(2, 1), 20, &[], bytes(2));
+        let visible = cell(dot(2, 1), 20, &[], bytes(2));
         let marker = cell(dot(3, 1), 0, &[dot(1, 1)], Value::Tombstone);
         for first in [3, 4] {
-            let one = rewritten(&merged([&trimmed, &shown, &marker]), first, dot(2, 1));
+            let one = rewritten(&merged([&trimmed, &visible, &marker]), first, dot(2, 1));
             let latest = one.cells().map(|(_, cell)| cell.dot).max();
             let two = rewritten(&one, 5, latest.expect("the entity has cells"));
             let late: Vec<FieldCell> = [vec![trimmed.clone()], all_cells(&one), all_cells(&two)]

@@ -9,16 +9,16 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity, FieldCell};
-use grapevine_model::{Deleted, EntityCells, EntityId, PartitionId, PartitionState};
+use grapevine_model::{EntityCells, EntityId, GarbageKind, PartitionId, PartitionState};
 
-use super::{WriteBatch, replace::Old};
+use super::{WriteBatch, replace::PreviousRows};
 use crate::{
     Rows, StoreError, Table,
     layout::{self, StoredEntity},
 };
 
 /// The stored row of an entity.
-enum Found {
+enum RowState {
     /// The cells match the hash, or there is no row.
     Sound(StoredEntity),
     /// The row cannot be read, or its cells do not match the hash. The entity has the cells that could be
@@ -47,23 +47,26 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         let mut damaged = Vec::new();
         for entity in entities {
             match self.find(partition, &entity.id)? {
-                Found::Sound(stored) => {
+                RowState::Sound(stored) => {
                     let under = (&entity.id, entity.fence.as_ref());
                     let cells = entity.cells.iter();
                     changed |= self.merge(partition, state, under, cells, stored)?;
                 }
-                Found::Damaged(held) => damaged.push((entity, held)),
+                RowState::Damaged(salvaged) => damaged.push((entity, salvaged)),
             }
         }
         if damaged.is_empty() {
             return Ok(changed);
         }
         let indexed = self.indexed_rows(partition, damaged.iter().map(|(entity, _)| &entity.id))?;
-        for (EntityCells { id, fence, cells }, held) in damaged {
+        for (EntityCells { id, fence, cells }, salvaged) in damaged {
             let old = self.old(partition, id, &indexed)?;
             let mut entity = Entity::default();
             entity.merge_under(fence.as_ref(), cells.iter().cloned());
-            for (field, cell) in held.cells().filter(|_| held.fence() == fence.as_ref()) {
+            for (field, cell) in salvaged
+                .cells()
+                .filter(|_| salvaged.fence() == fence.as_ref())
+            {
                 let theirs = cells
                     .iter()
                     .any(|their| their.field == *field && their.cell.dot == cell.dot);
@@ -94,8 +97,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         let indexed = self.indexed_rows(partition, entities.iter().map(|entity| &entity.id))?;
         for EntityCells { id, .. } in entities {
             let entity = match self.find(partition, id)? {
-                Found::Sound(stored) => stored.entity,
-                Found::Damaged(_) => {
+                RowState::Sound(stored) => stored.entity,
+                RowState::Damaged(_) => {
                     let key = layout::entity_key(partition, id);
                     let row = self.get(Table::Entities, &key)?.unwrap_or_default();
                     if layout::stored_hash(&row) != 0 {
@@ -109,7 +112,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             let old = self.old(partition, id, &indexed)?;
             let right = old.hash == layout::entity_hash(id, &entity)?
                 && old.dots == entity.dots()
-                && old.deleted == Deleted::of(id, &entity)
+                && old.deleted == GarbageKind::new(id, &entity)
                 && old.has_conflicts == entity.has_conflicts()
                 && old.found_by == self.schema.index_rows(id, &entity);
             if !right {
@@ -121,17 +124,17 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(changed || before != *state)
     }
 
-    fn find(&self, partition: PartitionId, id: &EntityId) -> Result<Found, StoreError> {
+    fn find(&self, partition: PartitionId, id: &EntityId) -> Result<RowState, StoreError> {
         let key = layout::entity_key(partition, id);
         let Some(row) = self.get(Table::Entities, &key)? else {
-            return Ok(Found::Sound(StoredEntity::default()));
+            return Ok(RowState::Sound(StoredEntity::default()));
         };
         Ok(match layout::decode_entity(&row) {
             Ok(stored) if stored.hash == layout::entity_hash(id, &stored.entity)? => {
-                Found::Sound(stored)
+                RowState::Sound(stored)
             }
-            Ok(stored) => Found::Damaged(stored.entity),
-            Err(_) => Found::Damaged(Entity::default()),
+            Ok(stored) => RowState::Damaged(stored.entity),
+            Err(_) => RowState::Damaged(Entity::default()),
         })
     }
 
@@ -176,7 +179,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         partition: PartitionId,
         id: &EntityId,
         indexed: &IndexedRows,
-    ) -> Result<Old, StoreError> {
+    ) -> Result<PreviousRows, StoreError> {
         let key = layout::entity_key(partition, id);
         let row = self.get(Table::Entities, &key)?;
         let value = layout::log_value(id);
@@ -188,7 +191,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                 dots.insert(*dot);
             }
         }
-        Ok(Old {
+        Ok(PreviousRows {
             hash: row.as_deref().map_or(0, layout::stored_hash),
             dots,
             deleted: self.deleted(&key)?,
@@ -198,12 +201,14 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     }
 
     /// Returns the deletions of an entity, as the indexes say.
-    fn deleted(&self, key: &Bytes) -> Result<Option<Deleted>, StoreError> {
+    fn deleted(&self, key: &Bytes) -> Result<Option<GarbageKind>, StoreError> {
         if let Some(row) = self.get(Table::Remembered, key)? {
-            return Ok(Some(Deleted::Remembered(layout::parse_bytes_value(&row))));
+            return Ok(Some(GarbageKind::Remembered(layout::parse_bytes_value(
+                &row,
+            ))));
         }
         let passing = self.get(Table::Garbage, key)?;
-        Ok(passing.map(|_| Deleted::Passing))
+        Ok(passing.map(|_| GarbageKind::Passing))
     }
 
     /// Computes the digest and the counts of a partition from all its rows.
@@ -223,8 +228,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             remembered_bytes += layout::parse_bytes_value(row);
         })?;
         self.for_each(Table::Log, partition, &mut |key, _| {
-            let held = layout::parse_log_key(key);
-            unclaimed += u64::from(held.is_ok_and(|dot| !state.vector.covers(dot)));
+            let parsed = layout::parse_log_key(key);
+            unclaimed += u64::from(parsed.is_ok_and(|dot| !state.vector.covers(dot)));
         })?;
         state.digest = digest;
         state.garbage = garbage;

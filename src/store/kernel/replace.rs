@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity};
-use grapevine_model::{Deleted, EntityId, PartitionId, PartitionState, Schema};
+use grapevine_model::{EntityId, GarbageKind, PartitionId, PartitionState, Schema};
 
 use super::WriteBatch;
 use crate::{
@@ -15,24 +15,24 @@ use crate::{
 
 /// The stored rows about an entity before it changes.
 #[derive(Debug, Default)]
-pub(super) struct Old {
+pub(super) struct PreviousRows {
     /// The share of the entity in the digest.
     pub(super) hash: u128,
     /// The dots that have a row in the log.
     pub(super) dots: BTreeSet<Dot>,
-    pub(super) deleted: Option<Deleted>,
+    pub(super) deleted: Option<GarbageKind>,
     pub(super) has_conflicts: bool,
     /// The rows of the entity in the search index.
     pub(super) found_by: BTreeSet<Bytes>,
 }
 
-impl Old {
+impl PreviousRows {
     /// Computes the rows that belong to a sound entity.
-    pub(super) fn of(id: &EntityId, stored: &StoredEntity, schema: &Schema) -> Self {
+    pub(super) fn new(id: &EntityId, stored: &StoredEntity, schema: &Schema) -> Self {
         Self {
             hash: stored.hash,
             dots: stored.entity.dots(),
-            deleted: Deleted::of(id, &stored.entity),
+            deleted: GarbageKind::new(id, &stored.entity),
             has_conflicts: stored.entity.has_conflicts(),
             found_by: schema.index_rows(id, &stored.entity),
         }
@@ -47,7 +47,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         partition: PartitionId,
         state: &mut PartitionState,
         id: &EntityId,
-        old: &Old,
+        old: &PreviousRows,
         entity: &Entity,
     ) -> Result<usize, StoreError> {
         let dots = entity.dots();
@@ -62,10 +62,10 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             state.unclaimed += u64::from(!state.vector.covers(*dot));
         }
         let key = layout::entity_key(partition, id);
-        let deleted = Deleted::of(id, entity);
+        let deleted = GarbageKind::new(id, entity);
         if deleted != old.deleted {
-            for (deleted, is_held) in [(old.deleted, false), (deleted, true)] {
-                self.index_deleted(state, &key, deleted, is_held);
+            for (deleted, is_stored) in [(old.deleted, false), (deleted, true)] {
+                self.index_deleted(state, &key, deleted, is_stored);
             }
         }
         let conflicts = entity.has_conflicts();
@@ -106,12 +106,12 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         let Some(key) = layout::size_key(partition, id) else {
             return Ok(());
         };
-        let held = self.get(Table::Sizes, &key)?;
-        let held = held.map_or(0, |row| layout::parse_bytes_value(&row));
+        let old_size = self.get(Table::Sizes, &key)?;
+        let old_size = old_size.map_or(0, |row| layout::parse_bytes_value(&row));
         let size = if now {
-            held + 1
+            old_size + 1
         } else {
-            held.saturating_sub(1)
+            old_size.saturating_sub(1)
         };
         let row = (size > 0).then(|| layout::bytes_value(size));
         self.put(Table::Sizes, key, row);
@@ -123,29 +123,29 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         &mut self,
         state: &mut PartitionState,
         key: &Bytes,
-        deleted: Option<Deleted>,
-        is_held: bool,
+        deleted: Option<GarbageKind>,
+        is_stored: bool,
     ) {
         let Some(deleted) = deleted else {
             return;
         };
         let (table, row, count) = match deleted {
-            Deleted::Passing => (Table::Garbage, layout::index_value(), &mut state.garbage),
-            Deleted::Remembered(bytes) => (
+            GarbageKind::Passing => (Table::Garbage, layout::index_value(), &mut state.garbage),
+            GarbageKind::Remembered(bytes) => (
                 Table::Remembered,
                 layout::bytes_value(bytes),
                 &mut state.remembered,
             ),
         };
         let bytes = &mut state.remembered_bytes;
-        if is_held {
+        if is_stored {
             *count += 1;
             *bytes += deleted.bytes();
         } else {
             *count = count.saturating_sub(1);
             *bytes = bytes.saturating_sub(deleted.bytes());
         }
-        self.put(table, key.clone(), is_held.then_some(row));
+        self.put(table, key.clone(), is_stored.then_some(row));
     }
 
     /// Returns an entity, including the changes of this batch. It is empty if nothing is stored.
@@ -181,6 +181,6 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     }
 }
 
-fn index_value(is_there: bool) -> Option<Bytes> {
-    is_there.then(layout::index_value)
+fn index_value(exists: bool) -> Option<Bytes> {
+    exists.then(layout::index_value)
 }

@@ -16,7 +16,7 @@ use grapevine_crdt::{
     CausalContext, Cell, Entity, Field, FieldCell, FieldKey, Timestamp, Value, VersionVector,
 };
 
-use super::rejoin::{Names, Sides, Times, reissue};
+use super::rejoin::{DotAllocator, Sides, TimePolicy, reissue};
 use crate::StoreError;
 
 impl Sides<'_> {
@@ -26,12 +26,12 @@ impl Sides<'_> {
         &self,
         entity: &mut Entity,
         deletions: &[FieldCell],
-        names: &mut Names,
+        allocator: &mut DotAllocator,
         frontier: &VersionVector,
     ) -> Result<(), StoreError> {
-        let we_held_none = entity.dots().iter().all(|dot| !self.ours.covers(*dot));
+        let we_had_none = entity.dots().iter().all(|dot| !self.ours.covers(*dot));
         self.drop_collected(entity);
-        let one_holds_none = self.theirs.is_empty() || (self.refreshes_theirs && we_held_none);
+        let one_holds_none = self.theirs.is_empty() || (self.refreshes_theirs && we_had_none);
         let has_attributes = entity
             .cells()
             .any(|(key, _)| matches!(key, FieldKey::Attribute(_)));
@@ -49,8 +49,8 @@ impl Sides<'_> {
             collected.extend(dropped.iter().map(|dot| (dot.replica, dot.seq)));
             reissue(
                 entity,
-                names,
-                &Times::Above(&above),
+                allocator,
+                &TimePolicy::Above(&above),
                 Some(&collected),
                 |_, _| true,
             )?;
@@ -67,11 +67,17 @@ impl Sides<'_> {
             })
             .map(|(key, _)| key.clone())
             .collect();
-        reissue(entity, names, &Times::Above(&above), None, |key, cell| {
-            winning.contains(key)
-                && self.is_one_sided(key, cell)
-                && !self.is_their_deletion(key, cell)
-        })?;
+        reissue(
+            entity,
+            allocator,
+            &TimePolicy::Above(&above),
+            None,
+            |key, cell| {
+                winning.contains(key)
+                    && self.is_one_sided(key, cell)
+                    && !self.is_their_deletion(key, cell)
+            },
+        )?;
         Ok(())
     }
 
@@ -89,7 +95,7 @@ impl Sides<'_> {
             entity.retain(|key, cell| {
                 let drops = self.is_theirs(key, cell) && self.rejoin.vector.covers(cell.dot);
                 if drops {
-                    add_names(&mut dropped, cell);
+                    add_dots(&mut dropped, cell);
                 }
                 !drops
             });
@@ -101,7 +107,7 @@ impl Sides<'_> {
             entity.retain(|_, cell| {
                 let drops = self.ours.covers(cell.dot);
                 if drops {
-                    add_names(&mut dropped, cell);
+                    add_dots(&mut dropped, cell);
                 }
                 !drops
             });
@@ -117,17 +123,17 @@ impl Sides<'_> {
         deletions: &[FieldCell],
     ) -> Result<BTreeMap<FieldKey, Timestamp>, StoreError> {
         let mut above = BTreeMap::new();
-        let held = entity
+        let stored = entity
             .cells()
             .filter(|(key, cell)| key.is_timed() && self.is_their_deletion(key, cell))
             .map(|(key, cell)| (key.clone(), cell.rank.time()));
-        for (key, time) in held {
+        for (key, time) in stored {
             raise(&mut above, key, time)?;
         }
         for deletion in deletions {
-            let held = entity.field(&deletion.field).map(Field::shown);
-            let stays = held.is_some_and(|held| {
-                held.value != Value::Tombstone && !self.is_theirs(&deletion.field, held)
+            let stored = entity.field(&deletion.field).map(Field::winner);
+            let stays = stored.is_some_and(|stored| {
+                stored.value != Value::Tombstone && !self.is_theirs(&deletion.field, stored)
             });
             if stays {
                 raise(
@@ -162,7 +168,7 @@ fn part(entity: &Entity, keep: impl FnMut(&FieldKey, &Cell) -> bool) -> Entity {
 }
 
 /// Adds the dot of `cell` and all dots that the cell names.
-fn add_names(dots: &mut CausalContext, cell: &Cell) {
+fn add_dots(dots: &mut CausalContext, cell: &Cell) {
     dots.insert(cell.dot);
     dots.merge(&cell.seen);
     if let Value::Dots(removed) = &cell.value {

@@ -20,10 +20,10 @@ fn claim_bytes(claim: &Claim) -> usize {
             stable.len() * DOT_BYTES + ids.iter().map(|id| id.key().len()).sum::<usize>()
         }
         Claim::Rejoin(rejoin) => {
-            let held = rejoin.held.iter();
-            let held = held.map(|(id, dots)| id.key().len() + dots.len() * DOT_BYTES);
+            let entries = rejoin.stored.iter();
+            let entries = entries.map(|(id, dots)| id.key().len() + dots.len() * DOT_BYTES);
             let vectors = rejoin.vector.len() + rejoin.frontier.vector.len();
-            vectors * DOT_BYTES + held.sum::<usize>()
+            vectors * DOT_BYTES + entries.sum::<usize>()
         }
     }
 }

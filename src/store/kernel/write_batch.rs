@@ -14,7 +14,7 @@ use grapevine_model::{
 };
 
 use super::{
-    Changes, Collected, Edit, Group, HistoryLimits,
+    Changes, CommitGroup, Edit, GcStats, HistoryLimits,
     merge::{Source, raise_frontier, without_known_entries},
     weight::op_bytes,
 };
@@ -39,7 +39,7 @@ pub struct WriteBatch<'a, R: Rows + ?Sized> {
     /// The number of received cells that differ from a stored cell with the same dot.
     pub(super) clashes: u64,
     /// The number of cells that garbage collection deleted.
-    pub(super) collected: Collected,
+    pub(super) collected: GcStats,
     /// The limits of the history of entities.
     pub(super) history: HistoryLimits,
     /// The clock before the first operation.
@@ -83,7 +83,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
             ops: Vec::new(),
             source: Source::Wal,
             clashes: 0,
-            collected: Collected {
+            collected: GcStats {
                 tombstones: 0,
                 removals: 0,
                 values: 0,
@@ -109,7 +109,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
 
     /// Turns on the history of entities, with `limits`. The default is no history.
     #[must_use]
-    pub fn remembering(mut self, limits: HistoryLimits) -> Self {
+    pub fn with_history(mut self, limits: HistoryLimits) -> Self {
         self.history = limits;
         self.began = self.state.clock();
         self
@@ -143,7 +143,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
 
     /// Returns the number of cells that garbage collection deleted.
     #[must_use]
-    pub const fn collected(&self) -> Collected {
+    pub const fn collected(&self) -> GcStats {
         self.collected
     }
 
@@ -235,9 +235,9 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         dot: Dot,
     ) -> Result<(), StoreError> {
         let (partition, replica, upto) = (id.partition(), dot.replica, dot.seq);
-        let held = stored.entity.fence();
-        let fence = fence.or(held);
-        debug_assert!(fence >= held, "the writer has compared the fences");
+        let stored_fence = stored.entity.fence();
+        let fence = fence.or(stored_fence);
+        debug_assert!(fence >= stored_fence, "the writer has compared the fences");
         debug_assert!(cells.iter().all(|cell| cell.cell.dot == dot));
         debug_assert!(
             cells
@@ -330,9 +330,9 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
 
     /// Returns the operations as the group `number`, and the changes that they make.
     #[must_use]
-    pub fn finish(mut self, number: u64) -> (Group, Changes) {
+    pub fn finish(mut self, number: u64) -> (CommitGroup, Changes) {
         self.stamp_history();
-        let group = Group {
+        let group = CommitGroup {
             number,
             clock: self.state.clock(),
             ops: self.ops,
@@ -352,7 +352,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     }
 
     /// Applies a group from the write-ahead log again.
-    pub fn replay(&mut self, group: Group) -> Result<(), StoreError> {
+    pub fn replay(&mut self, group: CommitGroup) -> Result<(), StoreError> {
         self.source = Source::Wal;
         for op in group.ops {
             self.execute(op, None)?;
@@ -437,9 +437,9 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         Ok(changed.then_some(state))
     }
 
-    /// Undoes the changes after the first `kept` ones, the last one first.
-    fn roll_back(&mut self, kept: usize) {
-        for undo in self.undo.drain(kept..).rev() {
+    /// Undoes the changes after the first `retained` ones, the last one first.
+    fn roll_back(&mut self, retained: usize) {
+        for undo in self.undo.drain(retained..).rev() {
             match undo {
                 Undo::State(id, state) => self.state.set(id, PartitionState::clone(&state)),
                 Undo::Remove(table, key) => {
@@ -467,7 +467,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     }
 }
 
-/// Returns the writes that a peer must have before it may apply a write of `replica` to this entity. `held`
+/// Returns the writes that a peer must have before it may apply a write of `replica` to this entity. `stored`
 /// is the entity before the write.
 ///
 /// Only entities with conflicts, increments or changed lifetimes need this:
@@ -475,11 +475,11 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
 /// an edit replaces the cells that its writer had seen.
 fn dependencies(
     id: &EntityId,
-    held: &Entity,
+    stored: &Entity,
     cells: &[FieldCell],
     replica: ReplicaId,
 ) -> CausalContext {
-    let mut all = held
+    let mut all = stored
         .cells()
         .chain(cells.iter().map(|it| (&it.field, &it.cell)));
     let has_parts =
@@ -487,6 +487,6 @@ fn dependencies(
     if !id.collection().rules().keeps_conflicts && !has_parts {
         return CausalContext::default();
     }
-    let others = held.cells().map(|(_, cell)| cell.dot);
+    let others = stored.cells().map(|(_, cell)| cell.dot);
     others.filter(|dot| dot.replica != replica).collect()
 }

@@ -11,7 +11,7 @@ use crate::{Rows, StoreError, Table, layout};
 
 /// The counts of one collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Held {
+pub struct EntityCounts {
     /// Entities that readers see.
     pub visible: u64,
     /// Entities that are removed or have no content, but still have stored cells.
@@ -20,7 +20,7 @@ pub struct Held {
     pub bytes: u64,
 }
 
-impl AddAssign for Held {
+impl AddAssign for EntityCounts {
     fn add_assign(&mut self, more: Self) {
         self.visible += more.visible;
         self.hidden += more.hidden;
@@ -32,14 +32,14 @@ impl AddAssign for Held {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CensusPage {
     /// The counts of the page for each collection.
-    pub held: BTreeMap<Collection, Held>,
+    pub counts: BTreeMap<Collection, EntityCounts>,
     /// The start of the next page; `None` at the end of the partition.
     pub next: Option<EntityId>,
 }
 
 /// Counts the first `limit` entities of `partition` after `after`. An unreadable row counts too, by its key
 /// and its length.
-pub fn count_held<R: Rows + ?Sized>(
+pub fn count_entities<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
     after: Option<&EntityId>,
@@ -61,7 +61,7 @@ pub fn count_held<R: Rows + ?Sized>(
         };
         read += 1;
         let hidden = u64::from(layout::stored_hash(row) == 0);
-        *page.held.entry(id.collection()).or_default() += Held {
+        *page.counts.entry(id.collection()).or_default() += EntityCounts {
             visible: 1 - hidden,
             hidden,
             bytes: u64::try_from(key.len() + row.len()).unwrap_or(u64::MAX),
@@ -97,17 +97,21 @@ mod tests {
         }
         let mut counts = Vec::new();
         for limit in [1, 7, 100_000] {
-            let (mut held, mut after) = (Held::default(), None);
+            let (mut total, mut after) = (EntityCounts::default(), None);
             loop {
-                let page = count_held(&rows, partition, after.as_ref(), limit)
+                let page = count_entities(&rows, partition, after.as_ref(), limit)
                     .expect("rows in memory can be read");
-                held += page.held.get(&Collection::Kv).copied().unwrap_or_default();
+                total += page
+                    .counts
+                    .get(&Collection::Kv)
+                    .copied()
+                    .unwrap_or_default();
                 after = page.next;
                 if after.is_none() {
                     break;
                 }
             }
-            counts.push(held);
+            counts.push(total);
         }
         assert_eq!(counts[0].visible + counts[0].hidden, ids.len() as u64);
         assert!(counts[0].hidden > 10 && counts[0].bytes > 0);

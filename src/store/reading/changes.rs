@@ -15,11 +15,11 @@ use crate::{DeltaBudget, Rows, State, StoreError, read_entity};
 
 /// A page examines at most this many log rows for each entity that it may hold. So it ends even if no row
 /// belongs in it.
-const LOOKED_AT_PER_ENTITY: usize = 100;
+const MAX_SCANNED_PER_ENTITY: usize = 100;
 
 /// The start of the next page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ChangesPlace {
+pub struct ChangesCursor {
     /// The partition.
     pub partition: PartitionId,
     /// The last write that was read there; `None` at the beginning of the partition.
@@ -29,7 +29,7 @@ pub struct ChangesPlace {
     pub has_same_base: bool,
 }
 
-impl ChangesPlace {
+impl ChangesCursor {
     /// The start of the first page.
     pub const START: Self = Self {
         partition: PartitionId::new(0),
@@ -44,10 +44,10 @@ pub struct ChangesPage {
     /// The current entities, each once. A removed entity is hidden.
     pub entities: Vec<(EntityId, Entity)>,
     /// The start of the next page; `None` after the last one.
-    pub next: Option<ChangesPlace>,
+    pub next: Option<ChangesCursor>,
 }
 
-/// Returns one page, from `place` on, of the entities that changed after `since` and that `takes` accepts.
+/// Returns one page, from `cursor` on, of the entities that changed after `since` and that `filter` accepts.
 /// Without `since` the client knows nothing yet, so removed entities are left out. `state` must belong to
 /// `rows`.
 ///
@@ -57,32 +57,32 @@ pub fn read_changes<R: Rows + ?Sized>(
     rows: &R,
     state: &State,
     since: Option<&Cut>,
-    place: ChangesPlace,
+    cursor: ChangesCursor,
     budget: DeltaBudget,
-    takes: &dyn Fn(&EntityId) -> bool,
+    filter: &dyn Fn(&EntityId) -> bool,
 ) -> Result<ChangesPage, StoreError> {
     let nothing = VersionVector::default();
     let mut page = ChangesPage {
         entities: Vec::new(),
         next: None,
     };
-    let (mut bytes, mut looked_at) = (0, 0);
+    let (mut bytes, mut scanned) = (0, 0);
     let mut seen = BTreeSet::new();
-    let mut after = place.after;
-    for partition in PartitionId::of_users().skip(place.partition.index()) {
+    let mut after = cursor.after;
+    for partition in PartitionId::user_partitions().skip(cursor.partition.index()) {
         let base = since.map_or(&nothing, |since| since.vector(partition));
-        let held = state.partition(partition);
-        if base.includes(&held.vector) && held.unclaimed == 0 {
+        let current = state.partition(partition);
+        if base.includes(&current.vector) && current.unclaimed == 0 {
             after = None;
             continue;
         }
-        let has_same_base = after.is_none() || place.has_same_base;
+        let has_same_base = after.is_none() || cursor.has_same_base;
         while let Some((dot, id)) = next_uncovered(rows, partition, base, after)? {
             if page.entities.len() >= budget.entities
                 || bytes >= budget.bytes
-                || looked_at >= budget.entities.saturating_mul(LOOKED_AT_PER_ENTITY)
+                || scanned >= budget.entities.saturating_mul(MAX_SCANNED_PER_ENTITY)
             {
-                page.next = Some(ChangesPlace {
+                page.next = Some(ChangesCursor {
                     partition,
                     after,
                     has_same_base,
@@ -90,8 +90,8 @@ pub fn read_changes<R: Rows + ?Sized>(
                 return Ok(page);
             }
             after = Some(dot);
-            looked_at += 1;
-            if !takes(&id) || !seen.insert(id.clone()) {
+            scanned += 1;
+            if !filter(&id) || !seen.insert(id.clone()) {
                 continue;
             }
             let Some(entity) = read_entity(rows, &id)? else {

@@ -4,15 +4,15 @@
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, Spread};
+use grapevine_model::{Collection, EntityId, PartitionId, Partitioning};
 
 use crate::{Rows, Snapshot, StoreError, Table, Visit, layout, rows::Order};
 
 /// The encoded row of an entity.
 #[derive(Clone, Copy, Debug)]
-pub struct HeldRow<'a>(&'a [u8]);
+pub struct EntityRow<'a>(&'a [u8]);
 
-impl HeldRow<'_> {
+impl EntityRow<'_> {
     /// Returns true if the entity is hidden. This reads only the hash, not the cells.
     #[must_use]
     pub fn is_hidden(self) -> bool {
@@ -45,7 +45,7 @@ pub struct Range<'a> {
 pub fn list_within<R: Rows + ?Sized>(
     rows: &R,
     range: &Range<'_>,
-    visit: &mut VisitHeld<'_>,
+    visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
     scan_range(range, visit, |from, to, visit| {
         rows.scan(Table::Entities, from, range.exclusive, to, visit)
@@ -56,7 +56,7 @@ pub fn list_within<R: Rows + ?Sized>(
 pub fn list_within_back(
     snapshot: &Snapshot,
     range: &Range<'_>,
-    visit: &mut VisitHeld<'_>,
+    visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
     scan_range(range, visit, |from, to, visit| {
         let bounds = (from, range.exclusive, to);
@@ -65,12 +65,12 @@ pub fn list_within_back(
 }
 
 /// Called with an entity and its row. Breaks to end the list.
-type VisitHeld<'a> = dyn FnMut(EntityId, HeldRow<'_>) -> ControlFlow<()> + 'a;
+type VisitEntityRow<'a> = dyn FnMut(EntityId, EntityRow<'_>) -> ControlFlow<()> + 'a;
 
 /// Runs `scan` over the rows of `range` and calls `visit` for each entity.
 fn scan_range(
     range: &Range<'_>,
-    visit: &mut VisitHeld<'_>,
+    visit: &mut VisitEntityRow<'_>,
     scan: impl FnOnce(&[u8], &[u8], &mut Visit<'_>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let from = layout::collection_key(range.partition, range.collection, range.from);
@@ -80,7 +80,7 @@ fn scan_range(
         &from,
         &to,
         &mut |key, row| match layout::parse_entity_key(key) {
-            Ok(id) => visit(id, HeldRow(row)),
+            Ok(id) => visit(id, EntityRow(row)),
             Err(error) => {
                 failed = Some(error);
                 ControlFlow::Break(())
@@ -102,7 +102,7 @@ pub fn list_groups<R: Rows + ?Sized>(
     after: Option<&str>,
     visit: &mut dyn FnMut(&str, PartitionId) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
-    let Spread::Groups { separator, .. } = collection.rules().spread else {
+    let Partitioning::Groups { separator, .. } = collection.rules().spread else {
         return Ok(());
     };
     let end_of_group = |group: &str| format!("{group}{}", after_separator(separator));
@@ -214,8 +214,8 @@ mod tests {
         assert_eq!(list_of("a/f", None), [""; 0]);
         let all = list(None);
         assert_eq!(all, ["a!", "a", "a0", "ab", "b", "z", "é"]);
-        for (place, name) in all.iter().enumerate() {
-            assert_eq!(list(Some(name)), all[place + 1..], "after {name}");
+        for (index, name) in all.iter().enumerate() {
+            assert_eq!(list(Some(name)), all[index + 1..], "after {name}");
         }
     }
 }

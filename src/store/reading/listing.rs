@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, Spread};
+use grapevine_model::{Collection, EntityId, PartitionId, Partitioning};
 
 use crate::{Rows, StoreError, Table, layout};
 
@@ -81,8 +81,8 @@ fn list_rows<R: Rows + ?Sized>(
 ) -> Result<(), StoreError> {
     let mut heads = BinaryHeap::new();
     let partitions = match listing.collection.rules().spread {
-        Spread::OnePartition(partition) => partition.get()..=partition.get(),
-        Spread::Groups { .. } | Spread::Keys => 0..=u8::MAX,
+        Partitioning::OnePartition(partition) => partition.get()..=partition.get(),
+        Partitioning::Groups { .. } | Partitioning::Keys => 0..=u8::MAX,
     };
     for partition in partitions.map(PartitionId::new) {
         let after = listing.after.filter(|after| *after >= listing.prefix);

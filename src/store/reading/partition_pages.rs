@@ -108,12 +108,12 @@ pub fn read_entities<R: Rows + ?Sized>(
 ) -> Result<(usize, Vec<EntityCells>), StoreError> {
     let mut entities = Vec::new();
     let mut bytes = 0;
-    for (answered, id) in ids.iter().enumerate() {
+    for (handled, id) in ids.iter().enumerate() {
         let Some(row) = rows.get(Table::Entities, &layout::entity_key(partition, id))? else {
             continue;
         };
-        if answered > 0 && (bytes + row.len() > budget.bytes || answered >= budget.entities) {
-            return Ok((answered, entities));
+        if handled > 0 && (bytes + row.len() > budget.bytes || handled >= budget.entities) {
+            return Ok((handled, entities));
         }
         let Some(stored) = layout::decode_sound(id, &row)? else {
             continue;

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::fixture::kv;
 use crate::{
-    ChangesPage, ChangesPlace, DeltaBudget, MemoryRows, State, WriteBatch, read_changes,
+    ChangesCursor, ChangesPage, DeltaBudget, MemoryRows, State, WriteBatch, read_changes,
     read_delta, read_entity,
 };
 
@@ -60,11 +60,11 @@ impl Node {
         self.group(|write_batch| {
             let written = write_batch.write(id, replica, 1, |edit| {
                 let value = edit.time.as_u64().to_be_bytes();
-                let held = LwwMap::new(edit.entity);
+                let stored = LwwMap::new(edit.entity);
                 let cells = if is_removal {
-                    held.remove(edit.dot)
+                    stored.remove(edit.dot)
                 } else {
-                    held.set("x", &value, edit.dot, edit.time)
+                    stored.set("x", &value, edit.dot, edit.time)
                 };
                 Ok::<_, Infallible>(cells)
             });
@@ -105,17 +105,17 @@ impl Node {
 }
 
 /// The client's progress between two pages of one node.
-struct Reading {
+struct ReadProgress {
     node: usize,
     upto: Cut,
-    place: ChangesPlace,
+    cursor: ChangesCursor,
 }
 
 #[derive(Default)]
 struct Client {
     since: Option<Cut>,
-    reading: Option<Reading>,
-    held: BTreeMap<EntityId, Entity>,
+    reading: Option<ReadProgress>,
+    stored: BTreeMap<EntityId, Entity>,
 }
 
 impl Client {
@@ -124,29 +124,29 @@ impl Client {
         let reading = self.reading.take().filter(|reading| reading.node == number);
         if reading.is_none() && self.since.is_none() {
             // A client without a position begins again with nothing.
-            self.held.clear();
+            self.stored.clear();
         }
-        let Reading { upto, place, .. } = reading.unwrap_or_else(|| Reading {
+        let ReadProgress { upto, cursor, .. } = reading.unwrap_or_else(|| ReadProgress {
             node: number,
             upto: node.state.cut(),
-            place: ChangesPlace::START,
+            cursor: ChangesCursor::START,
         });
         let budget = DeltaBudget {
             entities,
             bytes: usize::MAX,
         };
         let since = self.since.as_ref();
-        let page = read_changes(&node.rows, &node.state, since, place, budget, &|_| true);
+        let page = read_changes(&node.rows, &node.state, since, cursor, budget, &|_| true);
         let ChangesPage { entities, next } = page.expect("rows in memory can be read");
-        self.held.extend(entities);
-        let Some(place) = next else {
+        self.stored.extend(entities);
+        let Some(cursor) = next else {
             self.since = Some(upto);
             return false;
         };
-        self.reading = Some(Reading {
+        self.reading = Some(ReadProgress {
             node: number,
             upto,
-            place,
+            cursor,
         });
         true
     }
@@ -197,14 +197,14 @@ proptest! {
             while client.fetch(last, &nodes[last], 2) {}
         }
         for id in &keys {
-            let held = read_entity(&nodes[last].rows, id).expect("rows in memory can be read");
-            prop_assert_eq!(visible(client.held.get(id)), visible(held.as_ref()), "{}", id);
+            let stored = read_entity(&nodes[last].rows, id).expect("rows in memory can be read");
+            prop_assert_eq!(visible(client.stored.get(id)), visible(stored.as_ref()), "{}", id);
         }
         // Without new writes there are no more changes.
-        let received = client.held.len();
-        client.held.clear();
+        let received = client.stored.len();
+        client.stored.clear();
         prop_assert!(!client.fetch(last, &nodes[last], 1));
-        prop_assert_eq!((client.held.len(), received <= KEYS), (0, true));
+        prop_assert_eq!((client.stored.len(), received <= KEYS), (0, true));
     }
 }
 
@@ -217,5 +217,5 @@ fn a_new_client_gets_no_removed_entities() {
     }
     let mut client = Client::default();
     while client.fetch(0, &node, 1) {}
-    assert!(client.held.is_empty());
+    assert!(client.stored.is_empty());
 }

@@ -24,12 +24,12 @@ const ALL: DeltaBudget = DeltaBudget {
 };
 
 /// Rows that count how many rows of the log are read.
-struct Counting<'a> {
+struct CountingRows<'a> {
     rows: &'a MemoryRows,
     log_rows: Counter<usize>,
 }
 
-impl Rows for Counting<'_> {
+impl Rows for CountingRows<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.rows.get(table, key)
     }
@@ -108,7 +108,7 @@ fn op(claim: Claim, entities: Vec<EntityCells>) -> Op {
 #[test]
 fn many_damaged_rows_are_repaired_with_few_reads_of_the_log() {
     let (mut rows, state, ids) = filled(200);
-    let held = |rows: &MemoryRows, id: &EntityId| {
+    let stored = |rows: &MemoryRows, id: &EntityId| {
         let entity = read_entity(rows, id).expect("the row can be read");
         entity.expect("the entity is stored")
     };
@@ -117,13 +117,13 @@ fn many_damaged_rows_are_repaired_with_few_reads_of_the_log() {
         .map(|id| EntityCells {
             id: id.clone(),
             fence: None,
-            cells: held(&rows, id).delta(&VersionVector::default()),
+            cells: stored(&rows, id).delta(&VersionVector::default()),
         })
         .collect();
     let sound = rows.clone();
     damage(&mut rows, &ids);
     for claim in [Claim::Recount, Claim::Repair] {
-        let counting = Counting {
+        let counting = CountingRows {
             rows: &rows,
             log_rows: Counter::new(0),
         };
@@ -136,7 +136,7 @@ fn many_damaged_rows_are_repaired_with_few_reads_of_the_log() {
         rows.apply(changes.rows);
     }
     for id in &ids {
-        assert_eq!(held(&rows, id), held(&sound, id));
+        assert_eq!(stored(&rows, id), stored(&sound, id));
     }
     check_state(&rows, &state);
 }
@@ -228,8 +228,8 @@ fn of_two_cells_with_the_same_dot_one_stays() {
     let mut rows = rows;
     rows.apply(changes.rows);
     let entity = read_entity(&rows, id).expect("the row can be read");
-    let held = entity.expect("one of the cells is stored");
-    assert_eq!(held.cells().next(), Some((&lesser.field, &lesser.cell)));
+    let stored = entity.expect("one of the cells is stored");
+    assert_eq!(stored.cells().next(), Some((&lesser.field, &lesser.cell)));
 }
 
 #[test]

@@ -47,7 +47,7 @@ impl Fuse {
         self.left.store(operations, Ordering::SeqCst);
     }
 
-    fn mend(&self) {
+    fn repair(&self) {
         self.left.store(-1, Ordering::SeqCst);
         self.refuse_sync.store(false, Ordering::SeqCst);
         self.refuse_open.store(false, Ordering::SeqCst);
@@ -73,13 +73,13 @@ struct Fuses {
 
 impl Disk for Fuses {
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, Error> {
-        Ok(Box::new(Failing::open(path, &self.wal)?))
+        Ok(Box::new(FailingBackend::open(path, &self.wal)?))
     }
 
     fn open_data(&self, path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError> {
         Database::builder()
             .set_cache_size(cache_bytes)
-            .create_with_backend(Failing::open(path, &self.data)?)
+            .create_with_backend(FailingBackend::open(path, &self.data)?)
     }
 
     fn has_space(&self, _directory: &Path, _pending: u64) -> bool {
@@ -93,12 +93,12 @@ impl Disk for Fuses {
 }
 
 #[derive(Debug)]
-struct Failing {
+struct FailingBackend {
     file: FileBackend,
     fuse: Arc<Fuse>,
 }
 
-impl Failing {
+impl FailingBackend {
     fn open(path: &Path, fuse: &Arc<Fuse>) -> Result<Self, Error> {
         if fuse.refuse_open.load(Ordering::SeqCst) {
             return Err(ErrorKind::PermissionDenied.into());
@@ -116,7 +116,7 @@ impl Failing {
     }
 }
 
-impl StorageBackend for Failing {
+impl StorageBackend for FailingBackend {
     fn len(&self) -> Result<u64, Error> {
         self.file.len()
     }
@@ -167,7 +167,7 @@ async fn no_write_of_a_failed_commit_is_acknowledged() -> TestResult {
     let store = open_on(&fuses, options(directory.path()))?;
     put(&store, "before", b"v").await?;
     let first_incarnation = store.replica();
-    let (held, release) = hold_writer(&store).await;
+    let (blocker, release) = hold_writer(&store).await;
     let created = tokio::spawn({
         let store = store.clone();
         async move { put(&store, "k", b"v").await }
@@ -193,13 +193,13 @@ async fn no_write_of_a_failed_commit_is_acknowledged() -> TestResult {
     fuses.wal.blow_after(0);
     drop(release);
     let commit_failed = |error| matches!(error, WriteError::Store(StoreError::NoSpace(_)));
-    assert!(held.await?.is_err_and(commit_failed));
+    assert!(blocker.await?.is_err_and(commit_failed));
     assert!(created.await?.is_err_and(commit_failed));
     assert!(refused.await?.is_err_and(commit_failed));
     assert_eq!(store.stats().failed_commits, 1);
     // Reads continue in the meantime.
     assert!(get(&store.snapshot(), "before").is_some());
-    fuses.wal.mend();
+    fuses.wal.repair();
     until_writable(&store, "after").await;
     assert!(store.stats().recoveries > 0);
     assert_ne!(
@@ -247,7 +247,7 @@ async fn fail_after(wal: bool, operations: i64) -> TestResult {
             fuse.blow_after(operations);
         }
         if round == 50 {
-            fuse.mend();
+            fuse.repair();
             until_writable(&store, "mended").await;
         }
         let key = format!("k{}", round % 9);
@@ -311,7 +311,7 @@ async fn a_store_that_cannot_be_reopened_serves_reads_and_recovers() -> TestResu
         "{failed:?}"
     );
     assert_eq!(get(&store.snapshot(), "k").as_deref(), Some(&b"v"[..]));
-    fuses.wal.mend();
+    fuses.wal.repair();
     until_writable(&store, "k").await;
     store.close().await;
     Ok(())
@@ -332,7 +332,7 @@ async fn an_idle_store_recovers_from_a_failure() -> TestResult {
     put(&store, "k", b"v").await?;
     // The flusher fails although nobody writes. The writer must reopen the files.
     until(|| store.stats().recoveries > 0 || fuses.data.left.load(Ordering::SeqCst) == 0).await;
-    fuses.data.mend();
+    fuses.data.repair();
     until(|| {
         // A failed read wakes the writer.
         let _failed = store.snapshot().entity(&kv("other"));
@@ -383,22 +383,22 @@ async fn no_write_is_acknowledged_without_a_sync() -> TestResult {
             "acknowledged without a sync"
         );
         assert!(get(&store.snapshot(), "before").is_some(), "reads go on");
-        fuse.mend();
+        fuse.repair();
         until_writable(&store, "after").await;
         assert_eq!(
             store.replica() != first_incarnation,
             wal,
             "only a commit with an unknown result ends the incarnation"
         );
-        let held = |store: &Store| {
+        let has_data = |store: &Store| {
             let snapshot = store.snapshot();
             check_state(&*snapshot, snapshot.state());
             acknowledged.iter().all(|key| get(&snapshot, key).is_some())
         };
-        assert!(held(&store));
+        assert!(has_data(&store));
         store.close().await;
         let store = open_on(&fuses, options)?;
-        assert!(held(&store));
+        assert!(has_data(&store));
         store.close().await;
     }
     Ok(())
@@ -440,7 +440,7 @@ async fn a_full_disk_only_stops_writes_until_there_is_space() -> TestResult {
             "{refused:?}"
         );
     }
-    fuses.data.mend();
+    fuses.data.repair();
     // Nobody writes and no read fails. The store must reopen its files without help.
     until(|| store.stats().recoveries > 0).await;
     put(&store, "more", b"v").await?;
@@ -473,7 +473,7 @@ async fn reads_of_a_failed_file_do_not_stop_writes_to_its_replacement() -> TestR
     while put(&store, &format!("new{number}"), b"v").await.is_ok() {
         number += 1;
     }
-    fuses.data.mend();
+    fuses.data.repair();
     until(|| store.stats().recoveries > 0).await;
     let recoveries = store.stats().recoveries;
     let unread = (0..300)

@@ -14,12 +14,12 @@ use std::{
 use bytes::Bytes;
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{CausalContext, Cell, Entity, FieldCell, FieldKey, Rank, Timestamp, Value};
-use grapevine_model::{Collection, Deleted, EntityId, PartitionId};
+use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId};
 use grapevine_util::{clock::WallClock, codec};
 
 use crate::{
-    Edit, Group, MemoryRows, Rows, STORE_FILES, Snapshot, State, Store, StoreError, StoreOptions,
-    Table, WriteBatch, WriteError, entity_hash,
+    CommitGroup, Edit, MemoryRows, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
+    StoreOptions, Table, WriteBatch, WriteError, entity_hash,
     files::{
         data::Data,
         disk::{Disk, FileSystem},
@@ -27,8 +27,8 @@ use crate::{
         wal::Wal,
     },
     layout,
+    maintenance::alarm::Alarm,
     rows::Order,
-    upkeep::alarm::Alarm,
     vector_term,
 };
 
@@ -103,10 +103,10 @@ pub(super) async fn put(
         .await
 }
 
-pub(super) fn shown(entity: &Entity) -> Option<Vec<u8>> {
+pub(super) fn visible_value(entity: &Entity) -> Option<Vec<u8>> {
     entity
         .field(&FieldKey::Register("value".to_owned()))
-        .and_then(|field| field.shown().bytes())
+        .and_then(|field| field.winner().bytes())
         .map(<[u8]>::to_vec)
 }
 
@@ -115,7 +115,7 @@ pub(super) fn get(snapshot: &Snapshot, key: &str) -> Option<Vec<u8>> {
         .entity(&kv(key))
         .expect("the row can be read")
         .as_ref()
-        .and_then(shown)
+        .and_then(visible_value)
 }
 
 pub(super) type Row = (Table, Vec<u8>, Vec<u8>);
@@ -147,47 +147,51 @@ pub(super) fn range<R: Rows>(
 
 /// Applies one group to rows in memory. Checks the new state, and that a replay of the group gives the same.
 pub(super) fn apply_group<T>(
-    held: &mut MemoryRows,
+    stored_rows: &mut MemoryRows,
     state: &mut State,
     take: impl FnOnce(&mut WriteBatch<'_, MemoryRows>) -> Result<T, StoreError>,
 ) -> T {
-    let mut write_batch = WriteBatch::new(held, state.clone(), SCHEMA);
-    let answer = take(&mut write_batch).expect("rows in memory do not fail");
+    let mut write_batch = WriteBatch::new(stored_rows, state.clone(), SCHEMA);
+    let result = take(&mut write_batch).expect("rows in memory do not fail");
     assert_eq!(write_batch.clashes(), 0);
     if write_batch.is_empty() {
-        return answer;
+        return result;
     }
     let (group, changes) = write_batch.finish(1);
     let logged = codec::encode(&group).expect("the group can be encoded");
-    let read: Group = codec::decode(&logged).expect("the group can be decoded");
+    let read: CommitGroup = codec::decode(&logged).expect("the group can be decoded");
     let again = codec::encode(&read).expect("the group can be encoded");
     assert_eq!(again, logged);
-    let mut again = WriteBatch::new(held, state.clone(), SCHEMA);
+    let mut again = WriteBatch::new(stored_rows, state.clone(), SCHEMA);
     again.replay(read).expect("the group can be replayed");
     let (_, repeated) = again.finish(1);
-    let mut replayed = held.clone();
+    let mut replayed = stored_rows.clone();
     replayed.apply(repeated.rows);
-    held.apply(changes.rows);
+    stored_rows.apply(changes.rows);
     *state = changes.state;
-    assert_eq!(rows(&replayed), rows(held), "a replay gives the same");
+    assert_eq!(
+        rows(&replayed),
+        rows(stored_rows),
+        "a replay gives the same"
+    );
     assert_eq!(repeated.state, *state, "a replay gives the same state");
-    check_state(held, state);
-    answer
+    check_state(stored_rows, state);
+    result
 }
 
 /// Computes the state again from the rows and compares: digests, vector hashes, uncovered dots, the root
 /// digest, and all indexes.
-pub(super) fn check_state<R: Rows>(held: &R, state: &State) {
+pub(super) fn check_state<R: Rows>(stored_rows: &R, state: &State) {
     let mut log = BTreeMap::new();
-    let (mut garbage, mut garbage_held) = (BTreeSet::new(), BTreeSet::new());
-    let (mut conflicts, mut conflicts_held) = (BTreeSet::new(), BTreeSet::new());
-    let (mut found_by, mut found_by_held) = (BTreeSet::new(), BTreeSet::new());
-    let (mut remembered, mut remembered_held) = (BTreeMap::new(), BTreeMap::new());
+    let (mut garbage, mut expected_garbage) = (BTreeSet::new(), BTreeSet::new());
+    let (mut conflicts, mut expected_conflicts) = (BTreeSet::new(), BTreeSet::new());
+    let (mut found_by, mut expected_found_by) = (BTreeSet::new(), BTreeSet::new());
+    let (mut remembered, mut expected_remembered) = (BTreeMap::new(), BTreeMap::new());
     let mut remembered_bytes = BTreeMap::<PartitionId, u64>::new();
     let mut dots = BTreeMap::new();
     let mut digests = BTreeMap::<PartitionId, u128>::new();
     let mut unclaimed = BTreeMap::<PartitionId, u64>::new();
-    for (table, key, value) in rows(held) {
+    for (table, key, value) in rows(stored_rows) {
         let partition = PartitionId::new(key[0]);
         match table {
             Table::Entities => {
@@ -199,19 +203,19 @@ pub(super) fn check_state<R: Rows>(held: &R, state: &State) {
                 let sum = digests.entry(partition).or_default();
                 *sum = sum.wrapping_add(hash);
                 assert!(!stored.entity.is_empty(), "a row without cells");
-                match Deleted::of(&id, &stored.entity) {
-                    Some(Deleted::Passing) => {
-                        garbage_held.insert(key.clone());
+                match GarbageKind::new(&id, &stored.entity) {
+                    Some(GarbageKind::Passing) => {
+                        expected_garbage.insert(key.clone());
                     }
-                    Some(Deleted::Remembered(bytes)) => {
-                        remembered_held.insert(key.clone(), layout::bytes_value(bytes));
+                    Some(GarbageKind::Remembered(bytes)) => {
+                        expected_remembered.insert(key.clone(), layout::bytes_value(bytes));
                         *remembered_bytes.entry(partition).or_default() += bytes;
                     }
                     None => {}
                 }
-                found_by_held.extend(SCHEMA.index_rows(&id, &stored.entity));
+                expected_found_by.extend(SCHEMA.index_rows(&id, &stored.entity));
                 if stored.entity.has_conflicts() {
-                    conflicts_held.insert(key.clone());
+                    expected_conflicts.insert(key.clone());
                 }
                 for dot in stored.entity.dots() {
                     dots.insert(layout::log_key(partition, dot).to_vec(), id.clone());
@@ -247,13 +251,13 @@ pub(super) fn check_state<R: Rows>(held: &R, state: &State) {
         log, dots,
         "the log has exactly the dots of the stored cells"
     );
-    assert_eq!(garbage, garbage_held, "the index of garbage");
+    assert_eq!(garbage, expected_garbage, "the index of garbage");
     assert_eq!(
-        remembered, remembered_held,
+        remembered, expected_remembered,
         "the index of remembered deletions"
     );
-    assert_eq!(conflicts, conflicts_held, "the index of conflicts");
-    assert_eq!(found_by, found_by_held, "the search index");
+    assert_eq!(conflicts, expected_conflicts, "the index of conflicts");
+    assert_eq!(found_by, expected_found_by, "the search index");
     let mut computed = State::default();
     for (id, partition) in state.partitions() {
         let digest = digests.remove(&id).unwrap_or_default();

@@ -7,7 +7,7 @@ use grapevine_model::{Claim, EntityCells, Op};
 
 use super::fixture::{TestResult, kv};
 use crate::{
-    Group, entity_hash,
+    CommitGroup, entity_hash,
     files::{data::Mark, wal::encode_record},
     layout,
 };
@@ -64,7 +64,7 @@ fn the_stored_bytes_of_the_log_stay_the_same() {
 
 #[test]
 fn the_stored_bytes_of_a_group_stay_the_same() -> TestResult {
-    let group = Group {
+    let group = CommitGroup {
         number: 7,
         clock: Timestamp::from_u64(0x0102_0304_0506),
         ops: vec![Op {

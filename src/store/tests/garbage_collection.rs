@@ -67,7 +67,7 @@ struct Node {
 }
 
 impl Node {
-    fn held(&self) -> &PartitionState {
+    fn partition_state(&self) -> &PartitionState {
         self.state.partition(PARTITION)
     }
 
@@ -101,7 +101,7 @@ impl Node {
     }
 
     fn collect(&mut self, stable: &VersionVector) {
-        let digest = self.held().digest;
+        let digest = self.partition_state().digest;
         let found = indexed(&self.rows, Table::Garbage, PARTITION, None, 100);
         let op = Op {
             partition: PARTITION,
@@ -113,7 +113,7 @@ impl Node {
         };
         self.group(|write_batch| write_batch.apply(op, Timestamp::ZERO));
         assert_eq!(
-            self.held().digest,
+            self.partition_state().digest,
             digest,
             "garbage collection must not change the digest"
         );
@@ -125,7 +125,7 @@ impl Node {
             entities: usize::MAX,
             bytes: usize::MAX,
         };
-        let (theirs, ours) = (from.held(), &self.held().vector);
+        let (theirs, ours) = (from.partition_state(), &self.partition_state().vector);
         let page = read_delta(&from.rows, PARTITION, theirs, ours, None, budget);
         let page = page.expect("rows in memory can be read");
         let op = Op {
@@ -147,15 +147,15 @@ impl Node {
 
     /// Takes over the whole state of `from`.
     fn rejoin(&mut self, from: &Self) {
-        let ours = self.held().clone();
-        let (mut entities, mut held) = (Vec::new(), Vec::new());
+        let ours = self.partition_state().clone();
+        let (mut entities, mut cell_names) = (Vec::new(), Vec::new());
         for (table, key, _) in rows(&from.rows) {
             if table != Table::Entities {
                 continue;
             }
             let id = crate::layout::parse_entity_key(&key).expect("a valid key");
             let entity = from.entity(&id);
-            held.push((id.clone(), grapevine_model::CellName::all(&entity)));
+            cell_names.push((id.clone(), grapevine_model::CellName::all(&entity)));
             let cells = entity.delta(&ours.vector);
             if !cells.is_empty() {
                 entities.push(EntityCells {
@@ -172,11 +172,11 @@ impl Node {
             claim: Claim::Nothing,
         };
         self.group(|write_batch| write_batch.apply(cells, announced));
-        let theirs = from.held();
+        let theirs = from.partition_state();
         let rejoin = Rejoin {
             vector: theirs.vector.clone(),
             frontier: Frontier::clone(&theirs.frontier),
-            held,
+            stored: cell_names,
             refresh_theirs: !theirs.vector.includes(&ours.frontier.vector),
             returning: false,
             issue: None,
@@ -218,9 +218,9 @@ impl Node {
     fn meet(&mut self, from: &Self) {
         let covers = |holder: &Self, frontier: &Self| {
             holder
-                .held()
+                .partition_state()
                 .vector
-                .includes(&frontier.held().frontier.vector)
+                .includes(&frontier.partition_state().frontier.vector)
         };
         if covers(self, from) {
             if covers(from, self) {
@@ -351,9 +351,9 @@ impl World {
     fn collect(&mut self, node: usize, members: &[usize]) {
         let reports: Vec<VersionVector> = members
             .iter()
-            .map(|member| self.nodes[*member].held().vector.clone())
+            .map(|member| self.nodes[*member].partition_state().vector.clone())
             .collect();
-        let ours = self.nodes[node].held().vector.clone();
+        let ours = self.nodes[node].partition_state().vector.clone();
         if reports.iter().all(|report| ours.includes(report)) {
             let stable = reports
                 .iter()
@@ -383,7 +383,10 @@ impl World {
             return;
         }
         let (from, to) = self.pair(from, to);
-        let (theirs, ours) = (from.held().summary(), to.held().summary());
+        let (theirs, ours) = (
+            from.partition_state().summary(),
+            to.partition_state().summary(),
+        );
         if theirs.open || ours.open || theirs.vector_hash != ours.vector_hash {
             return;
         }
@@ -396,18 +399,26 @@ impl World {
     fn agree(&self) {
         let first = &self.nodes[0];
         for node in &self.nodes {
-            assert_eq!(node.held().vector, first.held().vector, "vectors");
-            assert_eq!(node.held().unclaimed, 0, "closed");
+            assert_eq!(
+                node.partition_state().vector,
+                first.partition_state().vector,
+                "vectors"
+            );
+            assert_eq!(node.partition_state().unclaimed, 0, "closed");
             for id in &self.contacts {
                 assert_eq!(
-                    shown(&node.entity(id)),
-                    shown(&first.entity(id)),
+                    visible_fields(&node.entity(id)),
+                    visible_fields(&first.entity(id)),
                     "{:#?}\n{:#?}",
                     node.entity(id),
                     first.entity(id)
                 );
             }
-            assert_eq!(node.held().digest, first.held().digest, "digests");
+            assert_eq!(
+                node.partition_state().digest,
+                first.partition_state().digest,
+                "digests"
+            );
             let counter = node.entity(&self.counter);
             let count = grapevine_crdt::PnCounter::new(&counter).value();
             assert_eq!(count, self.counted, "no increment is lost or counted twice");
@@ -428,14 +439,14 @@ fn put(edit: &Edit<'_>, values: &BTreeMap<usize, u8>, value: u64) -> Vec<FieldCe
     let visible = edit.entity.is_visible();
     let touched = FieldKey::Attribute("touched".to_owned());
     let mut cells = Vec::new();
-    for (place, name) in NAMES.iter().enumerate() {
-        let held = edit.entity.field(&FieldKey::Attribute((*name).to_owned()));
-        match values.get(&place) {
-            Some(chosen) if chosen % 3 > 0 || place == 0 => {
+    for (index, name) in NAMES.iter().enumerate() {
+        let stored = edit.entity.field(&FieldKey::Attribute((*name).to_owned()));
+        match values.get(&index) {
+            Some(chosen) if chosen % 3 > 0 || index == 0 => {
                 cells.extend(map.set(name, format!("n{value}").as_bytes(), edit.dot, edit.time));
             }
-            Some(_) if held.is_some() => cells.extend(map.unset(name, edit.dot, edit.time)),
-            None if held.is_some() && !visible => {
+            Some(_) if stored.is_some() => cells.extend(map.unset(name, edit.dot, edit.time)),
+            None if stored.is_some() && !visible => {
                 cells.extend(map.unset(name, edit.dot, edit.time));
             }
             Some(_) | None => {}
@@ -451,10 +462,10 @@ fn put(edit: &Edit<'_>, values: &BTreeMap<usize, u8>, value: u64) -> Vec<FieldCe
     cells
 }
 
-type Shown = Vec<(FieldKey, Option<Vec<u8>>, Vec<Vec<u8>>)>;
+type VisibleFields = Vec<(FieldKey, Option<Vec<u8>>, Vec<Vec<u8>>)>;
 
 /// Returns what a reader sees, including conflicts.
-fn shown(entity: &Entity) -> Shown {
+fn visible_fields(entity: &Entity) -> VisibleFields {
     if !entity.is_visible() {
         return Vec::new();
     }
@@ -468,15 +479,15 @@ fn shown(entity: &Entity) -> Shown {
         .fields()
         .filter(|(key, _)| matches!(key, FieldKey::Attribute(_)))
         .map(|(key, field)| {
-            let shown = field.shown().bytes().map(<[u8]>::to_vec);
-            (key.clone(), shown, values(field.conflicts()))
+            let winner = field.winner().bytes().map(<[u8]>::to_vec);
+            (key.clone(), winner, values(field.conflicts()))
         })
-        .filter(|(_, shown, conflicts)| shown.is_some() || !conflicts.is_empty())
+        .filter(|(_, winner, conflicts)| winner.is_some() || !conflicts.is_empty())
         .collect()
 }
 
-fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
-    proptest::collection::vec(step(), 1..most)
+fn steps(max_steps: usize) -> impl Strategy<Value = Vec<Step>> {
+    proptest::collection::vec(step(), 1..max_steps)
 }
 
 /// One member of each half collects garbage, or only one of the first half. These two members meet first, and

@@ -1,4 +1,4 @@
-//! Group commits: which writes see each other, the answers to callers, and that the writer never blocks
+//! Group commits: which writes see each other, the responses to callers, and that the writer never blocks
 //! itself.
 
 use std::{
@@ -13,7 +13,7 @@ use tempfile::tempdir;
 use tokio::{task::JoinHandle, time::timeout};
 
 use super::fixture::{
-    TestResult, check_state, get, kv, open, options, put, register, rows, shown, until,
+    TestResult, check_state, get, kv, open, options, put, register, rows, until, visible_value,
 };
 use crate::{CommitThread, Outcome, Store, StoreError, StoreOptions, WriteError};
 
@@ -22,14 +22,14 @@ use crate::{CommitThread, Outcome, Store, StoreError, StoreOptions, WriteError};
 pub(super) async fn hold_writer(
     store: &Store,
 ) -> (JoinHandle<Result<(), WriteError<String>>>, Sender<()>) {
-    let (release, held) = channel::<()>();
+    let (release, released) = channel::<()>();
     let (entered, mut has_entered) = tokio::sync::oneshot::channel();
     let store = store.clone();
     let write = tokio::spawn(async move {
         store
             .write(kv("held"), move |edit| {
                 let _gone = entered.send(());
-                let _released = held.recv();
+                let _released = released.recv();
                 Ok((register(&edit, b"held"), ()))
             })
             .await
@@ -48,7 +48,7 @@ fn number(bytes: &[u8]) -> u64 {
 async fn increment(store: &Store, key: &str) -> Result<u64, WriteError<String>> {
     store
         .write(kv(key), |edit| {
-            let next = 1 + shown(edit.entity).map_or(0, |bytes| number(&bytes));
+            let next = 1 + visible_value(edit.entity).map_or(0, |bytes| number(&bytes));
             Ok((register(&edit, next.to_string().as_bytes()), next))
         })
         .await
@@ -58,7 +58,7 @@ async fn increment(store: &Store, key: &str) -> Result<u64, WriteError<String>> 
 async fn writes_of_a_group_see_each_other_and_share_commits() -> TestResult {
     let directory = tempdir()?;
     let store = open(options(directory.path()))?;
-    let (held, release) = hold_writer(&store).await;
+    let (blocker, release) = hold_writer(&store).await;
     let tasks: Vec<_> = (0..64)
         .map(|_| {
             let store = store.clone();
@@ -67,7 +67,7 @@ async fn writes_of_a_group_see_each_other_and_share_commits() -> TestResult {
         .collect();
     tokio::task::yield_now().await;
     drop(release);
-    held.await??;
+    blocker.await??;
     let mut seen = BTreeSet::new();
     for task in tasks {
         seen.insert(task.await??);
@@ -87,7 +87,7 @@ async fn pushes_have_no_gaps_and_lack_no_cells() -> TestResult {
     let mirror_directory = tempdir()?;
     let mirror = open(options(mirror_directory.path()))?;
     let mut commits = store.subscribe(1_000);
-    let (held, release) = hold_writer(&store).await;
+    let (blocker, release) = hold_writer(&store).await;
     let tasks: Vec<_> = (0..64)
         .map(|index| {
             let store = store.clone();
@@ -96,7 +96,7 @@ async fn pushes_have_no_gaps_and_lack_no_cells() -> TestResult {
         .collect();
     tokio::task::yield_now().await;
     drop(release);
-    held.await??;
+    blocker.await??;
     for task in tasks {
         task.await??;
     }
@@ -179,10 +179,10 @@ async fn the_store_works_after_a_panic_in_an_edit() -> TestResult {
 async fn an_edit_that_writes_nothing_uses_no_dot() -> TestResult {
     let directory = tempdir()?;
     let store = open(options(directory.path()))?;
-    let answer = store
+    let result = store
         .write::<_, String, _>(kv("k"), |_| Ok((Vec::new(), 7)))
         .await?;
-    assert_eq!(answer, 7);
+    assert_eq!(result, 7);
     let refused = store
         .write::<(), _, _>(kv("k"), |_| Err("no".to_owned()))
         .await;
@@ -200,7 +200,7 @@ async fn an_edit_that_writes_nothing_uses_no_dot() -> TestResult {
 async fn every_write_before_a_close_is_stored_or_refused() -> TestResult {
     let directory = tempdir()?;
     let store = open(options(directory.path()))?;
-    let (held, release) = hold_writer(&store).await;
+    let (blocker, release) = hold_writer(&store).await;
     let tasks: Vec<_> = (0..50)
         .map(|index| {
             let store = store.clone();
@@ -214,7 +214,7 @@ async fn every_write_before_a_close_is_stored_or_refused() -> TestResult {
     });
     tokio::task::yield_now().await;
     drop(release);
-    held.await??;
+    blocker.await??;
     timeout(Duration::from_secs(60), closing).await??;
     let late = put(&store, "late", b"v").await;
     assert!(matches!(late, Err(WriteError::Store(StoreError::Closed))));
@@ -361,11 +361,11 @@ async fn a_caller_commits_by_itself_only_while_the_writer_thread_is_idle() -> Te
     assert_eq!(get(&store.snapshot(), "here"), Some(b"1".to_vec()));
     assert_eq!(commits.try_recv()?.len(), 1);
 
-    let (held, release) = hold_writer(&store).await;
+    let (blocker, release) = hold_writer(&store).await;
     let queued = tokio::spawn(put_here(store.clone()));
     until(|| store.queue().0 == 1).await;
     drop(release);
-    held.await??;
+    blocker.await??;
     assert!(!queued.await??);
 
     store.close().await;

@@ -44,8 +44,8 @@ fn absorb(partition: PartitionId, vector: VersionVector, frontier: VersionVector
 }
 
 async fn take(store: &Store, op: Op) -> TestResult {
-    let answer = store.enqueue(op, Timestamp::ZERO).await?;
-    assert_eq!(answer.await??, Outcome::Applied);
+    let receiver = store.enqueue(op, Timestamp::ZERO).await?;
+    assert_eq!(receiver.await??, Outcome::Applied);
     Ok(())
 }
 
@@ -146,9 +146,9 @@ fn a_logged_operation_names_only_new_incarnations() -> TestResult {
         Timestamp::ZERO,
     )?;
     let (group, changes) = write_batch.finish(2);
-    let held = changes.state.partition(partition);
-    assert_eq!(held.vector, more);
-    assert_eq!(held.frontier.vector, collected);
+    let stored = changes.state.partition(partition);
+    assert_eq!(stored.vector, more);
+    assert_eq!(stored.frontier.vector, collected);
 
     let bytes = codec::encode(&group)?.len();
     assert!(bytes < 100, "{bytes} bytes are in the write-ahead log");

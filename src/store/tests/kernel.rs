@@ -139,8 +139,8 @@ impl Node {
             write_batch
                 .write(id, replica, now, |edit| {
                     if id.collection() == Collection::Contacts {
-                        let held = edit.entity.dots().into_iter();
-                        needs = held.filter(|dot| dot.replica != replica).collect();
+                        let stored = edit.entity.dots().into_iter();
+                        needs = stored.filter(|dot| dot.replica != replica).collect();
                     }
                     written = cells(&edit, kind);
                     Ok::<_, core::convert::Infallible>(written.clone())
@@ -185,9 +185,9 @@ impl Node {
     }
 
     /// Applies one page. Returns true if the pull is complete.
-    fn take_page(&mut self, from: &Self, source: usize, place: usize, entities: usize) -> bool {
-        let partition = PARTITIONS[place];
-        let mut pull = self.pulls.remove(&(source, place)).unwrap_or_else(|| Pull {
+    fn take_page(&mut self, from: &Self, source: usize, index: usize, entities: usize) -> bool {
+        let partition = PARTITIONS[index];
+        let mut pull = self.pulls.remove(&(source, index)).unwrap_or_else(|| Pull {
             base: self.vector(partition),
             began_with: from.vector(partition),
             stamp: from.state.partition(partition).steps,
@@ -226,7 +226,7 @@ impl Node {
                 pull.stable = true;
             }
             pull.cursor = page.next;
-            self.pulls.insert((source, place), pull);
+            self.pulls.insert((source, index), pull);
         }
         complete
     }
@@ -333,9 +333,9 @@ fn heal(nodes: &mut [Node]) {
     for _ in 0..2 {
         for from in 0..NODES {
             for to in 0..NODES {
-                for place in 0..PARTITIONS.len() {
+                for index in 0..PARTITIONS.len() {
                     if let Some((source, target)) = pair(nodes, from, to) {
-                        while !target.take_page(source, from, place, 1) {}
+                        while !target.take_page(source, from, index, 1) {}
                     }
                 }
             }
@@ -351,10 +351,10 @@ fn compare(nodes: &[Node], oracle: &BTreeMap<EntityId, Entity>) {
             assert_eq!(node.state.partition(partition).unclaimed, 0, "closed");
         }
         for (id, entity) in oracle {
-            let held = read_entity(&node.rows, id)
+            let stored = read_entity(&node.rows, id)
                 .expect("the row can be read")
                 .unwrap_or_default();
-            assert_eq!(&held, entity, "the merge of all writes");
+            assert_eq!(&stored, entity, "the merge of all writes");
         }
     }
 }

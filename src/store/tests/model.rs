@@ -1,4 +1,4 @@
-//! Compares the store with a model that keeps the same rows in memory. Readers get the same answers, wherever
+//! Compares the store with a model that keeps the same rows in memory. Readers get the same responses, wherever
 //! the store keeps a row at that moment.
 
 use std::collections::BTreeSet;
@@ -142,10 +142,10 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
                 to,
             } => {
                 let (from, to) = (from.bytes(), to.map(Bound::bytes).unwrap_or_default());
-                let mut wanted = range(&model.rows, table, &from, exclusive, &to);
+                let mut expected = range(&model.rows, table, &from, exclusive, &to);
                 let snapshot = store.snapshot();
-                assert_eq!(range(&*snapshot, table, &from, exclusive, &to), wanted);
-                wanted.reverse();
+                assert_eq!(range(&*snapshot, table, &from, exclusive, &to), expected);
+                expected.reverse();
                 let mut back = Vec::new();
                 let mut visit = |key: &[u8], value: &[u8]| {
                     back.push((table, key.to_vec(), value.to_vec()));
@@ -160,7 +160,7 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
                         &mut visit,
                     )
                     .expect("the rows are read");
-                assert_eq!(back, wanted, "the rows in descending order");
+                assert_eq!(back, expected, "the rows in descending order");
             }
             Step::List {
                 prefix,
@@ -181,11 +181,11 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
             }
         }
         let snapshot = store.snapshot();
-        let held = rows(&*snapshot);
-        assert_eq!(held, rows(&model.rows));
+        let stored = rows(&*snapshot);
+        assert_eq!(stored, rows(&model.rows));
         model
             .seen
-            .extend(held.into_iter().map(|(table, key, _)| (table, key)));
+            .extend(stored.into_iter().map(|(table, key, _)| (table, key)));
         for (table, key) in &model.seen {
             assert_eq!(
                 snapshot.get(*table, key).expect("the row can be read"),

@@ -9,7 +9,7 @@ use redb::{Database, TableDefinition};
 use tempfile::tempdir;
 
 use super::fixture::{
-    SetClock, TestResult, change_rows, check_state, get, kv, open, options, put, shown,
+    SetClock, TestResult, change_rows, check_state, get, kv, open, options, put, visible_value,
 };
 use crate::{
     DeltaBudget, Outcome, Store, StoreError, StoreOptions, Table, WriteError, compact, indexed,
@@ -55,8 +55,8 @@ fn tamper(
 /// Changes the value in the last cell of a row. The byte after it is the number of conflicts.
 fn flip(row: &[u8]) -> Vec<u8> {
     let mut row = row.to_vec();
-    let place = row.len() - 2;
-    row[place] ^= 1;
+    let offset = row.len() - 2;
+    row[offset] ^= 1;
     row
 }
 
@@ -226,12 +226,12 @@ async fn garbage_collection_and_compaction_keep_the_file_small() -> TestResult {
         }
         for partition in PartitionId::all() {
             let snapshot = store.snapshot();
-            let held = snapshot.state().partition(partition);
+            let stored = snapshot.state().partition(partition);
             let op = Op {
                 partition,
                 entities: Vec::new(),
                 claim: Claim::Collect {
-                    stable: held.vector.clone(),
+                    stable: stored.vector.clone(),
                     ids: indexed(&*snapshot, Table::Remembered, partition, None, 1_000)?,
                 },
             };
@@ -261,11 +261,11 @@ async fn garbage_collection_and_compaction_keep_the_file_small() -> TestResult {
     assert!(compacted.after < raw / 2, "{compacted:?}, {sizes:?}");
     assert!(compacted.after <= compacted.before);
     assert_eq!(findings(directory.path())?, [""; 0]);
-    let asked = StoreOptions {
+    let compact_options = StoreOptions {
         compact_at_start: true,
         ..options(directory.path())
     };
-    let store = open(asked)?;
+    let store = open(compact_options)?;
     put(&store, "k", b"v").await?;
     assert_eq!(get(&store.snapshot(), "k"), Some(b"v".to_vec()));
     store.close().await;
@@ -288,20 +288,23 @@ async fn writes_from_a_clock_in_the_year_2100_can_be_repaired() -> TestResult {
     delete(&wrong, "gone").await?;
     wrong.close().await;
     let (earliest, latest) = (time(NOW - 1_000_000), time(NOW + 1_000_000));
-    let mended = repair_clock(directory.path(), earliest, latest, NOW, SCHEMA)?;
-    assert_eq!(mended.entities, 2);
-    assert!(mended.clock_before >= time(YEAR_2100));
-    assert!(mended.clock_after < latest, "{mended:?}");
+    let repaired = repair_clock(directory.path(), earliest, latest, NOW, SCHEMA)?;
+    assert_eq!(repaired.entities, 2);
+    assert!(repaired.clock_before >= time(YEAR_2100));
+    assert!(repaired.clock_after < latest, "{repaired:?}");
     assert_eq!(findings(directory.path())?, [""; 0]);
     let again = repair_clock(directory.path(), earliest, latest, NOW, SCHEMA)?;
-    assert_eq!((again.entities, again.clock_after), (0, mended.clock_after));
+    assert_eq!(
+        (again.entities, again.clock_after),
+        (0, repaired.clock_after)
+    );
 
-    let mended = Store::open(options(directory.path()), SetClock::at(NOW + 2_000))?;
-    assert!(mended.snapshot().state().clock() < latest);
+    let repaired = Store::open(options(directory.path()), SetClock::at(NOW + 2_000))?;
+    assert!(repaired.snapshot().state().clock() < latest);
     let other_directory = tempdir()?;
     let other = Store::open(options(other_directory.path()), SetClock::at(NOW + 1_000))?;
     put(&other, "k", b"theirs").await?;
-    let snapshot = mended.snapshot();
+    let snapshot = repaired.snapshot();
     check_state(&*snapshot, snapshot.state());
     for partition in PartitionId::all() {
         let page = read_delta(
@@ -331,15 +334,15 @@ async fn writes_from_a_clock_in_the_year_2100_can_be_repaired() -> TestResult {
         let outcome = other.enqueue(op, announced).await?;
         let _either = outcome.await??;
     }
-    let held = other.snapshot();
-    assert_eq!(get(&held, "sane"), Some(b"1".to_vec()));
-    assert_eq!(get(&held, "gone"), None);
+    let stored = other.snapshot();
+    assert_eq!(get(&stored, "sane"), Some(b"1".to_vec()));
+    assert_eq!(get(&stored, "gone"), None);
     // A later write with a right clock wins over the write from 2100.
-    assert_eq!(get(&held, "k"), Some(b"theirs".to_vec()));
-    put(&mended, "k", b"third").await?;
-    assert_eq!(get(&mended.snapshot(), "k"), Some(b"third".to_vec()));
+    assert_eq!(get(&stored, "k"), Some(b"theirs".to_vec()));
+    put(&repaired, "k", b"third").await?;
+    assert_eq!(get(&repaired.snapshot(), "k"), Some(b"third".to_vec()));
     drop(snapshot);
-    mended.close().await;
+    repaired.close().await;
     other.close().await;
     Ok(())
 }
@@ -387,7 +390,7 @@ async fn a_write_cannot_belong_to_two_entities() -> TestResult {
             .snapshot()
             .entity(&kv("k"))?
             .ok_or("the entity is stored")?;
-        assert_eq!(shown(&entity), Some(vec![stays]));
+        assert_eq!(visible_value(&entity), Some(vec![stays]));
     }
     assert_eq!(store.stats().clashes, 2);
     store.close().await;

@@ -88,13 +88,13 @@ async fn a_snapshot_never_changes() -> TestResult {
         batch_rows: 5,
         ..options(directory.path())
     })?;
-    let mut kept = Vec::new();
+    let mut retained = Vec::new();
     for round in 0..40u8 {
         put(&store, &format!("k{}", round % 3), &[round]).await?;
         let snapshot = store.snapshot();
-        kept.push((rows(&*snapshot), snapshot));
+        retained.push((rows(&*snapshot), snapshot));
     }
-    for (before, snapshot) in kept {
+    for (before, snapshot) in retained {
         assert_eq!(rows(&*snapshot), before);
     }
     Ok(())

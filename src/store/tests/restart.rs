@@ -15,13 +15,13 @@ async fn acknowledged_writes_survive_a_clean_close() -> TestResult {
         put(&store, &format!("k{number}"), b"v").await?;
     }
     let before = store.snapshot();
-    let (held, state) = (rows(&*before), before.state().clone());
+    let (stored, state) = (rows(&*before), before.state().clone());
     drop(before);
     store.close().await;
     let store = open(options(directory.path()))?;
     assert_eq!(store.identity().boots, 2);
     let after = store.snapshot();
-    assert_eq!(rows(&*after), held);
+    assert_eq!(rows(&*after), stored);
     assert_eq!(*after.state(), state);
     check_state(&*after, after.state());
     Ok(())

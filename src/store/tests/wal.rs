@@ -11,7 +11,7 @@ use super::{
     fixture::{TestResult, check_state, get, kv, open, open_wal, options, put},
 };
 use crate::{
-    Group, StoreError, StoreOptions,
+    CommitGroup, StoreError, StoreOptions,
     files::{
         data::Mark,
         disk::{Disk, FileSystem},
@@ -23,9 +23,9 @@ use crate::{
 const BEHIND: u64 = 4;
 
 /// Makes a group of about 300 kB. Three of them fill a segment.
-fn large_group(number: u64) -> Group {
+fn large_group(number: u64) -> CommitGroup {
     let ids = (0..17_000).map(|key| kv(&format!("{key:016}")));
-    Group {
+    CommitGroup {
         number,
         clock: Timestamp::from_u64(number),
         ops: vec![Op {
@@ -58,8 +58,8 @@ fn old_records_of_a_reused_segment_are_told_from_new_ones() -> TestResult {
         chains.push(wal.append(&large_group(number), before, applied)?);
         drop(wal);
         wal = open_wal(directory.path())?;
-        let places: Vec<_> = wal.found();
-        let live = places.iter().filter(|(number, _)| *number > applied);
+        let positions: Vec<_> = wal.found();
+        let live = positions.iter().filter(|(number, _)| *number > applied);
         went_back |= !live.is_sorted_by_key(|(_, offset)| offset);
         let mut replayed = Vec::new();
         let chain = chains[usize::try_from(applied)?];

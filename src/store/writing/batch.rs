@@ -11,7 +11,7 @@ use grapevine_telemetry::traces::WriteSpans;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
-use super::queued_write::{Ended, Incarnation, QueuedWrite};
+use super::queued_write::{CommitResult, Incarnation, QueuedWrite};
 use crate::{Edit, Rows, Snapshot, StoreError, WriteBatch, handle::WriteError};
 
 /// A batch accepts no more writes once its operations and their rows have this many bytes.
@@ -84,10 +84,13 @@ impl BatchWriter<'_, '_> {
         bytes - core::mem::replace(&mut self.begun_at, bytes)
     }
 
-    /// Makes writes that belong together. If `make` returns an error, none of them happens.
-    pub fn together<T, E>(&mut self, make: impl FnOnce(&mut Self) -> Result<T, E>) -> Result<T, E> {
+    /// Makes writes that belong together. If `build` returns an error, none of them happens.
+    pub fn atomically<T, E>(
+        &mut self,
+        build: impl FnOnce(&mut Self) -> Result<T, E>,
+    ) -> Result<T, E> {
         self.write_batch.begin_unit();
-        let result = make(self);
+        let result = build(self);
         self.write_batch.end_unit(result.is_ok());
         result
     }
@@ -109,14 +112,14 @@ impl BatchWriter<'_, '_> {
         id: &EntityId,
         edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E>,
     ) -> Result<T, WriteError<E>> {
-        let mut answer = None;
+        let mut output = None;
         // A panic in `edit` cannot damage the write batch, which changes only with the cells that `edit` returns.
         let decide = |context: Edit<'_>| {
             let decided = catch_unwind(AssertUnwindSafe(|| edit(context)));
             let (cells, value) = decided
                 .map_err(|_panic| StoreError::Panicked)?
                 .map_err(WriteError::Rejected)?;
-            answer = Some(value);
+            output = Some(value);
             Ok::<_, WriteError<E>>(cells)
         };
         let replica = self.incarnation.begin();
@@ -126,27 +129,27 @@ impl BatchWriter<'_, '_> {
         {
             self.spans.wrote(id.partition(), dot);
         }
-        Ok(answer.expect("a write that succeeds has run its edit"))
+        Ok(output.expect("a write that succeeds has run its edit"))
     }
 }
 
 /// A batch in the writer's queue.
 pub(crate) struct Batch<T, F> {
-    make: Option<F>,
-    made: Result<T, StoreError>,
+    build: Option<F>,
+    result: Result<T, StoreError>,
     reply: oneshot::Sender<Result<T, StoreError>>,
     spans: WriteSpans,
 }
 
 impl<T, F> Batch<T, F> {
     pub(crate) const fn new(
-        make: F,
+        build: F,
         reply: oneshot::Sender<Result<T, StoreError>>,
         spans: WriteSpans,
     ) -> Self {
         Self {
-            make: Some(make),
-            made: Err(StoreError::Closed),
+            build: Some(build),
+            result: Err(StoreError::Closed),
             reply,
             spans,
         }
@@ -164,7 +167,7 @@ where
         incarnation: &mut Incarnation,
         now: u64,
     ) {
-        let Some(make) = self.make.take() else {
+        let Some(build) = self.build.take() else {
             return;
         };
         let mut writer = BatchWriter {
@@ -174,19 +177,19 @@ where
             now,
             spans: &self.spans,
         };
-        let answer = catch_unwind(AssertUnwindSafe(|| make(&mut writer)));
-        self.made = answer.map_err(|_panic| StoreError::Panicked);
+        let output = catch_unwind(AssertUnwindSafe(|| build(&mut writer)));
+        self.result = output.map_err(|_panic| StoreError::Panicked);
     }
 
     fn is_local(&self) -> bool {
         true
     }
 
-    fn complete(self: Box<Self>, ended: Ended<'_>) {
-        let answer = match ended {
-            Ok(()) => self.made,
+    fn complete(self: Box<Self>, commit_result: CommitResult<'_>) {
+        let output = match commit_result {
+            Ok(()) => self.result,
             Err(error) => Err(error()),
         };
-        let _gone = self.reply.send(answer);
+        let _gone = self.reply.send(output);
     }
 }

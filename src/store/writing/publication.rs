@@ -26,7 +26,7 @@ use crate::{
 
 /// A generation that is being written to `data.redb`.
 #[derive(Debug)]
-pub(crate) struct Frozen {
+pub(crate) struct FrozenGeneration {
     pub(crate) rows: Arc<Generation>,
     /// The state that includes these rows.
     pub(crate) state: State,
@@ -36,9 +36,9 @@ pub(crate) struct Frozen {
 
 /// The current data, and the task of the flusher.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct LiveData {
     active: Arc<Generation>,
-    frozen: Option<Arc<Frozen>>,
+    frozen: Option<Arc<FrozenGeneration>>,
     view: Arc<DataView>,
     /// The state that includes everything.
     state: State,
@@ -69,12 +69,12 @@ enum Task {
 #[derive(Debug)]
 pub(crate) enum Work {
     /// Write this generation.
-    Apply(Arc<Frozen>),
+    Apply(Arc<FrozenGeneration>),
     /// End the thread.
     End,
 }
 
-impl Held {
+impl LiveData {
     /// Creates the data at `mark`. `view` holds everything up to the group `applied`, and `active` the rest.
     pub(crate) fn new(
         active: Arc<Generation>,
@@ -126,7 +126,7 @@ impl Held {
 /// The data that the threads of a store and its handles share.
 #[derive(Debug)]
 pub(crate) struct Publication {
-    held: Mutex<Held>,
+    live: Mutex<LiveData>,
     /// The flusher waits here for work.
     work: Condvar,
     /// The writer waits here for space in the memtable.
@@ -143,11 +143,11 @@ pub(crate) struct Publication {
 }
 
 impl Publication {
-    pub(crate) fn new(held: Held, limits: BatchLimits) -> Self {
+    pub(crate) fn new(live: LiveData, limits: BatchLimits) -> Self {
         Self {
-            snapshot: ArcSwap::new(held.snapshot()),
+            snapshot: ArcSwap::new(live.snapshot()),
             changes: watch::Sender::new(()),
-            held: Mutex::new(held),
+            live: Mutex::new(live),
             work: Condvar::new(),
             space: Condvar::new(),
             limits,
@@ -166,24 +166,24 @@ impl Publication {
 
     /// Returns the last published group, and the last one that is durable in `data.redb`.
     pub(crate) fn progress(&self) -> (Mark, u64) {
-        let held = self.held();
-        (held.mark, held.applied)
+        let live = self.live();
+        (live.mark, live.applied)
     }
 
     /// Returns the size of the rows that are not in `data.redb` yet.
     pub(crate) fn pending_bytes(&self) -> u64 {
-        let held = self.held();
-        let frozen = held.frozen.as_ref();
+        let live = self.live();
+        let frozen = live.frozen.as_ref();
         let frozen = frozen.map_or(0, |frozen| frozen.rows.bytes());
-        (held.active.bytes() + frozen) as u64
+        (live.active.bytes() + frozen) as u64
     }
 
     /// Replaces all data after the files were reopened.
-    pub(crate) fn replace(&self, new: Held) {
-        let mut held = self.held();
-        *held = new;
-        self.snapshot.store(held.snapshot());
-        drop(held);
+    pub(crate) fn replace(&self, new: LiveData) {
+        let mut live = self.live();
+        *live = new;
+        self.snapshot.store(live.snapshot());
+        drop(live);
         // The new data can include writes of a failed commit, which no watcher was told about. So all
         // watchers must begin again.
         self.watchers.lock().expect(NOT_POISONED).clear();
@@ -193,128 +193,131 @@ impl Publication {
     /// Waits until the active generation has space for a group. While the flusher is behind, it also makes a short
     /// pause before each group. So writes become a little slower early, and do not stop later.
     pub(crate) fn wait_for_space(&self) -> Result<(), Fault> {
-        let mut held = self.held();
-        let pause = self.pause(&held);
-        if !pause.is_zero() || held.active.is_full(&self.limits) {
+        let mut live = self.live();
+        let pause = self.pause(&live);
+        if !pause.is_zero() || live.active.is_full(&self.limits) {
             Counters::add(&self.counters.waits_for_space, 1);
         }
         if !pause.is_zero() {
-            drop(held);
+            drop(live);
             thread::sleep(pause);
-            held = self.held();
+            live = self.live();
         }
-        while held.active.is_full(&self.limits) && held.flusher_failed.is_none() {
+        while live.active.is_full(&self.limits) && live.flusher_failed.is_none() {
             self.work.notify_one();
-            held = self.space.wait(held).expect(NOT_POISONED);
+            live = self.space.wait(live).expect(NOT_POISONED);
         }
-        held.flusher_failed.clone().map_or(Ok(()), Err)
+        live.flusher_failed.clone().map_or(Ok(()), Err)
     }
 
     /// Returns true if [`Self::wait_for_space`] would wait or fail now.
     pub(crate) fn delays_writes(&self) -> bool {
-        let held = self.held();
-        !self.pause(&held).is_zero()
-            || held.active.is_full(&self.limits)
-            || held.flusher_failed.is_some()
+        let live = self.live();
+        !self.pause(&live).is_zero()
+            || live.active.is_full(&self.limits)
+            || live.flusher_failed.is_some()
     }
 
-    fn pause(&self, held: &Held) -> Duration {
-        match held.frozen {
-            Some(_) => pause_at(held.active.percent(&self.limits)),
+    fn pause(&self, live: &LiveData) -> Duration {
+        match live.frozen {
+            Some(_) => pause_at(live.active.percent(&self.limits)),
             None => Duration::ZERO,
         }
     }
 
     /// Returns the failure that ended the flusher, if there is one.
     pub(crate) fn fault(&self) -> Option<Fault> {
-        self.held().flusher_failed.clone()
+        self.live().flusher_failed.clone()
     }
 
     /// Publishes a group that is durable in the write-ahead log.
     pub(crate) fn publish(&self, changes: Changes, mark: Mark) {
-        let mut held = self.held();
-        let was_idle = !held.has_unapplied();
+        let mut live = self.live();
+        let was_idle = !live.has_unapplied();
         // A moment names one cut, so a vector that advances without new cells is a change too.
         let has_advanced =
-            |id| changes.state.partition(id).vector_hash != held.state.partition(id).vector_hash;
-        if changes.is_of_users() || PartitionId::of_users().any(has_advanced) {
-            held.changed = mark.number;
+            |id| changes.state.partition(id).vector_hash != live.state.partition(id).vector_hash;
+        if changes.is_of_users() || PartitionId::user_partitions().any(has_advanced) {
+            live.changed = mark.number;
         }
-        held.active.put(changes.rows, mark.number);
-        held.state = changes.state;
-        held.mark = mark;
-        held.committed_at = Instant::now();
-        self.snapshot.store(held.snapshot());
-        if was_idle || held.active.is_full(&self.limits) {
+        live.active.put(changes.rows, mark.number);
+        live.state = changes.state;
+        live.mark = mark;
+        live.committed_at = Instant::now();
+        self.snapshot.store(live.snapshot());
+        if was_idle || live.active.is_full(&self.limits) {
             self.work.notify_one();
         }
     }
 
     /// Waits until there is something to write to `data.redb`, and freezes it.
     pub(crate) fn next_work(&self) -> Work {
-        let mut held = self.held();
+        let mut live = self.live();
         loop {
-            let idle = held.committed_at.elapsed();
-            let due = match held.task {
+            let idle = live.committed_at.elapsed();
+            let due = match live.task {
                 Task::Stop => return Work::End,
-                Task::Drain => held.has_unapplied(),
+                Task::Drain => live.has_unapplied(),
                 Task::Work => {
-                    held.active.is_full(&self.limits)
-                        || (held.has_unapplied() && idle >= self.limits.idle_apply_after)
+                    live.active.is_full(&self.limits)
+                        || (live.has_unapplied() && idle >= self.limits.idle_apply_after)
                 }
             };
             if due {
-                let frozen = Arc::new(Frozen {
-                    rows: core::mem::take(&mut held.active),
-                    state: held.state.clone(),
-                    mark: held.mark,
+                let frozen = Arc::new(FrozenGeneration {
+                    rows: core::mem::take(&mut live.active),
+                    state: live.state.clone(),
+                    mark: live.mark,
                 });
-                held.frozen = Some(frozen.clone());
+                live.frozen = Some(frozen.clone());
                 self.space.notify_one();
                 return Work::Apply(frozen);
             }
-            if held.task == Task::Drain {
+            if live.task == Task::Drain {
                 return Work::End;
             }
-            held = if held.has_unapplied() {
-                let rest = self.limits.idle_apply_after.saturating_sub(idle);
-                let rest = rest.max(SHORTEST_WAIT);
-                self.work.wait_timeout(held, rest).expect(NOT_POISONED).0
+            live = if live.has_unapplied() {
+                let remaining = self.limits.idle_apply_after.saturating_sub(idle);
+                let remaining = remaining.max(MIN_WAIT);
+                self.work
+                    .wait_timeout(live, remaining)
+                    .expect(NOT_POISONED)
+                    .0
             } else {
-                self.work.wait(held).expect(NOT_POISONED)
+                self.work.wait(live).expect(NOT_POISONED)
             };
         }
     }
 
     /// Replaces the frozen generation by `view`, which includes it.
     pub(crate) fn applied(&self, view: Arc<DataView>) {
-        let mut held = self.held();
-        if let Some(frozen) = held.frozen.take() {
+        let mut live = self.live();
+        if let Some(frozen) = live.frozen.take() {
             Counters::add(&self.counters.applied_batches, 1);
             Counters::add(&self.counters.applied_rows, frozen.rows.len() as u64);
-            held.applied = frozen.mark.number;
+            live.applied = frozen.mark.number;
         }
-        held.view = view;
-        self.snapshot.store(held.snapshot());
+        live.view = view;
+        self.snapshot.store(live.snapshot());
     }
 
     /// Replaces the view of a failed file. The new view holds at least as much, because `data.redb` may have
     /// received more of the memtable.
     pub(crate) fn replace_view(&self, view: Arc<DataView>) {
-        let mut held = self.held();
-        held.view = view;
-        self.snapshot.store(held.snapshot());
+        let mut live = self.live();
+        live.view = view;
+        self.snapshot.store(live.snapshot());
     }
 
     /// Records that the flusher ends without having written the frozen generation.
     pub(crate) fn flusher_failed(&self, fault: Fault) {
-        self.held().flusher_failed = Some(fault);
+        self.live().flusher_failed = Some(fault);
         self.space.notify_one();
     }
 
     /// Tells the flusher to end: after it has written everything if `drain` is true, otherwise at once.
     pub(crate) fn end_flusher(&self, drain: bool) {
-        self.held().task = if drain { Task::Drain } else { Task::Stop };
+        self.live().task = if drain { Task::Drain } else { Task::Stop };
         self.work.notify_one();
     }
 
@@ -381,21 +384,21 @@ impl Publication {
         watchers.retain(|watcher| watcher.try_send(commit.clone()).is_ok());
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().expect(NOT_POISONED)
+    fn live(&self) -> MutexGuard<'_, LiveData> {
+        self.live.lock().expect(NOT_POISONED)
     }
 }
 
 /// Returns the pause before a group while the active generation is filled to `percent` and the frozen one is
-/// still being written. It grows from nothing at a half to [`LONGEST_PAUSE`].
+/// still being written. It grows from nothing at a half to [`MAX_PAUSE`].
 fn pause_at(percent: usize) -> Duration {
     let above_half = u32::try_from(percent.clamp(50, 100) - 50).unwrap_or(0);
-    LONGEST_PAUSE * above_half / 50
+    MAX_PAUSE * above_half / 50
 }
 
-const LONGEST_PAUSE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_millis(5);
 
 const NOT_POISONED: &str = "no thread panics while it holds the lock";
 
 /// The shortest wait of the flusher, so that it cannot spin.
-const SHORTEST_WAIT: Duration = Duration::from_millis(1);
+const MIN_WAIT: Duration = Duration::from_millis(1);

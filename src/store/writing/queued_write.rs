@@ -1,7 +1,7 @@
 //! The queued writes: local writes and operations of peers. For each, a caller waits for the result.
 //!
 //! The writer thread decides a queued write, but answers it only when the commit of its group is durable. The
-//! decision may depend on earlier writes of the group, and the answer must not reveal them before they are
+//! decision may depend on earlier writes of the group, and the response must not reveal them before they are
 //! durable.
 
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ pub(crate) struct Incarnation {
 }
 
 /// The shortest time between two incarnations that end because of a peer's claim.
-const SHORTEST_INCARNATION: Duration = Duration::from_secs(10);
+const MIN_INCARNATION_DURATION: Duration = Duration::from_secs(10);
 
 impl Incarnation {
     /// Returns the replica id of this incarnation. Creates one if it has none yet, or if it has ended.
@@ -45,12 +45,12 @@ impl Incarnation {
     }
 
     /// Ends this incarnation because a peer claims writes that it did not make. Returns false, and changes
-    /// nothing, if the previous one ended for the same reason less than [`SHORTEST_INCARNATION`] ago.
+    /// nothing, if the previous one ended for the same reason less than [`MIN_INCARNATION_DURATION`] ago.
     fn give_up(&mut self) -> bool {
         let now = Instant::now();
         let too_soon = self
             .given_up_at
-            .is_some_and(|before| now.duration_since(before) < SHORTEST_INCARNATION);
+            .is_some_and(|before| now.duration_since(before) < MIN_INCARNATION_DURATION);
         if !too_soon {
             self.replica = None;
             self.ends = false;
@@ -66,7 +66,7 @@ impl Incarnation {
 }
 
 /// The result of a group commit. The error is a function that creates a new error for each queued write.
-pub(crate) type Ended<'a> = Result<(), &'a dyn Fn() -> StoreError>;
+pub(crate) type CommitResult<'a> = Result<(), &'a dyn Fn() -> StoreError>;
 
 /// One write in the writer's queue.
 pub(crate) trait QueuedWrite: Send {
@@ -82,13 +82,13 @@ pub(crate) trait QueuedWrite: Send {
     fn is_local(&self) -> bool;
 
     /// Sends the result to the caller.
-    fn complete(self: Box<Self>, ended: Ended<'_>);
+    fn complete(self: Box<Self>, commit_result: CommitResult<'_>);
 }
 
 /// Ends the current incarnation, because another process has written under its replica id.
-pub(crate) struct GiveUpIncarnation;
+pub(crate) struct EndIncarnation;
 
-impl QueuedWrite for GiveUpIncarnation {
+impl QueuedWrite for EndIncarnation {
     fn decide(
         &mut self,
         _write_batch: &mut WriteBatch<'_, Snapshot>,
@@ -102,7 +102,7 @@ impl QueuedWrite for GiveUpIncarnation {
         false
     }
 
-    fn complete(self: Box<Self>, _ended: Ended<'_>) {}
+    fn complete(self: Box<Self>, _commit_result: CommitResult<'_>) {}
 }
 
 /// An operation of a peer.
@@ -175,11 +175,11 @@ impl QueuedWrite for PeerOperation {
         false
     }
 
-    fn complete(self: Box<Self>, ended: Ended<'_>) {
-        let answer = match ended {
+    fn complete(self: Box<Self>, commit_result: CommitResult<'_>) {
+        let result = match commit_result {
             Ok(()) => self.decided,
             Err(error) => Err(error()),
         };
-        let _gone = self.reply.send(answer);
+        let _gone = self.reply.send(result);
     }
 }

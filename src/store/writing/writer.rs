@@ -24,28 +24,28 @@ use super::{
     queued_write::{Incarnation, QueuedWrite},
 };
 use crate::{
-    Commit, Group, StoreError, WriteBatch,
+    Commit, CommitGroup, StoreError, WriteBatch,
     error::Fault,
     files::{
         data::{Data, Mark},
         flusher::Flusher,
-        recovery::{Files, Opener, Recovered},
+        recovery::{Files, Opener, RecoveredState},
         wal::Wal,
     },
     kernel::ONLY_DELETIONS,
+    maintenance::watched_clock::WatchedClock,
     stats::Counters,
-    upkeep::watched_clock::WatchedClock,
 };
 
 /// The greatest number of writes in one group.
-const MAX_GROUP_STEPS: usize = 4_096;
+const MAX_GROUP_WRITES: usize = 4_096;
 
 /// A group accepts no more writes once its operations and their rows have about this many bytes. One write
 /// may exceed the limit, but it is never larger than a frame or a request body.
 const MAX_GROUP_BYTES: usize = 4 * 1024 * 1024;
 
 /// The shortest time between two attempts to reopen failed files, even if the options say less.
-const SHORTEST_RETRY: Duration = Duration::from_millis(1);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// The disk counts as fast while a commit takes less than this on average.
 const FAST_COMMIT: Duration = Duration::from_millis(1);
@@ -93,8 +93,8 @@ impl OpenStorage {
 }
 
 /// A group that is durable.
-struct Committed {
-    group: Group,
+struct DurableGroup {
+    group: CommitGroup,
     /// For each operation of the group, whether it is a write of this node.
     local: Vec<bool>,
     /// The entities that the group changed. They are collected even if there are no watchers: one that
@@ -117,17 +117,17 @@ impl Writer {
         more: &mut dyn FnMut() -> Option<Box<dyn QueuedWrite>>,
     ) {
         if let Err(fault) = self.prepare_storage() {
-            first.complete(Err(&|| fault.lasting()));
+            first.complete(Err(&|| fault.to_failed_error()));
             return;
         }
-        let has_space = self.look_for_space();
+        let has_space = self.refresh_space();
         let snapshot = self.publication.snapshot();
         let mut write_batch = WriteBatch::new(
             &*snapshot,
             snapshot.state().clone(),
             self.opener.options.schema,
         )
-        .remembering(self.opener.options.history)
+        .with_history(self.opener.options.history)
         .with_space(has_space);
         let (now, leapt) = self.clock.unix_ms();
         if leapt {
@@ -145,7 +145,7 @@ impl Writer {
             write.decide(&mut write_batch, &mut self.incarnation, now);
             local.resize(local.len() + write_batch.steps() - before, write.is_local());
             writes.push(write);
-            if writes.len() < MAX_GROUP_STEPS && write_batch.bytes() < MAX_GROUP_BYTES {
+            if writes.len() < MAX_GROUP_WRITES && write_batch.bytes() < MAX_GROUP_BYTES {
                 next = more();
             }
         }
@@ -179,7 +179,7 @@ impl Writer {
                 Counters::add(&self.publication.counters.failed_commits, 1);
                 let fault = Fault::from(&error);
                 for write in writes {
-                    write.complete(Err(&|| fault.of_commit()));
+                    write.complete(Err(&|| fault.to_commit_error()));
                 }
                 if !matches!(error, StoreError::Codec(_)) {
                     self.end_incarnation();
@@ -195,7 +195,7 @@ impl Writer {
         &mut self,
         write_batch: WriteBatch<'_, R>,
         local: Vec<bool>,
-    ) -> Result<Committed, StoreError> {
+    ) -> Result<DurableGroup, StoreError> {
         let Storage::Open(storage) = &mut self.storage else {
             return Err(StoreError::Closed);
         };
@@ -218,11 +218,11 @@ impl Writer {
         let ids = commit::changed_ids(&changes);
         self.publication.publish(changes, mark);
         Counters::add(&self.publication.counters.commits, 1);
-        Ok(Committed { group, local, ids })
+        Ok(DurableGroup { group, local, ids })
     }
 
     /// Sends the commit to the watchers, and its local writes to the subscribers.
-    fn announce(&self, committed: Committed) {
+    fn announce(&self, committed: DurableGroup) {
         self.publication.send_to_watchers(&Commit {
             ids: committed.ids.into(),
             snapshot: self.publication.snapshot(),
@@ -250,7 +250,7 @@ impl Writer {
     }
 
     /// Finds out whether the disk has space for new data, and reports a change.
-    fn look_for_space(&mut self) -> bool {
+    fn refresh_space(&mut self) -> bool {
         let before = self.has_space;
         self.has_space = self.opener.has_space(self.publication.pending_bytes());
         if self.has_space && !before {
@@ -267,11 +267,11 @@ impl Writer {
 
     /// Wakes the writer after a while.
     fn retry_later(&self) {
-        let period = self.reopen_period().max(SHORTEST_RETRY);
+        let period = self.reopen_period().max(MIN_RETRY_DELAY);
         self.opener.alarm.retry_after(period);
     }
 
-    pub(super) fn answer_alarm(&mut self) {
+    pub(super) fn handle_alarm(&mut self) {
         let failed = self.opener.alarm.lower();
         match &self.storage {
             Storage::Open(_) if failed => {
@@ -280,7 +280,7 @@ impl Writer {
             }
             Storage::Failed { tried_at, .. } if self.is_due(*tried_at) => self.reopen(),
             Storage::Open(_) if !self.has_space => {
-                if !self.look_for_space() {
+                if !self.refresh_space() {
                     self.retry_later();
                 }
             }
@@ -318,32 +318,32 @@ impl Writer {
             tried_at: Instant::now(),
         };
         let before = core::mem::replace(&mut self.storage, failed);
-        let kept = match before {
+        let retained = match before {
             Storage::Open(OpenStorage { wal, flusher }) => {
-                let kept = flusher.end(false).and_then(|ended| {
+                let retained = flusher.end(false).and_then(|ended| {
                     let good = !ended.failed && ended.data.is_good();
                     good.then_some(ended.data)
                 });
                 drop(wal);
-                kept
+                retained
             }
             Storage::Failed { data, .. } => data,
         };
         if at_once {
             if let Storage::Failed { data, .. } = &mut self.storage {
-                *data = kept;
+                *data = retained;
             }
             self.reopen();
         } else {
-            self.refuse_writes(fault, kept);
+            self.refuse_writes(fault, retained);
         }
     }
 
-    /// Refuses writes because of `fault` until the next attempt. Reads go on from `kept`, or from a reopened
+    /// Refuses writes because of `fault` until the next attempt. Reads go on from `retained`, or from a reopened
     /// `data.redb`. Acknowledged writes that are not in that file are in the memtable.
-    fn refuse_writes(&mut self, fault: Fault, kept: Option<Data>) {
+    fn refuse_writes(&mut self, fault: Fault, retained: Option<Data>) {
         let tried_at = Instant::now();
-        let data = kept
+        let data = retained
             .filter(Data::is_good)
             .or_else(|| match self.reopen_for_reads() {
                 Ok(data) => Some(data),
@@ -373,15 +373,15 @@ impl Writer {
         let Storage::Failed { data, fault, .. } = &mut self.storage else {
             return;
         };
-        let (kept, before) = (data.take(), fault.clone());
+        let (retained, before) = (data.take(), fault.clone());
         let checked = if before.is_no_space() {
             self.opener.check_space()
         } else {
             Ok(())
         };
         let opened = match checked {
-            Ok(()) => self.try_reopen(kept.filter(Data::is_good)),
-            Err(error) => Err((error, kept)),
+            Ok(()) => self.try_reopen(retained.filter(Data::is_good)),
+            Err(error) => Err((error, retained)),
         };
         match opened {
             Ok(storage) => {
@@ -392,27 +392,30 @@ impl Writer {
                 Counters::add(&self.publication.counters.recoveries, 1);
                 tracing::info!("the storage is open again");
             }
-            Err((error, kept)) => {
+            Err((error, retained)) => {
                 let fault = Fault::from(&error);
                 if fault == before {
                     tracing::debug!(%fault, "the storage still fails");
                 } else {
                     tracing::error!(%fault, "the storage could not be reopened");
                 }
-                self.refuse_writes(fault, kept);
+                self.refuse_writes(fault, retained);
             }
         }
     }
 
-    fn try_reopen(&self, kept: Option<Data>) -> Result<OpenStorage, (StoreError, Option<Data>)> {
-        let mut files = self.opener.reopen(kept)?;
+    fn try_reopen(
+        &self,
+        retained: Option<Data>,
+    ) -> Result<OpenStorage, (StoreError, Option<Data>)> {
+        let mut files = self.opener.reopen(retained)?;
         let recovered = match self.opener.recover(&mut files) {
             Ok(recovered) => recovered,
             Err(error) => return Err((error, Some(files.data))),
         };
-        let Recovered { held, base } = recovered;
+        let RecoveredState { live, base } = recovered;
         let Files { wal, data } = files;
-        self.publication.replace(held);
+        self.publication.replace(live);
         let flusher = Flusher::start(
             self.publication.clone(),
             data,
@@ -436,7 +439,7 @@ impl Writer {
 
 /// Returns the local writes of a group: one record for each unbroken run of writes by one replica to one
 /// partition, in order. A rejoin writes under the same replica id, but is not pushed to peers.
-fn records(group: Group, local: &[bool]) -> Arc<[CommitRecord]> {
+fn records(group: CommitGroup, local: &[bool]) -> Arc<[CommitRecord]> {
     let ops = group.ops.into_iter().zip(local);
     let mut local_ops: Vec<_> = ops.filter_map(|(op, local)| local.then_some(op)).collect();
     local_ops.sort_by_cached_key(|op| op.partition);

@@ -45,14 +45,14 @@ impl WriterThread {
         write: Box<dyn QueuedWrite>,
     ) -> Result<(), Box<dyn QueuedWrite>> {
         if let Some(shared) = self.0.upgrade()
-            && let Ok(mut held) = shared.try_lock()
-            && let Some(writer) = held.as_mut().filter(|writer| writer.is_quick())
+            && let Ok(mut guard) = shared.try_lock()
+            && let Some(writer) = guard.as_mut().filter(|writer| writer.is_quick())
         {
             let commit = AssertUnwindSafe(|| writer.commit_group(write, &mut || None));
             if catch_unwind(commit).is_err() {
                 // The store ends, as after a panic on the writer thread.
                 writer.opener.alarm.raise();
-                *held = None;
+                *guard = None;
             }
             return Ok(());
         }
@@ -72,7 +72,7 @@ fn run(shared: &Mutex<Option<Writer>>, mut queue: mpsc::Receiver<Job>) {
             Job::Close => queue.close(),
         }
         if writer.opener.alarm.is_raised() {
-            writer.answer_alarm();
+            writer.handle_alarm();
         }
     }
     if let Some(writer) = lock().take() {

@@ -8,15 +8,15 @@ use uuid::Uuid;
 use super::{
     Command, Divergence, EngineConfig, Event, FetchRequest, ListRequest, Now, PeerStatus,
     PullRequest, Request, View,
-    collection::Collecting,
     divergence::Divergences,
     evictions::{Evictions, Relation},
-    peer::{Peers, Want},
+    gc::GcState,
+    peer::{Peers, PullReason},
     probes::Probes,
     pulls::Pulls,
     push,
-    rejoin::Rejoining,
-    repair::Repairing,
+    rejoin::RejoinSession,
+    repair::RepairSession,
     tickets::Tickets,
     validate::{self, Violation},
 };
@@ -29,11 +29,11 @@ pub struct Engine {
     pub(super) peers: Peers,
     pub(super) pulls: Pulls,
     pub(super) probes: Probes,
-    pub(super) collecting: Collecting,
-    pub(super) rejoining: Option<Rejoining>,
+    pub(super) gc: GcState,
+    pub(super) rejoining: Option<RejoinSession>,
     /// After a failed rejoin, none begins before this time.
     pub(super) rejoin_not_before_ms: u64,
-    pub(super) repairing: Option<Repairing>,
+    pub(super) repairing: Option<RepairSession>,
     pub(super) divergences: Divergences,
     pub(super) evictions: Evictions,
     pub(super) tickets: Tickets,
@@ -53,7 +53,7 @@ impl Step<'_> {
 }
 
 /// What a peer reports about itself when it asks for a page.
-struct Reported {
+struct PullReport {
     vector: CompactVector,
     base: CompactVector,
     open: bool,
@@ -71,7 +71,7 @@ impl Engine {
             peers: Peers::default(),
             pulls: Pulls::default(),
             probes: Probes::default(),
-            collecting: Collecting::default(),
+            gc: GcState::default(),
             rejoining: None,
             rejoin_not_before_ms: 0,
             repairing: None,
@@ -123,7 +123,7 @@ impl Engine {
                 self.update_evictions(step.view, &members, evicted);
                 self.member_list(members, read, alone);
             }
-            Event::HorizonRose => self.collecting.look_again(),
+            Event::HorizonRose => self.gc.rescan(),
             Event::Collected(partition, whole) => self.collected(step, partition, whole),
             Event::Compared(repair, ids) => self.compared(step, repair, ids),
             Event::Tick => self.tick(step, rng),
@@ -176,7 +176,7 @@ impl Engine {
 
     /// Drops all work with a peer, because its frames may have been lost with the connection.
     fn forget_work(&mut self, peer: ReplicaId) {
-        self.pulls.tear_off(peer);
+        self.pulls.interrupt(peer);
         self.forget_rejoin(peer);
         self.forget_repair(peer);
         self.divergences.forget_peer(peer);
@@ -191,7 +191,7 @@ impl Engine {
         let taken = self.take(step, sender, message);
         if let Err(violation) = taken {
             self.forget_work(sender);
-            self.pulls.forget_torn_of(sender);
+            self.pulls.forget_interrupted_from(sender);
             if matches!(violation, Violation::OurWrites(_)) {
                 step.commands.push(Command::NewIncarnation);
             }
@@ -233,7 +233,7 @@ impl Engine {
                 cursor,
                 terms,
             } => {
-                let reported = Reported {
+                let reported = PullReport {
                     vector,
                     base,
                     open,
@@ -326,11 +326,11 @@ impl Engine {
                 page,
                 partition,
                 clock,
-                answered,
+                handled,
                 entities,
             } => {
                 let name = (pull, page, partition);
-                self.fetched(step, sender, name, clock, (answered, entities))?;
+                self.fetched(step, sender, name, clock, (handled, entities))?;
             }
         }
         Ok(())
@@ -353,7 +353,7 @@ impl Engine {
     /// Answers a probe.
     fn probed(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) {
         let ours = step.view.root();
-        let answer = if self.record_root(step, sender, root) {
+        let response = if self.record_root(step, sender, root) {
             Message::InStep { root: ours }
         } else {
             let summary = |partition| step.view.summary(partition);
@@ -362,7 +362,7 @@ impl Engine {
                 partitions: PartitionId::all().map(summary).collect(),
             }
         };
-        step.send(sender, answer);
+        step.send(sender, response);
     }
 
     /// Handles the summaries of a peer whose root digest differs from ours. Pulls the partitions that differ.
@@ -401,7 +401,7 @@ impl Engine {
                 }
             }
             if ours != *theirs && relation == Relation::Normal {
-                peer.want(partition, Want::Differs(*theirs));
+                peer.schedule_pull(partition, PullReason::Differs(*theirs));
             }
         }
         if self.repairing.is_none()
@@ -419,7 +419,7 @@ impl Engine {
         sender: ReplicaId,
         name: (u64, u32, PartitionId),
         cursor: Option<Cursor>,
-        reported: &Reported,
+        reported: &PullReport,
     ) -> Result<(), Violation> {
         let (pull, page, partition) = name;
         let peer_partition = (sender, partition);
@@ -435,7 +435,7 @@ impl Engine {
             if ours.vector.is_empty()
                 && let Some(peer) = self.peers.up(sender)
             {
-                peer.want(partition, Want::Told);
+                peer.schedule_pull(partition, PullReason::Ahead);
             }
             return Ok(());
         };
@@ -448,9 +448,9 @@ impl Engine {
         };
         if !reported.terms.seen {
             if !ours.vector.includes(vector.vector()) {
-                peer.want(partition, Want::Told);
+                peer.schedule_pull(partition, PullReason::Ahead);
             } else if reported.open {
-                peer.want(partition, Want::Open);
+                peer.schedule_pull(partition, PullReason::Open);
             }
         }
         let request = PullRequest {

@@ -52,7 +52,10 @@ impl Divergences {
     /// the next attempt. If a repair was tried before, the divergence is reported again.
     pub(super) fn due(&mut self, step: &mut Step<'_>, peer: ReplicaId) -> Option<PartitionId> {
         let now_ms = step.now.monotonic_ms;
-        let of_peer = self.0.iter_mut().filter(|((held, _), _)| *held == peer);
+        let of_peer = self
+            .0
+            .iter_mut()
+            .filter(|((replica, _), _)| *replica == peer);
         let (at, alarm) = of_peer.min_by_key(|(_, alarm)| alarm.due_ms)?;
         if now_ms < alarm.due_ms {
             return None;
@@ -71,15 +74,16 @@ impl Divergences {
     }
 
     pub(super) fn forget_peer(&mut self, peer: ReplicaId) {
-        self.0.retain(|(held, _), _| *held != peer);
+        self.0.retain(|(replica, _), _| *replica != peer);
     }
 
     pub(super) fn list(&self, now: Now) -> Vec<Divergence> {
-        let told = |((peer, partition), alarm): (&(ReplicaId, PartitionId), &Alarm)| Divergence {
-            peer: *peer,
-            partition: *partition,
-            lasted_ms: now.monotonic_ms.saturating_sub(alarm.since_ms),
-        };
-        self.0.iter().map(told).collect()
+        let to_divergence =
+            |((peer, partition), alarm): (&(ReplicaId, PartitionId), &Alarm)| Divergence {
+                peer: *peer,
+                partition: *partition,
+                lasted_ms: now.monotonic_ms.saturating_sub(alarm.since_ms),
+            };
+        self.0.iter().map(to_divergence).collect()
     }
 }

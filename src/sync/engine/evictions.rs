@@ -12,7 +12,7 @@
 //! Only the member list stores evictions. After a crash during the return, the return begins again.
 //!
 //! *Why this is safe.* Before a member garbage-collects without the evicted store, every member must learn of the
-//! eviction and then report its vectors ([`super::collection`]). From then on, no member accepts a delta from the
+//! eviction and then report its vectors ([`super::gc`]). From then on, no member accepts a delta from the
 //! evicted store. Each of these reports covers everything that is collected in this way. Later collections wait for the
 //! returned store again, because it rejoins only from members that know that it is a member.
 
@@ -28,12 +28,12 @@ use uuid::Uuid;
 use super::{
     Command, View,
     core::{Engine, Step},
-    peer::Want,
+    peer::PullReason,
 };
 
 /// One eviction of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Evicting {
+pub struct EvictionId {
     /// The store that evicted it.
     pub by: Uuid,
     /// Distinguishes several evictions of one store. A store rejoins because of the evictions that it knows
@@ -42,7 +42,7 @@ pub struct Evicting {
 }
 
 /// The evicted stores that have not rejoined yet, each with its evictions.
-pub type Evicted = BTreeMap<Uuid, BTreeSet<Evicting>>;
+pub type EvictedStores = BTreeMap<Uuid, BTreeSet<EvictionId>>;
 
 /// How this node and a peer exchange data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub(super) enum Relation {
 /// The known evictions, and the progress of our own return.
 #[derive(Debug, Default)]
 pub(super) struct Evictions {
-    evicted: Arc<Evicted>,
+    evicted: Arc<EvictedStores>,
     /// True if the member list contains our current incarnation.
     entered: bool,
     /// The partitions that count as rejoined since this node learned of its eviction.
@@ -70,9 +70,9 @@ pub(super) struct Evictions {
 impl Evictions {
     /// Returns true if at least one of the evicting stores is not evicted itself. Then members went on without the
     /// evicted store. Otherwise, only stores that are evicted too went on without it.
-    fn is_outside(&self, by: &BTreeSet<Evicting>) -> bool {
+    fn is_outside(&self, by: &BTreeSet<EvictionId>) -> bool {
         by.iter()
-            .any(|evicting| !self.evicted.contains_key(&evicting.by))
+            .any(|eviction| !self.evicted.contains_key(&eviction.by))
     }
 
     fn is_evicted(&self, store: Uuid) -> bool {
@@ -97,7 +97,7 @@ impl Evictions {
     }
 
     /// Returns true if all of these evictions are already known.
-    pub(super) fn knows_all(&self, evicted: &Evicted) -> bool {
+    pub(super) fn knows_all(&self, evicted: &EvictedStores) -> bool {
         evicted.iter().all(|(store, by)| {
             let known = self.evicted.get(store);
             known.is_some_and(|known| known.is_superset(by))
@@ -133,7 +133,7 @@ impl Engine {
         &mut self,
         view: &dyn View,
         members: &BTreeSet<ReplicaId>,
-        evicted: Arc<Evicted>,
+        evicted: Arc<EvictedStores>,
     ) {
         let us = self.config.store;
         let before = self.evictions.evicted.get(&us);
@@ -181,14 +181,14 @@ impl Engine {
     }
 
     /// Returns true if the peer is up, and it and this node are in halves of the cluster that evicted each other.
-    pub(super) fn of_another_half(&mut self, replica: ReplicaId) -> bool {
+    pub(super) fn is_in_other_half(&mut self, replica: ReplicaId) -> bool {
         let store = self.peers.up(replica).map(|peer| peer.store);
         store.is_some_and(|store| self.evictions.are_halves(self.config.store, store))
     }
 
     /// Returns true if deltas and pushes of a partition are exchanged with a peer.
     pub(super) fn exchanges(&mut self, replica: ReplicaId, partition: PartitionId) -> bool {
-        partition == PartitionId::of_member_list() || self.relation(replica) == Relation::Normal
+        partition == PartitionId::member_list() || self.relation(replica) == Relation::Normal
     }
 
     /// Returns true if a pull from a peer may begin or go on. An evicted node may pull a partition of which it has no
@@ -199,7 +199,7 @@ impl Engine {
         partition: PartitionId,
         holds_nothing: bool,
     ) -> bool {
-        partition == PartitionId::of_member_list()
+        partition == PartitionId::member_list()
             || match self.relation(replica) {
                 Relation::Normal => true,
                 Relation::WeRejoin => holds_nothing,
@@ -215,7 +215,7 @@ impl Engine {
         relation: Relation,
         partitions: &[PartitionSummary],
     ) {
-        let member_list = PartitionId::of_member_list();
+        let member_list = PartitionId::member_list();
         let Some(theirs) = partitions.get(member_list.index()) else {
             return;
         };
@@ -226,7 +226,7 @@ impl Engine {
         if ours != *theirs
             && let Some(peer) = self.peers.up(sender)
         {
-            peer.want(member_list, Want::Differs(*theirs));
+            peer.schedule_pull(member_list, PullReason::Differs(*theirs));
         }
         // The peer must know that this node is a member, so that its later collections wait for this node.
         if relation != Relation::WeRejoin || !knows_us || !self.evictions.entered {
@@ -244,7 +244,7 @@ impl Engine {
                 return;
             };
             if holds_nothing {
-                peer.want(partition, Want::Differs(*theirs));
+                peer.schedule_pull(partition, PullReason::Differs(*theirs));
             } else if !is_done {
                 peer.rejoins.insert(partition, Frontier::default());
             }
@@ -291,11 +291,11 @@ mod tests {
     }
 
     fn evictions(entries: &[(u128, &[u128])]) -> Evictions {
-        let evicting = |by: &u128| Evicting {
+        let eviction = |by: &u128| EvictionId {
             by: store(*by),
             mark: 0,
         };
-        let entry = |(who, by): &(u128, &[u128])| (store(*who), by.iter().map(evicting).collect());
+        let entry = |(who, by): &(u128, &[u128])| (store(*who), by.iter().map(eviction).collect());
         Evictions {
             evicted: Arc::new(entries.iter().map(entry).collect()),
             ..Evictions::default()

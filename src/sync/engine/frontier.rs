@@ -41,7 +41,7 @@ impl Engine {
         let ours = view.partition(partition);
         ours.vector.is_empty()
             && ours.unclaimed == 0
-            && !self.pulls.of_partition(partition)
+            && !self.pulls.is_pulling(partition)
             && !self.is_applying(partition)
     }
 }
@@ -50,8 +50,8 @@ impl Engine {
 /// includes this GC frontier, or this node had no data of the partition.
 pub(super) fn may_absorb(view: &dyn View, pull: &Pull, frontier: &Frontier) -> bool {
     let ours = view.partition(pull.partition);
-    let held_nothing = pull.fresh && ours.vector.is_empty();
-    held_nothing || ours.vector.includes(&frontier.vector)
+    let was_empty = pull.fresh && ours.vector.is_empty();
+    was_empty || ours.vector.includes(&frontier.vector)
 }
 
 /// Checks a GC frontier that a peer sent with its vector.

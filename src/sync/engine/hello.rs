@@ -7,7 +7,7 @@ use crate::{PROTOCOL_VERSION, PeerInfo};
 /// How far a hybrid logical clock may be ahead of our wall clock: 10 minutes, in milliseconds.
 pub const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
 
-/// The most bytes of a name, a cluster name or an address in a `Hello`.
+/// Maximum number of bytes of a name, a cluster name or an address in a `Hello`.
 pub const MAX_HELLO_TEXT_BYTES: usize = 256;
 
 /// Why a peer is refused. No state changed.

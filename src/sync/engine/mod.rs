@@ -3,7 +3,7 @@
 //!
 //! `core` dispatches events. `peer` keeps the state of each peer, and `report` what it reported of its
 //! partitions. `probes` decides when to compare, and `pulls` what to fetch. `pull` is the state of one fetch,
-//! and `push` handles writes that arrive unasked. `collection` decides when garbage can be collected,
+//! and `push` handles writes that arrive unasked. `gc` decides when garbage can be collected,
 //! `frontier` finds peers that are behind the GC frontier, and `rejoin` brings such a node up to date.
 //! `evictions` tracks evicted stores. `divergence` and `repair` handle partitions that differ although they
 //! must not. `vector_encoding` encodes vectors for peers. `validate` and `hello` refuse invalid messages.
@@ -15,11 +15,11 @@
 //! This module does not know sockets, tasks, redb or clocks. It keeps no cells after a step, except parked pushes, and
 //! the last page of a pull while it waits for earlier pages. Both are bounded.
 
-mod collection;
 mod core;
 mod divergence;
 mod evictions;
 mod frontier;
+mod gc;
 mod hello;
 mod peer;
 mod probes;
@@ -42,16 +42,16 @@ mod tests;
 
 pub use self::core::Engine;
 pub use divergence::{MAX_REPAIR_RETRY_MS, MIN_REPAIR_RETRY_MS};
-pub use evictions::{Evicted, Evicting};
+pub use evictions::{EvictedStores, EvictionId};
 pub use hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
 pub use peer::MAX_PEERS_REMEMBERED;
 pub use probes::RECHECK_PERIOD_MS;
 pub use pull::{MAX_PAGES_APPLYING, MAX_PASSES};
-pub use rejoin::{MAX_HELD_BYTES, REJOIN_RETRY_MS};
+pub use rejoin::{MAX_REJOIN_BYTES, REJOIN_RETRY_MS};
 pub use repair::{MAX_ENTRIES_LISTED, MAX_IDS_FETCHED};
 pub use request::{Comparison, FetchRequest, ListRequest, PullRequest, Request, StateRequest};
 pub use rules::Rules;
-pub use status::{Blocked, BlockedBy, CollectionStatus, Divergence, PeerStatus};
+pub use status::{BlockCause, BlockedBy, Divergence, GcProgress, PeerStatus};
 pub use types::{Command, EngineConfig, Event, Now, Ticket, View};
 pub use validate::Violation;
 pub use vector_encoding::{MAX_ATTEMPTS, VectorEncoding};

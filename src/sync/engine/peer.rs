@@ -1,7 +1,7 @@
 //! The state of each peer: whether it is up, what it last reported, and what to fetch from it.
 //!
 //! Invariants: a report contains no more than the peer itself reported since it last came up. It stays while
-//! the peer is down, because an incarnation does not lose data. Nothing is wanted, pulled or parked for a
+//! the peer is down, because an incarnation does not lose data. Nothing is pending, pulled or parked for a
 //! peer that is down. The number of remembered peers that are down is bounded.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::{
     Now, PeerStatus, View,
-    report::{Report, Told},
+    report::{Report, ReportedVector},
 };
 
 /// How many peers are remembered after they went down. The one that was silent for longest is forgotten
@@ -23,24 +23,24 @@ pub const MAX_PEERS_REMEMBERED: usize = 1_024;
 
 /// Why a partition has to be pulled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Want {
+pub(super) enum PullReason {
     /// The peer's summary differs from ours.
     Differs(PartitionSummary),
     /// The peer has cells that its vector does not cover.
     Open,
     /// The peer reported a vector that covers writes that ours does not cover.
-    Told,
+    Ahead,
     /// A push of the peer was lost, and a later one has arrived.
     Gap,
 }
 
-impl Want {
+impl PullReason {
     /// The reason with the greater weight is kept.
     const fn weight(self) -> u8 {
         match self {
             Self::Differs(_) => 0,
             Self::Open => 1,
-            Self::Told => 2,
+            Self::Ahead => 2,
             Self::Gap => 3,
         }
     }
@@ -59,10 +59,10 @@ pub(super) struct Peer {
     /// True if it must be probed after all pulls from it have ended.
     pub(super) recheck: bool,
     /// The partitions to pull as soon as the limits allow it.
-    pub(super) wanted: BTreeMap<PartitionId, Want>,
+    pub(super) pending: BTreeMap<PartitionId, PullReason>,
     /// The running pulls, by partition.
     pub(super) pulls: BTreeMap<PartitionId, u64>,
-    pub(super) parked: Parked,
+    pub(super) parked: ParkedPushes,
     /// The number of its push records that the store has not committed yet.
     pub(super) pushes_applying: usize,
     /// The partitions that must be rejoined before deltas can be exchanged with this peer, each with the
@@ -95,9 +95,9 @@ impl Peer {
         unclaimed: bool,
     ) {
         self.reports[partition.index()] = Report {
-            told: Told::Ours(view.partition(partition)),
+            reported: ReportedVector::Ours(view.partition(partition)),
             unclaimed,
-            told_ms: now.monotonic_ms,
+            reported_ms: now.monotonic_ms,
         };
     }
 
@@ -111,18 +111,18 @@ impl Peer {
         unclaimed: bool,
     ) {
         let ours = view.partition(partition);
-        let told = if ours.vector == *vector.vector() {
-            Told::Ours(ours)
+        let reported = if ours.vector == *vector.vector() {
+            ReportedVector::Ours(ours)
         } else {
             // The vector is kept for each peer and partition and compared often, so it shares memory with
             // ours.
             vector.share_settled(&ours.vector);
-            Told::Vector(vector)
+            ReportedVector::Vector(vector)
         };
         self.reports[partition.index()] = Report {
-            told,
+            reported,
             unclaimed,
-            told_ms: now.monotonic_ms,
+            reported_ms: now.monotonic_ms,
         };
     }
 
@@ -165,22 +165,22 @@ impl Peer {
         if checked.is_some_and(|checked| Arc::ptr_eq(checked, frontier)) {
             return true;
         }
-        let told = self.report(partition).vector();
-        let clears = told.is_some_and(|vector| vector.includes(&frontier.vector));
+        let reported = self.report(partition).vector();
+        let clears = reported.is_some_and(|vector| vector.includes(&frontier.vector));
         if clears {
             self.cleared.insert(partition, Arc::clone(frontier));
         }
         clears
     }
 
-    pub(super) fn want(&mut self, partition: PartitionId, want: Want) {
+    pub(super) fn schedule_pull(&mut self, partition: PartitionId, reason: PullReason) {
         if self.pulls.contains_key(&partition) {
             self.recheck = true;
             return;
         }
-        let held = self.wanted.entry(partition).or_insert(want);
-        if want.weight() >= held.weight() {
-            *held = want;
+        let current = self.pending.entry(partition).or_insert(reason);
+        if reason.weight() >= current.weight() {
+            *current = reason;
         }
     }
 
@@ -201,7 +201,7 @@ impl Peer {
             up: self.up,
             agrees,
             lag: if agrees { Some(0) } else { self.lag(view) },
-            wanted: self.wanted.len() + self.pulls.len() + self.rejoins.len(),
+            pending: self.pending.len() + self.pulls.len() + self.rejoins.len(),
             last_heard_ms: now.monotonic_ms.saturating_sub(self.last_heard_ms),
         }
     }
@@ -209,16 +209,16 @@ impl Peer {
 
 /// Pushes that wait for the end of a pull, in the order of their arrival.
 #[derive(Debug, Default)]
-pub(super) struct Parked {
+pub(super) struct ParkedPushes {
     records: BTreeMap<PartitionId, Vec<(Timestamp, CommitRecord)>>,
     count: usize,
     bytes: usize,
 }
 
-/// The most bytes of values that are parked for one peer.
+/// Maximum number of bytes of values that are parked for one peer.
 const MAX_PARKED_BYTES: usize = 16 * 1024 * 1024;
 
-impl Parked {
+impl ParkedPushes {
     /// Parks a record. Returns false if there is no room.
     pub(super) fn park(
         &mut self,
@@ -227,14 +227,14 @@ impl Parked {
         limit: usize,
     ) -> bool {
         let bytes = record.weight();
-        let room = self.count < limit && self.bytes + bytes <= MAX_PARKED_BYTES;
-        if room {
+        let fits = self.count < limit && self.bytes + bytes <= MAX_PARKED_BYTES;
+        if fits {
             self.count += 1;
             self.bytes += bytes;
             let records = self.records.entry(record.partition).or_default();
             records.push((announced, record));
         }
-        room
+        fits
     }
 
     pub(super) fn take(&mut self, partition: PartitionId) -> Vec<(Timestamp, CommitRecord)> {
@@ -282,10 +282,10 @@ impl Peers {
             peer.up = false;
             peer.probed_ms = None;
             peer.recheck = false;
-            peer.wanted.clear();
+            peer.pending.clear();
             peer.pulls.clear();
             peer.rejoins.clear();
-            peer.parked = Parked::default();
+            peer.parked = ParkedPushes::default();
         }
         let down = self.0.iter().filter(|(_, peer)| !peer.up);
         if down.clone().count() > MAX_PEERS_REMEMBERED {

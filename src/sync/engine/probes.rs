@@ -47,7 +47,7 @@ impl Engine {
         for replica in self.peers.all_up() {
             let due = self.peers.up(replica).is_some_and(|peer| {
                 peer.recheck
-                    && peer.wanted.is_empty()
+                    && peer.pending.is_empty()
                     && peer.pulls.is_empty()
                     && !probed_within(peer.probed_ms, RECHECK_PERIOD_MS, step.now)
             });

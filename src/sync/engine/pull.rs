@@ -13,13 +13,13 @@ use grapevine_model::{
     Claim, Cursor, DeltaPage, EntityCells, Frontier, HashedVector, Op, PartitionId, PartitionState,
 };
 
-use super::{Now, vector_encoding::Asking};
+use super::{Now, vector_encoding::RequestEncoding};
 
-/// The most pages of one pull that wait to be committed. The next page is requested once one of them is
+/// Maximum number of pages of one pull that wait to be committed. The next page is requested once one of them is
 /// durable.
 pub const MAX_PAGES_APPLYING: usize = 2;
 
-/// The most passes of a pull. A pull that needs more is abandoned, and the next probe starts a new one. Each
+/// Maximum number of passes of a pull. A pull that needs more is abandoned, and the next probe starts a new one. Each
 /// pass brings only what is newer than the last pass, and what the peer itself cannot claim yet.
 pub const MAX_PASSES: u32 = 8;
 
@@ -29,7 +29,7 @@ pub(super) enum Action {
     /// Wait for another event.
     Wait,
     /// Request the next page.
-    Ask,
+    Request,
     /// Commit this last page, which claims the whole pull.
     Claim(Op, Timestamp),
     /// Nothing was missing: the pull is complete.
@@ -40,7 +40,7 @@ pub(super) enum Action {
 
 /// The last page of a clean pass.
 #[derive(Clone, Debug)]
-struct Final {
+struct FinalPage {
     entities: Vec<EntityCells>,
     vector: VersionVector,
     frontier: Frontier,
@@ -64,15 +64,15 @@ pub(super) struct Pull {
     /// The vector of the newest page, of this pass or an earlier one.
     newest: HashedVector,
     /// How the awaited page was requested.
-    pub(super) asking: Asking,
+    pub(super) encoding: RequestEncoding,
     cursor: Option<Cursor>,
     /// The number of pages requested.
-    asked: u32,
+    next_page: u32,
     /// True if the last of them has not arrived.
     awaiting: bool,
     passes: u32,
     applying: usize,
-    last: Option<Final>,
+    last: Option<FinalPage>,
     claiming: bool,
 }
 
@@ -94,9 +94,9 @@ impl Pull {
             base: ours.hashed(),
             first: None,
             newest: HashedVector::default(),
-            asking: Asking::default(),
+            encoding: RequestEncoding::default(),
             cursor: None,
-            asked: 0,
+            next_page: 0,
             awaiting: false,
             passes: 1,
             applying: 0,
@@ -110,7 +110,7 @@ impl Pull {
         self.awaiting
             && self.peer == peer
             && self.partition == partition
-            && self.asked.checked_sub(1) == Some(page)
+            && self.next_page.checked_sub(1) == Some(page)
     }
 
     /// Returns true if the peer has not answered for too long. A pull that waits for our own store is not
@@ -140,8 +140,8 @@ impl Pull {
     }
 
     /// Returns true if the pull has made progress and can go on after a reconnect. At most one request or its
-    /// answer was lost.
-    pub(super) const fn can_go_on(&self) -> bool {
+    /// response was lost.
+    pub(super) const fn is_resumable(&self) -> bool {
         !self.claiming && (self.cursor.is_some() || self.passes > 1 || self.last.is_some())
     }
 
@@ -150,7 +150,7 @@ impl Pull {
         self.progress_ms = now.monotonic_ms;
         if self.awaiting {
             self.awaiting = false;
-            self.asked = self.asked.saturating_sub(1);
+            self.next_page = self.next_page.saturating_sub(1);
         }
     }
 
@@ -164,7 +164,7 @@ impl Pull {
         now_ms: u64,
     ) -> Option<Op> {
         self.awaiting = false;
-        self.asking.answered();
+        self.encoding.reset();
         self.progress_ms = now_ms;
         self.newest = vector;
         let (vector, stamp) = self
@@ -173,7 +173,7 @@ impl Pull {
         let clean = *stamp == page.stamp && *vector == self.newest;
         self.cursor = page.next;
         if page.next.is_none() && clean {
-            self.last = Some(Final {
+            self.last = Some(FinalPage {
                 entities: page.entities,
                 vector: page.vector,
                 frontier: page.frontier.unwrap_or_default(),
@@ -213,7 +213,7 @@ impl Pull {
         }
         if self.last.is_none() {
             return if self.applying < MAX_PAGES_APPLYING {
-                Action::Ask
+                Action::Request
             } else {
                 Action::Wait
             };
@@ -239,9 +239,9 @@ impl Pull {
     }
 
     /// Counts a request for the next page, or a repeated one, and returns the number of the page.
-    pub(super) const fn ask(&mut self) -> u32 {
-        let page = self.asked;
-        self.asked = page.saturating_add(1);
+    pub(super) const fn request_page(&mut self) -> u32 {
+        let page = self.next_page;
+        self.next_page = page.saturating_add(1);
         self.awaiting = true;
         page
     }

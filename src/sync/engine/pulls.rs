@@ -5,7 +5,7 @@
 //! time. Otherwise a node that lacks much would get all of it from every peer.
 //!
 //! A pull whose connection was lost goes on after a reconnect to the same incarnation of the peer. The stamps of its
-//! pages are checked as if an answer had only been late. If another pull or a rejoin of the partition began in the
+//! pages are checked as if a response had only been late. If another pull or a rejoin of the partition began in the
 //! meantime, the interrupted pull does not go on, because it does not know which data the other one brought.
 
 use std::collections::BTreeMap;
@@ -17,49 +17,49 @@ use super::{
     Now, View,
     core::{Engine, Step},
     frontier::may_absorb,
-    peer::{Peer, Want},
+    peer::{Peer, PullReason},
     pull::{Action, Pull},
     push,
     tickets::Purpose,
     validate::{self, Violation},
     vector_encoding,
 };
-use crate::{Message, ToldDelta};
+use crate::{CompactDelta, Message};
 
 /// All running pulls, by id.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     next: u64,
-    under_way: BTreeMap<u64, Pull>,
+    in_flight: BTreeMap<u64, Pull>,
     /// The interrupted pulls, whose connection was lost; at most one for each partition.
-    torn: BTreeMap<PartitionId, Pull>,
+    interrupted: BTreeMap<PartitionId, Pull>,
     /// The peer from which the newest pull began. The next peer in order goes first.
-    turn: Option<ReplicaId>,
+    last_served: Option<ReplicaId>,
 }
 
 impl Pulls {
     /// Interrupts the pulls from a peer whose connection was lost.
-    pub(super) fn tear_off(&mut self, peer: ReplicaId) {
-        for pull in self.under_way.values().filter(|pull| pull.peer == peer) {
+    pub(super) fn interrupt(&mut self, peer: ReplicaId) {
+        for pull in self.in_flight.values().filter(|pull| pull.peer == peer) {
             let alone = self
-                .under_way
+                .in_flight
                 .values()
                 .all(|other| other.id == pull.id || other.partition != pull.partition);
-            if alone && pull.can_go_on() {
-                self.torn.insert(pull.partition, pull.clone());
+            if alone && pull.is_resumable() {
+                self.interrupted.insert(pull.partition, pull.clone());
             }
         }
-        self.under_way.retain(|_, pull| pull.peer != peer);
+        self.in_flight.retain(|_, pull| pull.peer != peer);
     }
 
     /// Drops the interrupted pulls from a peer.
-    pub(super) fn forget_torn_of(&mut self, peer: ReplicaId) {
-        self.torn.retain(|_, pull| pull.peer != peer);
+    pub(super) fn forget_interrupted_from(&mut self, peer: ReplicaId) {
+        self.interrupted.retain(|_, pull| pull.peer != peer);
     }
 
     /// Drops the interrupted pull of a partition, so that the next one begins from the start.
-    pub(super) fn forget_torn(&mut self, partition: PartitionId) {
-        self.torn.remove(&partition);
+    pub(super) fn forget_interrupted(&mut self, partition: PartitionId) {
+        self.interrupted.remove(&partition);
     }
 
     /// Returns a new id for a transfer of any kind.
@@ -75,33 +75,33 @@ impl Pulls {
         peer: ReplicaId,
         (id, page, partition): (u64, u32, PartitionId),
     ) -> Option<&mut Pull> {
-        let pull = self.under_way.get_mut(&id);
+        let pull = self.in_flight.get_mut(&id);
         pull.filter(|pull| pull.awaits(peer, partition, page))
     }
 
-    pub(super) fn of_partition(&self, partition: PartitionId) -> bool {
-        self.under_way
+    pub(super) fn is_pulling(&self, partition: PartitionId) -> bool {
+        self.in_flight
             .values()
             .any(|pull| pull.partition == partition)
     }
 }
 
 impl Engine {
-    /// Begins as many of the wanted transfers as the limits allow. The peers take turns.
+    /// Begins as many of the pending transfers as the limits allow. The peers take turns.
     pub(super) fn fill(&mut self, step: &mut Step<'_>) {
         self.begin_rejoin(step);
         let mut order = self.peers.all_up();
-        let served = self.pulls.turn;
+        let served = self.pulls.last_served;
         let first = order.partition_point(|peer| Some(*peer) <= served);
         order.rotate_left(first);
         loop {
             let mut began = false;
             for peer in &order {
-                if self.pulls.under_way.len() >= self.config.max_pulls {
+                if self.pulls.in_flight.len() >= self.config.max_pulls {
                     return;
                 }
                 if self.begin_next(step, *peer) {
-                    self.pulls.turn = Some(*peer);
+                    self.pulls.last_served = Some(*peer);
                     began = true;
                 }
             }
@@ -121,13 +121,13 @@ impl Engine {
             if peer.pulls.len() >= limit {
                 return false;
             }
-            let member_list = PartitionId::of_member_list();
+            let member_list = PartitionId::member_list();
             if peer.pulls.contains_key(&member_list) {
                 // The member list must arrive first, because it decides how data is exchanged with this peer.
                 return false;
             }
-            let next = peer.wanted.remove_entry(&member_list);
-            let Some((partition, want)) = next.or_else(|| peer.wanted.pop_first()) else {
+            let next = peer.pending.remove_entry(&member_list);
+            let Some((partition, reason)) = next.or_else(|| peer.pending.pop_first()) else {
                 return false;
             };
             let holds_nothing = self.holds_nothing(step.view, partition);
@@ -144,24 +144,26 @@ impl Engine {
                 peer.recheck = true;
                 continue;
             }
-            let elsewhere = self.pulls.of_partition(partition);
+            let elsewhere = self.pulls.is_pulling(partition);
             let ours = step.view.partition(partition);
             // Two pulls into an empty partition could each bring what the other peer has garbage-collected.
             let alone = !elsewhere || !ours.vector.is_empty();
-            if !gains(step.view, peer, partition, want, elsewhere) {
+            if !gains(step.view, peer, partition, reason, elsewhere) {
                 continue;
             }
             if !alone {
                 peer.recheck = true;
                 continue;
             }
-            let torn = self.pulls.torn.remove(&partition);
-            if let Some(mut torn) = torn.filter(|torn| torn.peer == replica && !elsewhere) {
-                let id = torn.id;
-                torn.resume(step.now);
+            let interrupted = self.pulls.interrupted.remove(&partition);
+            if let Some(mut interrupted) =
+                interrupted.filter(|interrupted| interrupted.peer == replica && !elsewhere)
+            {
+                let id = interrupted.id;
+                interrupted.resume(step.now);
                 peer.pulls.insert(partition, id);
-                self.pulls.under_way.insert(id, torn);
-                self.go_on(step, id);
+                self.pulls.in_flight.insert(id, interrupted);
+                self.advance_pull(step, id);
                 return true;
             }
             let fresh = self.holds_nothing(step.view, partition);
@@ -172,10 +174,10 @@ impl Engine {
             };
             // A pull that begins because the peer's partition is open does not report ours as open. Otherwise two nodes
             // with cells that nobody can claim would pull from each other for ever.
-            pull.asking.open = ours.unclaimed > 0 && !elsewhere && want != Want::Open;
+            pull.encoding.open = ours.unclaimed > 0 && !elsewhere && reason != PullReason::Open;
             peer.pulls.insert(partition, id);
-            self.pulls.under_way.insert(id, pull);
-            self.ask(step, id);
+            self.pulls.in_flight.insert(id, pull);
+            self.request_page(step, id);
             return true;
         }
     }
@@ -188,7 +190,7 @@ impl Engine {
         (id, number, partition): (u64, u32, PartitionId),
         announced: Timestamp,
         unclaimed: bool,
-        told: ToldDelta,
+        compact: CompactDelta,
     ) -> Result<(), Violation> {
         let Some(pull) = self.pulls.awaited(sender, (id, number, partition)) else {
             return Ok(());
@@ -198,28 +200,28 @@ impl Engine {
             self.abandon(id);
             return Ok(());
         }
-        let Some(pull) = self.pulls.under_way.get_mut(&id) else {
+        let Some(pull) = self.pulls.in_flight.get_mut(&id) else {
             return Ok(());
         };
-        validate::compact_vector(partition, &told.vector)?;
-        if let Some(frontier) = &told.frontier {
+        validate::compact_vector(partition, &compact.vector)?;
+        if let Some(frontier) = &compact.frontier {
             validate::compact_vector(partition, &frontier.vector)?;
         }
-        let vector = pull.asking.vector(&told.vector, pull.newest());
-        let frontier = match &told.frontier {
+        let vector = pull.encoding.vector(&compact.vector, pull.newest());
+        let frontier = match &compact.frontier {
             Some(frontier) => vector_encoding::frontier(step.view, partition, frontier).map(Some),
             None => Some(None),
         };
         let (Some(vector), Some(frontier)) = (vector, frontier) else {
-            pull.asking.request_in_full(partition)?;
-            self.ask(step, id);
+            pull.encoding.request_in_full(partition)?;
+            self.request_page(step, id);
             return Ok(());
         };
         let page = DeltaPage {
-            entities: told.entities,
+            entities: compact.entities,
             vector: vector.vector().clone(),
-            stamp: told.stamp,
-            next: told.next,
+            stamp: compact.stamp,
+            next: compact.next,
             frontier,
         };
         validate::page(pull, announced, &page, step.view, step.now)?;
@@ -235,22 +237,27 @@ impl Engine {
         if let Some(op) = op {
             self.apply(step, Purpose::Page(id, partition), op, announced);
         }
-        self.go_on(step, id);
+        self.advance_pull(step, id);
         Ok(())
     }
 
     /// Records that a page of a pull is durable.
     pub(super) fn page_applied(&mut self, step: &mut Step<'_>, id: u64) {
-        if let Some(pull) = self.pulls.under_way.get_mut(&id) {
+        if let Some(pull) = self.pulls.in_flight.get_mut(&id) {
             pull.applied(step.now.monotonic_ms);
-            self.go_on(step, id);
-        } else if let Some(pull) = self.pulls.torn.values_mut().find(|pull| pull.id == id) {
+            self.advance_pull(step, id);
+        } else if let Some(pull) = self
+            .pulls
+            .interrupted
+            .values_mut()
+            .find(|pull| pull.id == id)
+        {
             pull.applied(step.now.monotonic_ms);
         }
     }
 
-    fn go_on(&mut self, step: &mut Step<'_>, id: u64) {
-        let Some(pull) = self.pulls.under_way.get_mut(&id) else {
+    fn advance_pull(&mut self, step: &mut Step<'_>, id: u64) {
+        let Some(pull) = self.pulls.in_flight.get_mut(&id) else {
             return;
         };
         let partition = pull.partition;
@@ -264,7 +271,7 @@ impl Engine {
         }
         match pull.next_action(&step.view.partition(partition).vector) {
             Action::Wait => {}
-            Action::Ask => self.ask(step, id),
+            Action::Request => self.request_page(step, id),
             Action::Claim(op, announced) => {
                 self.apply(step, Purpose::Claim(id, partition), op, announced);
             }
@@ -274,39 +281,39 @@ impl Engine {
     }
 
     /// Requests the next page of a pull, or repeats the last request.
-    pub(super) fn ask(&mut self, step: &mut Step<'_>, id: u64) {
-        let Some(pull) = self.pulls.under_way.get_mut(&id) else {
+    pub(super) fn request_page(&mut self, step: &mut Step<'_>, id: u64) {
+        let Some(pull) = self.pulls.in_flight.get_mut(&id) else {
             return;
         };
-        let page = pull.ask();
+        let page = pull.request_page();
         let peer_partition = (pull.peer, pull.partition);
-        let mut asking = std::mem::take(&mut pull.asking);
+        let mut encoding = std::mem::take(&mut pull.encoding);
         let (base, cursor, fresh) = (pull.base().clone(), pull.cursor(), pull.fresh);
         let seen = !pull.newest().vector().is_empty();
-        let (vector, terms) = self.ask_with(step.view, peer_partition, &mut asking, seen);
-        let base = self.base(step.view, peer_partition, &asking, &base);
+        let (vector, terms) = self.encode_request(step.view, peer_partition, &mut encoding, seen);
+        let base = self.base(step.view, peer_partition, &encoding, &base);
         let ours = step.view.partition(peer_partition.1);
         let message = Message::Pull {
             pull: id,
             page,
             partition: peer_partition.1,
             vector,
-            open: asking.open,
+            open: encoding.open,
             unclaimed: ours.unclaimed > 0,
             fresh: fresh && ours.vector.is_empty(),
             base,
             cursor,
             terms,
         };
-        if let Some(pull) = self.pulls.under_way.get_mut(&id) {
-            pull.asking = asking;
+        if let Some(pull) = self.pulls.in_flight.get_mut(&id) {
+            pull.encoding = encoding;
         }
         step.send(peer_partition.0, message);
     }
 
     /// Ends a pull whose writes are all claimed, and applies the pushes that waited for it.
     pub(super) fn completed(&mut self, step: &mut Step<'_>, id: u64) {
-        let Some(pull) = self.pulls.under_way.remove(&id) else {
+        let Some(pull) = self.pulls.in_flight.remove(&id) else {
             return;
         };
         let Some(peer) = self.peers.up(pull.peer) else {
@@ -321,7 +328,7 @@ impl Engine {
 
     /// Abandons a pull that cannot go on. The peer is probed again soon, and that probe finds another way.
     fn give_up(&mut self, id: u64) {
-        let pull = self.pulls.under_way.get(&id);
+        let pull = self.pulls.in_flight.get(&id);
         let peer = pull.map(|pull| pull.peer);
         self.abandon(id);
         if let Some(peer) = peer.and_then(|peer| self.peers.up(peer)) {
@@ -331,8 +338,8 @@ impl Engine {
 
     /// Abandons a pull and drops the pushes that waited for it. The next probe finds what is missing.
     pub(super) fn abandon(&mut self, id: u64) {
-        self.pulls.torn.retain(|_, pull| pull.id != id);
-        let Some(pull) = self.pulls.under_way.remove(&id) else {
+        self.pulls.interrupted.retain(|_, pull| pull.id != id);
+        let Some(pull) = self.pulls.in_flight.remove(&id) else {
             return;
         };
         if let Some(peer) = self.peers.up(pull.peer) {
@@ -345,7 +352,7 @@ impl Engine {
         let limit_ms = self.config.pull_abandoned_after_ms;
         let stalled: Vec<u64> = self
             .pulls
-            .under_way
+            .in_flight
             .values()
             .filter(|pull| pull.is_stalled(now.monotonic_ms, limit_ms))
             .map(|pull| pull.id)
@@ -356,27 +363,27 @@ impl Engine {
     }
 }
 
-/// Returns true if a wanted pull can still bring something.
+/// Returns true if a pending pull can still bring something.
 fn gains(
     view: &dyn View,
     peer: &mut Peer,
     partition: PartitionId,
-    want: Want,
+    reason: PullReason,
     elsewhere: bool,
 ) -> bool {
-    let differs = match want {
-        Want::Gap => return true,
-        Want::Told => {
+    let differs = match reason {
+        PullReason::Gap => return true,
+        PullReason::Ahead => {
             let ours = view.partition(partition);
-            let told = peer.report(partition).vector();
-            return told.is_none_or(|told| !ours.vector.includes(told));
+            let reported = peer.report(partition).vector();
+            return reported.is_none_or(|reported| !ours.vector.includes(reported));
         }
-        Want::Differs(theirs) => {
+        PullReason::Differs(theirs) => {
             let ours = view.summary(partition);
             let same_vector = ours.vector_hash == theirs.vector_hash;
             ours != theirs && (!same_vector || ours.open || theirs.open)
         }
-        Want::Open => true,
+        PullReason::Open => true,
     };
     // Another peer is already sending this partition. A later probe finds what is still missing.
     peer.recheck |= differs && elsewhere;

@@ -11,7 +11,7 @@ use grapevine_model::{CommitRecord, Outcome, PartitionId};
 
 use super::{
     core::{Engine, Step},
-    peer::Want,
+    peer::PullReason,
     tickets::Purpose,
     validate::{self, Violation},
 };
@@ -58,10 +58,10 @@ fn apply(
     record: CommitRecord,
 ) {
     let partition = record.partition;
-    if engine.rejoin_of(partition) {
+    if engine.is_rejoining(partition) {
         // The rejoin would treat the record as a write that only this node has, and write it again.
         if let Some(peer) = engine.peers.up(sender) {
-            peer.want(partition, Want::Gap);
+            peer.schedule_pull(partition, PullReason::Gap);
         }
         return;
     }
@@ -78,7 +78,7 @@ fn apply(
         return;
     };
     if checks && !peer.clears(partition, &ours.frontier) {
-        peer.want(partition, Want::Gap);
+        peer.schedule_pull(partition, PullReason::Gap);
         return;
     }
     if peer.pushes_applying >= limit {
@@ -102,7 +102,7 @@ pub(super) fn applied(
         Outcome::Applied | Outcome::Covered => {}
         Outcome::Gap => {
             if let Some(peer) = engine.peers.up(sender) {
-                peer.want(partition, Want::Gap);
+                peer.schedule_pull(partition, PullReason::Gap);
             }
         }
     }

@@ -14,7 +14,7 @@
 //! once, each would drop data that the other is about to write again.
 //!
 //! Invariants: a node does one rejoin at a time, because the dots of a whole partition are in memory, and
-//! later in one row of the write-ahead log. They take at most [`MAX_HELD_BYTES`]. After a failure, the next
+//! later in one row of the write-ahead log. They take at most [`MAX_REJOIN_BYTES`]. After a failure, the next
 //! rejoin waits for [`REJOIN_RETRY_MS`].
 
 use grapevine_crdt::{FieldCell, FieldKey, ReplicaId, Timestamp, Value};
@@ -31,13 +31,13 @@ use super::{
     pull::MAX_PAGES_APPLYING,
     tickets::Purpose,
     validate::{self, Violation},
-    vector_encoding::{self, Asking},
+    vector_encoding::{self, RequestEncoding},
 };
-use crate::{Message, Terms, ToldFrontier, ToldState};
+use crate::{CompactFrontier, CompactState, Message, Terms};
 
-/// The most bytes of keys and dots that are collected for one partition. A partition with more cannot be
+/// Maximum number of bytes of keys and dots that are collected for one partition. A partition with more cannot be
 /// rejoined.
-pub const MAX_HELD_BYTES: usize = 32 * 1024 * 1024;
+pub const MAX_REJOIN_BYTES: usize = 32 * 1024 * 1024;
 
 /// The size of a dot.
 const DOT_BYTES: usize = 32;
@@ -59,21 +59,21 @@ enum Cause {
 
 /// The transfer of a peer's whole state of a partition.
 #[derive(Debug)]
-pub(super) struct Rejoining {
+pub(super) struct RejoinSession {
     id: u64,
     peer: ReplicaId,
     pub(super) partition: PartitionId,
     /// The number of pages requested.
-    asked: u32,
+    next_page: u32,
     /// True if the page that was requested last has not arrived yet.
     awaiting: bool,
-    asking: Asking,
+    encoding: RequestEncoding,
     /// The time of its last progress.
     progress_ms: u64,
     cursor: Option<EntityId>,
     /// The vector of the first page.
     vector: Option<HashedVector>,
-    held: Vec<(EntityId, Vec<CellName>)>,
+    cell_names: Vec<(EntityId, Vec<CellName>)>,
     bytes: usize,
     /// The GC frontier of the last page, once it has arrived.
     frontier: Option<Frontier>,
@@ -86,20 +86,20 @@ pub(super) struct Rejoining {
     claiming: bool,
 }
 
-impl Rejoining {
+impl RejoinSession {
     fn awaits(&self, peer: ReplicaId, (id, page, partition): (u64, u32, PartitionId)) -> bool {
         self.awaiting
             && self.id == id
             && self.peer == peer
             && self.partition == partition
-            && self.asked.checked_sub(1) == Some(page)
+            && self.next_page.checked_sub(1) == Some(page)
     }
 
     const fn is_stalled(&self, now: Now, limit_ms: u64) -> bool {
         self.awaiting && now.monotonic_ms >= self.progress_ms.saturating_add(limit_ms)
     }
 
-    /// Checks that a page is a valid answer to the last request.
+    /// Checks that a page is a valid response to the last request.
     fn check(
         &self,
         page: &StatePage,
@@ -139,7 +139,7 @@ impl Rejoining {
         now: Now,
     ) -> Vec<EntityCells> {
         self.awaiting = false;
-        self.asking.answered();
+        self.encoding.reset();
         self.progress_ms = now.monotonic_ms;
         self.announced = self.announced.max(announced);
         self.vector.get_or_insert(vector);
@@ -161,15 +161,16 @@ impl Rejoining {
                     cells: entity.cells,
                 });
             }
-            self.held.push((entity.id, entity.names));
+            self.cell_names.push((entity.id, entity.names));
         }
         cells
     }
 
     /// Moves the deletions of registers from `cells` to `withheld`.
     fn withhold(&mut self, id: &EntityId, cells: &mut Vec<FieldCell>) {
-        let is_deletion = |held: &FieldCell| {
-            matches!(held.field, FieldKey::Register(_)) && held.cell.value == Value::Tombstone
+        let is_deletion = |incoming: &FieldCell| {
+            matches!(incoming.field, FieldKey::Register(_))
+                && incoming.cell.value == Value::Tombstone
         };
         if !cells.iter().any(is_deletion) {
             return;
@@ -196,7 +197,7 @@ impl Rejoining {
             refresh_theirs: self.cause == Cause::Halves || !vector.includes(&ours.vector),
             vector,
             frontier,
-            held: std::mem::take(&mut self.held),
+            stored: std::mem::take(&mut self.cell_names),
             returning: self.cause != Cause::Frontier,
             issue: None,
         };
@@ -210,7 +211,7 @@ impl Rejoining {
 
 impl Engine {
     /// Returns true if the partition is being rejoined.
-    pub(super) fn rejoin_of(&self, partition: PartitionId) -> bool {
+    pub(super) fn is_rejoining(&self, partition: PartitionId) -> bool {
         self.rejoining
             .as_ref()
             .is_some_and(|rejoining| rejoining.partition == partition)
@@ -230,18 +231,18 @@ impl Engine {
         sender: ReplicaId,
         (id, page, partition): (u64, u32, PartitionId),
         vector: &CompactVector,
-        theirs: &ToldFrontier,
+        theirs: &CompactFrontier,
     ) -> Result<(), Violation> {
         let Some(pull) = self.pulls.awaited(sender, (id, page, partition)) else {
             return Ok(());
         };
         validate::compact_vector(partition, vector)?;
         validate::compact_vector(partition, &theirs.vector)?;
-        let vector = pull.asking.vector(vector, pull.newest());
+        let vector = pull.encoding.vector(vector, pull.newest());
         let theirs = vector_encoding::frontier(step.view, partition, theirs);
         let (Some(vector), Some(theirs)) = (vector, theirs) else {
-            pull.asking.request_in_full(partition)?;
-            self.ask(step, id);
+            pull.encoding.request_in_full(partition)?;
+            self.request_page(step, id);
             return Ok(());
         };
         validate::vector(partition, vector.vector(), step.view)?;
@@ -264,17 +265,17 @@ impl Engine {
         }
         for replica in self.peers.all_up() {
             let relation = self.relation(replica);
-            let halves = self.of_another_half(replica);
+            let halves = self.is_in_other_half(replica);
             while let Some((partition, frontier)) = self.next_rejoin(replica) {
                 let ours = step.view.partition(partition);
                 let (cause, is_over) = match relation {
                     // The peer rejoins first.
                     Relation::PeerRejoins | Relation::BothRejoin
-                        if partition != PartitionId::of_member_list() =>
+                        if partition != PartitionId::member_list() =>
                     {
                         continue;
                     }
-                    Relation::WeRejoin if partition != PartitionId::of_member_list() => {
+                    Relation::WeRejoin if partition != PartitionId::member_list() => {
                         let cause = if halves {
                             Cause::Halves
                         } else {
@@ -292,18 +293,18 @@ impl Engine {
                 if is_over {
                     continue;
                 }
-                self.pulls.forget_torn(partition);
-                self.rejoining = Some(Rejoining {
+                self.pulls.forget_interrupted(partition);
+                self.rejoining = Some(RejoinSession {
                     id: self.pulls.name(),
                     peer: replica,
                     partition,
-                    asked: 0,
+                    next_page: 0,
                     awaiting: false,
-                    asking: Asking::default(),
+                    encoding: RequestEncoding::default(),
                     progress_ms: step.now.monotonic_ms,
                     cursor: None,
                     vector: None,
-                    held: Vec::new(),
+                    cell_names: Vec::new(),
                     bytes: 0,
                     frontier: None,
                     cause,
@@ -312,7 +313,7 @@ impl Engine {
                     applying: 0,
                     claiming: false,
                 });
-                self.ask_for_state(step);
+                self.request_state(step);
                 return;
             }
         }
@@ -330,26 +331,26 @@ impl Engine {
         &mut self,
         sender: ReplicaId,
         name: (u64, u32, PartitionId),
-    ) -> Option<&mut Asking> {
+    ) -> Option<&mut RequestEncoding> {
         let rejoining = self.rejoining.as_mut()?;
         let awaits = rejoining.awaits(sender, name);
-        awaits.then_some(&mut rejoining.asking)
+        awaits.then_some(&mut rejoining.encoding)
     }
 
-    pub(super) fn ask_for_state(&mut self, step: &mut Step<'_>) {
+    pub(super) fn request_state(&mut self, step: &mut Step<'_>) {
         let Some(rejoining) = &mut self.rejoining else {
             return;
         };
         let peer_partition = (rejoining.peer, rejoining.partition);
-        let mut asking = std::mem::take(&mut rejoining.asking);
+        let mut encoding = std::mem::take(&mut rejoining.encoding);
         let seen = rejoining.vector.is_some();
-        let (vector, terms) = self.ask_with(step.view, peer_partition, &mut asking, seen);
+        let (vector, terms) = self.encode_request(step.view, peer_partition, &mut encoding, seen);
         let Some(rejoining) = &mut self.rejoining else {
             return;
         };
-        rejoining.asking = asking;
-        let page = rejoining.asked;
-        rejoining.asked = page.saturating_add(1);
+        rejoining.encoding = encoding;
+        let page = rejoining.next_page;
+        rejoining.next_page = page.saturating_add(1);
         rejoining.awaiting = true;
         let message = Message::RejoinPull {
             pull: rejoining.id,
@@ -369,7 +370,7 @@ impl Engine {
         sender: ReplicaId,
         name: (u64, u32, PartitionId),
         announced: Timestamp,
-        told: ToldState,
+        compact: CompactState,
     ) -> Result<(), Violation> {
         let Some(rejoining) = &mut self.rejoining else {
             return Ok(());
@@ -378,25 +379,25 @@ impl Engine {
             return Ok(());
         }
         let partition = rejoining.partition;
-        validate::compact_vector(partition, &told.vector)?;
-        validate::compact_vector(partition, &told.frontier.vector)?;
+        validate::compact_vector(partition, &compact.vector)?;
+        validate::compact_vector(partition, &compact.frontier.vector)?;
         let before = rejoining.vector.clone().unwrap_or_default();
-        let vector = rejoining.asking.vector(&told.vector, &before);
-        let theirs = vector_encoding::frontier(step.view, partition, &told.frontier);
+        let vector = rejoining.encoding.vector(&compact.vector, &before);
+        let theirs = vector_encoding::frontier(step.view, partition, &compact.frontier);
         let (Some(vector), Some(frontier)) = (vector, theirs) else {
-            rejoining.asking.request_in_full(partition)?;
-            self.ask_for_state(step);
+            rejoining.encoding.request_in_full(partition)?;
+            self.request_state(step);
             return Ok(());
         };
         let page = StatePage {
-            entities: told.entities,
+            entities: compact.entities,
             vector: vector.vector().clone(),
             frontier,
-            next: told.next,
+            next: compact.next,
         };
         rejoining.check(&page, announced, step)?;
         let cells = rejoining.take(page, vector, announced, step.now);
-        if rejoining.bytes > MAX_HELD_BYTES {
+        if rejoining.bytes > MAX_REJOIN_BYTES {
             let reason = format!("cannot rejoin partition {partition}: it is too large");
             step.commands.push(super::Command::Warn(reason));
             self.rejoining = None;
@@ -413,7 +414,7 @@ impl Engine {
             };
             self.apply(step, Purpose::StatePage(id, partition), op, announced);
         }
-        self.go_on_rejoining(step);
+        self.advance_rejoin(step);
         Ok(())
     }
 
@@ -424,11 +425,11 @@ impl Engine {
         {
             rejoining.applying = rejoining.applying.saturating_sub(1);
             rejoining.progress_ms = step.now.monotonic_ms;
-            self.go_on_rejoining(step);
+            self.advance_rejoin(step);
         }
     }
 
-    fn go_on_rejoining(&mut self, step: &mut Step<'_>) {
+    fn advance_rejoin(&mut self, step: &mut Step<'_>) {
         let Some(rejoining) = &mut self.rejoining else {
             return;
         };
@@ -437,7 +438,7 @@ impl Engine {
         }
         if rejoining.frontier.is_none() {
             if rejoining.applying < MAX_PAGES_APPLYING {
-                self.ask_for_state(step);
+                self.request_state(step);
             }
             return;
         }
@@ -488,12 +489,12 @@ impl Engine {
         step: &mut Step<'_>,
         sender: ReplicaId,
         name: (u64, u32, PartitionId),
-        (told, terms): (&CompactVector, Terms),
+        (compact, terms): (&CompactVector, Terms),
         cursor: Option<EntityId>,
     ) -> Result<(), Violation> {
         let (pull, page, partition) = name;
         let peer_partition = (sender, partition);
-        let Some(vector) = self.decode_vector(step.view, peer_partition, told)? else {
+        let Some(vector) = self.decode_vector(step.view, peer_partition, compact)? else {
             self.send_unknown(step, sender, name);
             return Ok(());
         };

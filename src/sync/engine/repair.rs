@@ -20,15 +20,15 @@ use super::{
 };
 use crate::Message;
 
-/// The most entities in one request.
+/// Maximum number of entities in one request.
 pub const MAX_IDS_FETCHED: usize = 1_000;
 
-/// The most entries in one page of a listing.
+/// Maximum number of entries in one page of a listing.
 pub const MAX_ENTRIES_LISTED: usize = 10_000;
 
 /// What a repair waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Awaited {
+enum RepairPhase {
     Listing,
     Comparison,
     Cells,
@@ -37,13 +37,13 @@ enum Awaited {
 
 /// A running repair.
 #[derive(Debug)]
-pub(super) struct Repairing {
+pub(super) struct RepairSession {
     id: u64,
     peer: ReplicaId,
     partition: PartitionId,
     /// The number of requests sent.
-    asked: u32,
-    awaited: Awaited,
+    next_page: u32,
+    phase: RepairPhase,
     /// The time of its last progress.
     progress_ms: u64,
     /// The entity after which the listing goes on.
@@ -53,36 +53,36 @@ pub(super) struct Repairing {
     /// The entities to fetch, in order.
     ids: Vec<EntityId>,
     /// How many of them the last request named.
-    questioned: usize,
+    ids_requested: usize,
 }
 
-impl Repairing {
+impl RepairSession {
     fn awaits(
         &self,
         peer: ReplicaId,
         (id, page, partition): (u64, u32, PartitionId),
-        awaited: Awaited,
+        phase: RepairPhase,
     ) -> bool {
-        self.awaited == awaited
+        self.phase == phase
             && self.id == id
             && self.peer == peer
             && self.partition == partition
-            && self.asked.checked_sub(1) == Some(page)
+            && self.next_page.checked_sub(1) == Some(page)
     }
 
     /// Returns true if the peer has not answered for too long.
     fn is_stalled(&self, now: Now, limit_ms: u64) -> bool {
-        matches!(self.awaited, Awaited::Listing | Awaited::Cells)
+        matches!(self.phase, RepairPhase::Listing | RepairPhase::Cells)
             && now.monotonic_ms >= self.progress_ms.saturating_add(limit_ms)
     }
 
     /// Returns the next request.
-    fn ask(&mut self, now: Now) -> Message {
-        let page = self.asked;
-        self.asked = page.saturating_add(1);
+    fn next_request(&mut self, now: Now) -> Message {
+        let page = self.next_page;
+        self.next_page = page.saturating_add(1);
         self.progress_ms = now.monotonic_ms;
         if self.ids.is_empty() {
-            self.awaited = Awaited::Listing;
+            self.phase = RepairPhase::Listing;
             return Message::List {
                 pull: self.id,
                 page,
@@ -90,13 +90,13 @@ impl Repairing {
                 cursor: self.cursor.clone(),
             };
         }
-        self.awaited = Awaited::Cells;
-        self.questioned = self.ids.len().min(MAX_IDS_FETCHED);
+        self.phase = RepairPhase::Cells;
+        self.ids_requested = self.ids.len().min(MAX_IDS_FETCHED);
         Message::Fetch {
             pull: self.id,
             page,
             partition: self.partition,
-            ids: self.ids[..self.questioned].to_vec(),
+            ids: self.ids[..self.ids_requested].to_vec(),
         }
     }
 
@@ -123,24 +123,24 @@ impl Repairing {
 
     fn check_cells(
         &self,
-        answered: usize,
+        handled: usize,
         entities: &[EntityCells],
         announced: Timestamp,
         step: &Step<'_>,
     ) -> Result<(), Violation> {
         validate::clock(announced, step.now)?;
-        if answered == 0 || answered > self.questioned {
+        if handled == 0 || handled > self.ids_requested {
             return Err(Violation::Cursor(self.partition));
         }
-        let asked: BTreeSet<&EntityId> = self.ids[..answered].iter().collect();
+        let requested: BTreeSet<&EntityId> = self.ids[..handled].iter().collect();
         let mut after = None;
         for entity in entities {
             if after.is_some_and(|after| after >= &entity.id) {
                 return Err(Violation::Order(entity.id.clone()));
             }
             after = Some(&entity.id);
-            if !asked.contains(&entity.id) {
-                return Err(Violation::NotAskedFor(entity.id.clone()));
+            if !requested.contains(&entity.id) {
+                return Err(Violation::NotRequested(entity.id.clone()));
             }
             validate::entity(self.partition, entity, announced, step.view)?;
         }
@@ -159,19 +159,19 @@ impl Engine {
         if self.repairing.is_some() {
             return;
         }
-        let mut repairing = Repairing {
+        let mut repairing = RepairSession {
             id: self.pulls.name(),
             peer,
             partition,
-            asked: 0,
-            awaited: Awaited::Listing,
+            next_page: 0,
+            phase: RepairPhase::Listing,
             progress_ms: step.now.monotonic_ms,
             cursor: None,
             listed: false,
             ids: Vec::new(),
-            questioned: 0,
+            ids_requested: 0,
         };
-        let message = repairing.ask(step.now);
+        let message = repairing.next_request(step.now);
         self.repairing = Some(repairing);
         step.send(peer, message);
     }
@@ -187,11 +187,11 @@ impl Engine {
         let Some(repairing) = &mut self.repairing else {
             return Ok(());
         };
-        if !repairing.awaits(sender, name, Awaited::Listing) {
+        if !repairing.awaits(sender, name, RepairPhase::Listing) {
             return Ok(());
         }
         repairing.check_listing(&listing)?;
-        repairing.awaited = Awaited::Comparison;
+        repairing.phase = RepairPhase::Comparison;
         let after = std::mem::replace(&mut repairing.cursor, listing.next.clone());
         repairing.listed = listing.next.is_none();
         step.commands.push(Command::Compare(Comparison {
@@ -208,10 +208,10 @@ impl Engine {
     pub(super) fn compared(&mut self, step: &mut Step<'_>, id: u64, ids: Vec<EntityId>) {
         if let Some(repairing) = &mut self.repairing
             && repairing.id == id
-            && repairing.awaited == Awaited::Comparison
+            && repairing.phase == RepairPhase::Comparison
         {
             repairing.ids = ids;
-            self.go_on_repairing(step);
+            self.advance_repair(step);
         }
     }
 
@@ -222,22 +222,22 @@ impl Engine {
         sender: ReplicaId,
         name: (u64, u32, PartitionId),
         announced: Timestamp,
-        (answered, entities): (u32, Vec<EntityCells>),
+        (handled, entities): (u32, Vec<EntityCells>),
     ) -> Result<(), Violation> {
         let Some(repairing) = &mut self.repairing else {
             return Ok(());
         };
-        if !repairing.awaits(sender, name, Awaited::Cells) {
+        if !repairing.awaits(sender, name, RepairPhase::Cells) {
             return Ok(());
         }
-        let answered = usize::try_from(answered).unwrap_or(usize::MAX);
-        repairing.check_cells(answered, &entities, announced, step)?;
-        repairing.ids.drain(..answered);
+        let handled = usize::try_from(handled).unwrap_or(usize::MAX);
+        repairing.check_cells(handled, &entities, announced, step)?;
+        repairing.ids.drain(..handled);
         if entities.is_empty() {
-            self.go_on_repairing(step);
+            self.advance_repair(step);
             return Ok(());
         }
-        repairing.awaited = Awaited::Writer;
+        repairing.phase = RepairPhase::Writer;
         let (id, partition) = (repairing.id, repairing.partition);
         let op = Op {
             partition,
@@ -255,11 +255,11 @@ impl Engine {
             .as_ref()
             .is_some_and(|repairing| repairing.id == id)
         {
-            self.go_on_repairing(step);
+            self.advance_repair(step);
         }
     }
 
-    fn go_on_repairing(&mut self, step: &mut Step<'_>) {
+    fn advance_repair(&mut self, step: &mut Step<'_>) {
         let Some(repairing) = &mut self.repairing else {
             return;
         };
@@ -268,7 +268,7 @@ impl Engine {
             self.end_repair(step, id);
             return;
         }
-        let message = repairing.ask(step.now);
+        let message = repairing.next_request(step.now);
         step.send(repairing.peer, message);
     }
 
@@ -283,7 +283,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn repair_of(&self, partition: PartitionId) -> bool {
+    pub(super) fn is_repairing(&self, partition: PartitionId) -> bool {
         let repairing = self.repairing.as_ref();
         repairing.is_some_and(|repairing| repairing.partition == partition)
     }

@@ -1,4 +1,4 @@
-//! Reports: which writes of a partition a peer has, as it last told us.
+//! Reports: which writes of a partition a peer has, as it last reported them.
 //!
 //! A report describes one moment of one incarnation. A newer report replaces the older one. The two are never joined,
 //! because the result may describe a state that never existed. Data that is garbage-collected because of such a result
@@ -11,7 +11,7 @@ use grapevine_model::{HashedVector, PartitionState};
 
 /// The writes of a partition that a peer has, as it reported them.
 #[derive(Clone, Debug)]
-pub(super) enum Told {
+pub(super) enum ReportedVector {
     /// The peer has reported nothing since it came up.
     Nothing,
     /// The peer had the same writes as this node had at that moment.
@@ -23,34 +23,34 @@ pub(super) enum Told {
 /// The last report of a peer on a partition.
 #[derive(Clone, Debug)]
 pub(super) struct Report {
-    pub(super) told: Told,
+    pub(super) reported: ReportedVector,
     /// True if the peer had cells that its vector did not cover.
     pub(super) unclaimed: bool,
     /// The time when this node received the report, on our monotonic clock.
-    pub(super) told_ms: u64,
+    pub(super) reported_ms: u64,
 }
 
 impl Report {
     /// The value for a peer that has reported nothing yet.
     pub(super) const NOTHING: Self = Self {
-        told: Told::Nothing,
+        reported: ReportedVector::Nothing,
         unclaimed: false,
-        told_ms: 0,
+        reported_ms: 0,
     };
 
     pub(super) fn vector(&self) -> Option<&VersionVector> {
-        match &self.told {
-            Told::Nothing => None,
-            Told::Ours(state) => Some(&state.vector),
-            Told::Vector(vector) => Some(vector.vector()),
+        match &self.reported {
+            ReportedVector::Nothing => None,
+            ReportedVector::Ours(state) => Some(&state.vector),
+            ReportedVector::Vector(vector) => Some(vector.vector()),
         }
     }
 
     pub(super) fn hashed(&self) -> Option<HashedVector> {
-        match &self.told {
-            Told::Nothing => None,
-            Told::Ours(state) => Some(state.hashed()),
-            Told::Vector(vector) => Some(vector.clone()),
+        match &self.reported {
+            ReportedVector::Nothing => None,
+            ReportedVector::Ours(state) => Some(state.hashed()),
+            ReportedVector::Vector(vector) => Some(vector.clone()),
         }
     }
 }

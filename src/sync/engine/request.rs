@@ -1,4 +1,4 @@
-//! Requests from peers that this node answers from its store. Each request contains everything that the answer needs,
+//! Requests from peers that this node answers from its store. Each request contains everything that the response needs,
 //! so this node keeps no state for it.
 
 use grapevine_crdt::VersionVector;
@@ -9,22 +9,22 @@ use super::VectorEncoding;
 /// Data to read from a new snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// A page of a delta. The answer is `Delta`.
+    /// A page of a delta. The response is `Delta`.
     Page(PullRequest),
-    /// A page of the whole state of a partition. The answer is `State`.
+    /// A page of the whole state of a partition. The response is `State`.
     State(StateRequest),
-    /// A page of the visible entities. The answer is `Listing`.
+    /// A page of the visible entities. The response is `Listing`.
     List(ListRequest),
-    /// Entities with all their cells. The answer is `Cells`.
+    /// Entities with all their cells. The response is `Cells`.
     Cells(FetchRequest),
 }
 
 /// A request for a page of a delta.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullRequest {
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub pull: u64,
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub page: u32,
     /// The partition.
     pub partition: PartitionId,
@@ -32,31 +32,31 @@ pub struct PullRequest {
     pub base: VersionVector,
     /// The position in the log after which the page starts.
     pub cursor: Option<Cursor>,
-    /// How to encode the vectors of the answer.
+    /// How to encode the vectors of the response.
     pub vector_encoding: VectorEncoding,
 }
 
 /// A request for a page of the whole state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateRequest {
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub pull: u64,
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub page: u32,
     /// The partition.
     pub partition: PartitionId,
     /// The entity after which the page starts.
     pub cursor: Option<EntityId>,
-    /// How to encode the vectors of the answer. Contains the vector of the request.
+    /// How to encode the vectors of the response. Contains the vector of the request.
     pub vector_encoding: VectorEncoding,
 }
 
 /// A request for a page of the visible entities of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListRequest {
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub pull: u64,
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub page: u32,
     /// The partition.
     pub partition: PartitionId,
@@ -67,9 +67,9 @@ pub struct ListRequest {
 /// A request for some entities of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchRequest {
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub pull: u64,
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub page: u32,
     /// The partition.
     pub partition: PartitionId,
@@ -80,7 +80,7 @@ pub struct FetchRequest {
 /// A page of a peer's listing, to be compared with our visible entities in the same range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Comparison {
-    /// Repeated in the answer.
+    /// Repeated in the response.
     pub repair: u64,
     /// The partition.
     pub partition: PartitionId,

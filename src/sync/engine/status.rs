@@ -15,14 +15,14 @@ pub struct PeerStatus {
     /// How many of our writes it lacked when it last reported; `None` if it has not reported yet.
     pub lag: Option<u64>,
     /// The number of partitions that this node fetches from it now, or knows that it has to fetch.
-    pub wanted: usize,
+    pub pending: usize,
     /// The time since its last message, in milliseconds.
     pub last_heard_ms: u64,
 }
 
 /// Why a member blocks garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Blocked {
+pub enum BlockCause {
     /// It is away and lacks writes. Or it has not reported its vectors since it last connected, or since this node
     /// started.
     Silent,
@@ -44,14 +44,14 @@ pub struct BlockedBy {
     /// The member.
     pub replica: ReplicaId,
     /// The reason.
-    pub why: Blocked,
+    pub why: BlockCause,
     /// How long it has blocked, in milliseconds. For a member that is away, how long it has been away.
     pub blocked_ms: u64,
 }
 
 /// The progress of garbage collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CollectionStatus {
+pub struct GcProgress {
     /// The number of partitions in which something was collected.
     pub partitions_collected: u64,
     /// The number of entities with tombstones that can be collected once every member has them.

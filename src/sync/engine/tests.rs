@@ -1,8 +1,8 @@
 //! Tests of the exact commands of the engine.
 
-mod collection;
 mod compact_vectors;
 mod frontiers;
+mod gc;
 mod peers;
 mod pushes;
 mod refusals;
@@ -23,16 +23,18 @@ use grapevine_store::State;
 use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::*;
-use crate::{Message, PROTOCOL_VERSION, PeerInfo, Terms, ToldDelta, ToldFrontier, ToldState};
+use crate::{
+    CompactDelta, CompactFrontier, CompactState, Message, PROTOCOL_VERSION, PeerInfo, Terms,
+};
 
 const US: ReplicaId = ReplicaId::from_bytes([1; 16]);
 const ANN: ReplicaId = ReplicaId::from_bytes([2; 16]);
 const BOB: ReplicaId = ReplicaId::from_bytes([3; 16]);
 const UNIX_MS: u64 = 1_700_000_000_000;
 
-struct Held(State);
+struct TestView(State);
 
-impl View for Held {
+impl View for TestView {
     fn root(&self) -> Root {
         self.0.root()
     }
@@ -50,7 +52,7 @@ impl View for Held {
 /// An engine with a store whose state the test sets.
 struct Bench {
     engine: Engine,
-    held: Held,
+    view: TestView,
     rng: Xoshiro256PlusPlus,
     now_ms: u64,
 }
@@ -59,7 +61,7 @@ impl Bench {
     fn new(config: EngineConfig) -> Self {
         Self {
             engine: Engine::new(config),
-            held: Held(State::default()),
+            view: TestView(State::default()),
             rng: Xoshiro256PlusPlus::seed_from_u64(7),
             now_ms: 0,
         }
@@ -85,7 +87,7 @@ impl Bench {
         let mut commands = Vec::new();
         let now = self.now();
         self.engine
-            .step(now, event, &self.held, &mut self.rng, &mut commands);
+            .step(now, event, &self.view, &mut self.rng, &mut commands);
         commands
     }
 
@@ -94,23 +96,23 @@ impl Bench {
     }
 
     fn hold(&mut self, entries: &[(ReplicaId, u64)]) {
-        let mut state = PartitionState::clone(self.held.0.partition(partition()));
+        let mut state = PartitionState::clone(self.view.0.partition(partition()));
         for (replica, seq) in entries {
             state.advance(*replica, Seq::new(*seq));
         }
-        self.held.0.set(partition(), state);
+        self.view.0.set(partition(), state);
     }
 
     /// Raises the GC frontier to `entries`, and adds an entity with garbage.
     fn collect(&mut self, entries: &[(ReplicaId, u64)]) {
-        let mut state = PartitionState::clone(self.held.0.partition(partition()));
+        let mut state = PartitionState::clone(self.view.0.partition(partition()));
         state.raise_frontier(&frontier(entries));
         state.garbage = 1;
-        self.held.0.set(partition(), state);
+        self.view.0.set(partition(), state);
     }
 
     fn statuses(&self) -> Vec<PeerStatus> {
-        self.engine.peers(&self.held, self.now())
+        self.engine.peers(&self.view, self.now())
     }
 }
 
@@ -148,7 +150,7 @@ fn vector(entries: &[(ReplicaId, u64)]) -> VersionVector {
 }
 
 fn hashed(entries: &[(ReplicaId, u64)]) -> HashedVector {
-    HashedVector::of(vector(entries))
+    HashedVector::new(vector(entries))
 }
 
 /// Returns the encoding for a peer with this vector, when there are no other peers.
@@ -157,12 +159,12 @@ fn vector_encoding(known: &[(ReplicaId, u64)]) -> VectorEncoding {
         known: hashed(known),
         terms: Terms::default(),
         likely: vec![US, ANN],
-        max_whole: EngineConfig::default().max_told_whole,
+        max_whole: EngineConfig::default().max_full_vector_entries,
     }
 }
 
-fn told_frontier(entries: &[(ReplicaId, u64)]) -> ToldFrontier {
-    ToldFrontier {
+fn compact_frontier(entries: &[(ReplicaId, u64)]) -> CompactFrontier {
+    CompactFrontier {
         vector: CompactVector::whole(&vector(entries)),
         rank: if entries.is_empty() {
             Rank::default()
@@ -215,11 +217,11 @@ fn push(records: Vec<CommitRecord>) -> Message {
 /// Returns the summaries of a peer that has `entries` in one partition and nothing else.
 fn summaries(entries: &[(ReplicaId, u64)]) -> Message {
     let mut state = State::default();
-    let mut held = PartitionState::default();
+    let mut partition_state = PartitionState::default();
     for (replica, seq) in entries {
-        held.advance(*replica, Seq::new(*seq));
+        partition_state.advance(*replica, Seq::new(*seq));
     }
-    state.set(partition(), held);
+    state.set(partition(), partition_state);
     let summary = |(_, state): (_, &Arc<PartitionState>)| state.summary();
     Message::Summaries {
         root: state.root(),
@@ -260,7 +262,7 @@ fn not_fresh(mut pull: Message) -> Message {
 fn delta(
     page: u32,
     entities: Vec<EntityCells>,
-    told: &[(ReplicaId, u64)],
+    reported: &[(ReplicaId, u64)],
     stamp: u64,
     next: Option<Cursor>,
 ) -> Message {
@@ -270,12 +272,12 @@ fn delta(
         partition: partition(),
         clock: clock(),
         unclaimed: false,
-        delta: ToldDelta {
+        delta: CompactDelta {
             entities,
-            vector: CompactVector::whole(&vector(told)),
+            vector: CompactVector::whole(&vector(reported)),
             stamp,
             next,
-            frontier: next.is_none().then(|| told_frontier(&[])),
+            frontier: next.is_none().then(|| compact_frontier(&[])),
         },
     }
 }
@@ -313,7 +315,7 @@ fn disconnected(commands: &[Command]) -> bool {
 #[test]
 fn a_peer_that_comes_up_is_probed_at_once() {
     let mut bench = Bench::new(EngineConfig::default());
-    let root = bench.held.0.root();
+    let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::PeerUp(info(ANN))),
         [Command::Send(ANN, Message::Probe { root })]
@@ -323,7 +325,7 @@ fn a_peer_that_comes_up_is_probed_at_once() {
 #[test]
 fn peers_that_agree_exchange_only_a_hash() {
     let mut bench = Bench::with_peers(&[ANN]);
-    let root = bench.held.0.root();
+    let root = bench.view.0.root();
     assert_eq!(
         bench.receive(ANN, Message::Probe { root }),
         [Command::Send(ANN, Message::InStep { root })]
@@ -339,8 +341,8 @@ fn peers_that_agree_exchange_only_a_hash() {
 fn a_different_root_digest_is_answered_with_all_summaries() {
     let mut bench = Bench::with_peers(&[ANN]);
     bench.hold(&[(US, 1)]);
-    let answer = bench.receive(ANN, Message::Probe { root: Root(9) });
-    assert_eq!(answer, [Command::Send(ANN, summaries(&[(US, 1)]))]);
+    let response = bench.receive(ANN, Message::Probe { root: Root(9) });
+    assert_eq!(response, [Command::Send(ANN, summaries(&[(US, 1)]))]);
 }
 
 #[test]
@@ -351,14 +353,14 @@ fn a_partition_that_differs_is_pulled_and_claimed_with_the_last_page() {
         bench.receive(ANN, summaries(&[(ANN, 1), (BOB, 1)])),
         [Command::Send(ANN, pull(0, &[(BOB, 1)], &[(BOB, 1)], None))]
     );
-    let told = [(ANN, 1), (BOB, 1)];
+    let reported = [(ANN, 1), (BOB, 1)];
     assert_eq!(
-        bench.receive(ANN, delta(0, written(ANN, 1), &told, 5, None)),
-        [apply(0, written(ANN, 1), absorb(vector(&told)))]
+        bench.receive(ANN, delta(0, written(ANN, 1), &reported, 5, None)),
+        [apply(0, written(ANN, 1), absorb(vector(&reported)))]
     );
-    bench.hold(&told);
+    bench.hold(&reported);
     bench.now_ms += RECHECK_PERIOD_MS;
-    let root = bench.held.0.root();
+    let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::Applied(Ticket(0), Outcome::Applied)),
         [Command::Send(ANN, Message::Probe { root })]
@@ -477,15 +479,15 @@ fn a_pull_that_covers_more_than_ours_is_answered_with_a_page_and_a_pull() {
 #[test]
 fn two_nodes_with_cells_that_nobody_can_claim_stop_pulling_from_each_other() {
     let mut bench = Bench::with_peers(&[ANN]);
-    let mut open = PartitionState::clone(bench.held.0.partition(partition()));
+    let mut open = PartitionState::clone(bench.view.0.partition(partition()));
     open.unclaimed = 1;
-    bench.held.0.set(partition(), open);
+    bench.view.0.set(partition(), open);
     let mut theirs = pull(0, &[], &[], None);
     if let Message::Pull { open, .. } = &mut theirs {
         *open = true;
     }
     let commands = bench.receive(ANN, theirs);
-    let [Command::Serve(ANN, _), Command::Send(ANN, answer)] = commands.as_slice() else {
+    let [Command::Serve(ANN, _), Command::Send(ANN, response)] = commands.as_slice() else {
         panic!("{commands:?}");
     };
     let mut expected = not_fresh(pull(0, &[], &[], None));
@@ -493,7 +495,7 @@ fn two_nodes_with_cells_that_nobody_can_claim_stop_pulling_from_each_other() {
         *unclaimed = true;
     }
     assert_eq!(
-        *answer, expected,
+        *response, expected,
         "it does not report that our partition is open"
     );
 }
@@ -517,9 +519,9 @@ fn a_pull_that_waits_for_the_own_store_is_not_abandoned() {
 fn complete_partitions_that_differ_under_equal_vectors_are_reported() {
     let mut bench = Bench::with_peers(&[ANN]);
     bench.hold(&[(BOB, 1)]);
-    let mut damaged = PartitionState::clone(bench.held.0.partition(partition()));
+    let mut damaged = PartitionState::clone(bench.view.0.partition(partition()));
     damaged.digest = 77;
-    bench.held.0.set(partition(), damaged);
+    bench.view.0.set(partition(), damaged);
     assert_eq!(
         bench.receive(ANN, summaries(&[(BOB, 1)])).first(),
         Some(&Command::Diverged(ANN, partition()))

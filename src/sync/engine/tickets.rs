@@ -32,11 +32,11 @@ impl Purpose {
     /// Returns true if the operation can add cells to `partition` that a peer has collected in the meantime.
     fn brings(self, partition: PartitionId) -> bool {
         match self {
-            Self::Page(_, of)
-            | Self::Claim(_, of)
-            | Self::Push(_, of)
-            | Self::StatePage(_, of)
-            | Self::Rejoin(_, of) => of == partition,
+            Self::Page(_, target)
+            | Self::Claim(_, target)
+            | Self::Push(_, target)
+            | Self::StatePage(_, target)
+            | Self::Rejoin(_, target) => target == partition,
             // A repair merges only writes that are already covered, so it adds nothing to an empty partition.
             Self::Repair(..) => false,
         }
@@ -47,11 +47,11 @@ impl Purpose {
     /// the report covers.
     fn brings_older(self, partition: PartitionId) -> bool {
         match self {
-            Self::Page(_, of)
-            | Self::Claim(_, of)
-            | Self::StatePage(_, of)
-            | Self::Rejoin(_, of)
-            | Self::Repair(_, of) => of == partition,
+            Self::Page(_, target)
+            | Self::Claim(_, target)
+            | Self::StatePage(_, target)
+            | Self::Rejoin(_, target)
+            | Self::Repair(_, target) => target == partition,
             Self::Push(..) => false,
         }
     }

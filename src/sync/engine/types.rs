@@ -8,7 +8,7 @@ use grapevine_model::{
 };
 use uuid::Uuid;
 
-use super::{Comparison, Evicted, Evicting, Request, Rules};
+use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
 use crate::{Message, PeerInfo};
 
 /// The time of a step. Only `monotonic_ms` is used for durations. The wall clock is only used to refuse
@@ -31,19 +31,19 @@ pub struct EngineConfig {
     /// A pull that waits for a page is abandoned if no page arrives or becomes durable within this time. The next probe
     /// starts a new pull.
     pub pull_abandoned_after_ms: u64,
-    /// The most running pulls from one peer.
+    /// Maximum number of running pulls from one peer.
     pub max_pulls_per_peer: usize,
-    /// The most running pulls from all peers. Each holds at most three pages in memory: one that waits for
+    /// Maximum number of running pulls from all peers. Each holds at most three pages in memory: one that waits for
     /// the earlier ones, and [`MAX_PAGES_APPLYING`](super::MAX_PAGES_APPLYING) that wait to be committed.
     pub max_pulls: usize,
-    /// The most push records of a peer that are parked while their partition is pulled.
+    /// Maximum number of push records of a peer that are parked while their partition is pulled.
     pub max_parked_records: usize,
-    /// The most push records of a peer that wait to be committed.
+    /// Maximum number of push records of a peer that wait to be committed.
     pub max_pushes_applying: usize,
     /// The time between two rounds of garbage collection.
     pub collect_period_ms: u64,
     /// Vectors with at most this many entries are sent in full. Longer ones are sent as compact vectors.
-    pub max_told_whole: usize,
+    pub max_full_vector_entries: usize,
     /// The rules that keep garbage collection and rejoins safe. Only simulations turn any off.
     pub rules: Rules,
 }
@@ -59,7 +59,7 @@ impl Default for EngineConfig {
             max_parked_records: 4_096,
             max_pushes_applying: 16_384,
             collect_period_ms: 5_000,
-            max_told_whole: 32,
+            max_full_vector_entries: 32,
             rules: Rules::default(),
         }
     }
@@ -107,7 +107,7 @@ pub enum Event {
         /// The incarnations in the list.
         members: Arc<BTreeSet<ReplicaId>>,
         /// The evicted stores that have not rejoined yet.
-        evicted: Arc<Evicted>,
+        evicted: Arc<EvictedStores>,
         /// The version vector of the member list's partition when the list was read.
         read: VersionVector,
         /// True if this node has no seeds. Then it need not meet a member before it collects garbage.
@@ -132,10 +132,10 @@ pub enum Command {
     Push(Vec<ReplicaId>, Arc<[CommitRecord]>),
     /// Read the requested data from a new snapshot and send it to the peer. It may get lost.
     Serve(ReplicaId, Request),
-    /// Pass this operation to the writer thread, in the order of the commands. Answer with `Applied` or
+    /// Pass this operation to the writer thread, in the order of the commands. Respond with `Applied` or
     /// `ApplyFailed`.
     Apply {
-        /// Identifies it in the answer.
+        /// Identifies it in the response.
         ticket: Ticket,
         /// The operation.
         op: Op,
@@ -147,21 +147,21 @@ pub enum Command {
     NewIncarnation,
     /// This node has rejoined every partition since it learned of these evictions. They can be cleared. May be
     /// repeated.
-    Returned(BTreeSet<Evicting>),
+    Returned(BTreeSet<EvictionId>),
     /// Close every connection to this peer, because it broke the protocol. The engine treats it as down from
     /// now on; the `PeerDown` that follows changes nothing.
     Disconnect(ReplicaId, String),
     /// Two complete partitions with equal vectors have different digests. Repeated from time to time.
     Diverged(ReplicaId, PartitionId),
     /// Garbage-collect this partition, with operations of [`Claim::Collect`](grapevine_model::Claim::Collect).
-    /// Answer with `Collected`.
+    /// Respond with `Collected`.
     Collect {
         /// The partition.
         partition: PartitionId,
         /// The writes that every member has.
         stable: VersionVector,
     },
-    /// Compare a page of a peer's listing with our entities. Answer with `Compared`.
+    /// Compare a page of a peer's listing with our entities. Respond with `Compared`.
     Compare(Comparison),
     /// Log this warning.
     Warn(String),

@@ -9,7 +9,7 @@ use grapevine_model::{
 
 use super::{MAX_CLOCK_AHEAD_MS, Now, View, frontier, pull::Pull};
 
-/// The most replicas in a vector: all incarnations that ever wrote to one partition.
+/// Maximum number of replicas in a vector: all incarnations that ever wrote to one partition.
 pub(super) const MAX_VECTOR_ENTRIES: usize = 65_536;
 
 /// Why a message is invalid. No state changed.
@@ -57,7 +57,7 @@ pub enum Violation {
     NoCells(EntityId),
     /// The page has a cell or an entity that was not requested.
     #[error("it sent data of {0} that was not requested")]
-    NotAskedFor(EntityId),
+    NotRequested(EntityId),
     /// A GC frontier that is missing, not covered by the peer's vector, or later than its clock.
     #[error("its GC frontier of partition {0} is missing or invalid")]
     Frontier(PartitionId),
@@ -162,7 +162,7 @@ pub(super) fn page(
         entity(partition, cells, announced, view)?;
         let covered = |cell: &FieldCell| pull.base().vector().covers(cell.cell.dot);
         if cells.cells.iter().any(covered) {
-            return Err(Violation::NotAskedFor(cells.id.clone()));
+            return Err(Violation::NotRequested(cells.id.clone()));
         }
     }
     Ok(())
@@ -197,13 +197,13 @@ pub(super) fn state(
     if entity.names.is_empty() || !rising || !named {
         return Err(wrong());
     }
-    let held = |cell: &FieldCell| {
+    let is_listed = |cell: &FieldCell| {
         entity
             .names
-            .binary_search(&CellName::of(&cell.field, &cell.cell))
+            .binary_search(&CellName::new(&cell.field, &cell.cell))
             .is_ok()
     };
-    if !entity.cells.iter().all(held) {
+    if !entity.cells.iter().all(is_listed) {
         return Err(wrong());
     }
     EntityCells::check_cells(&entity.id, entity.fence.as_ref(), &entity.cells, announced)?;

@@ -5,14 +5,14 @@
 //!
 //! 1. It names the entries that are likely to differ: those that are not settled, those of members and
 //!    connected peers, and those that differ in the peer's last report. One hash stands for the rest.
-//! 2. If the peer answers with [`Message::Unknown`], which has sums over ranges of its own vector, the ranges
+//! 2. If the peer responds with [`Message::Unknown`], which has sums over ranges of its own vector, the ranges
 //!    that differ are sent in full.
-//! 3. If the peer answers with `Unknown` again, because its vector has changed in the meantime, the whole vector is
+//! 3. If the peer responds with `Unknown` again, because its vector has changed in the meantime, the whole vector is
 //!    sent.
 //!
-//! The vector in an answer is encoded by its difference from the vector in the request, which the asking node keeps. If
-//! the asking node also has the vector of an earlier page ([`Terms::seen`]), a shorter encoding may be tried first. If
-//! the asking node cannot decode it, it requests the page again, in full.
+//! The vector in a response is encoded by its difference from the vector in the request, which the requester keeps. If
+//! the requester also has the vector of an earlier page ([`Terms::seen`]), a shorter encoding may be tried first. If
+//! the requester cannot decode it, it requests the page again, in full.
 //!
 //! Invariant: a vector that cannot be decoded has no effect. So a false hash only causes another request, and
 //! there are at most [`MAX_ATTEMPTS`] for a page.
@@ -28,20 +28,20 @@ use super::{
     report::Report,
     validate::{self, Violation},
 };
-use crate::{Message, Terms, ToldDelta, ToldFrontier, ToldState};
+use crate::{CompactDelta, CompactFrontier, CompactState, Message, Terms};
 
-/// The most attempts to send a vector for one page. The last attempt sends it in full.
+/// Maximum number of attempts to send a vector for one page. The last attempt sends it in full.
 pub const MAX_ATTEMPTS: u8 = 3;
 
-/// The most entries of one kind that are named because they are likely to differ.
+/// Maximum number of entries of one kind that are named because they are likely to differ.
 const MAX_NAMED: usize = 256;
 
-/// How to encode the vectors of an answer.
+/// How to encode the vectors of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VectorEncoding {
-    /// The vector of the asking node.
+    /// The vector of the requester.
     pub(super) known: HashedVector,
-    /// What else the asking node knows already.
+    /// What else the requester knows already.
     pub(super) terms: Terms,
     /// The replicas whose entries are likely to differ from what it knows.
     pub(super) likely: Vec<ReplicaId>,
@@ -62,7 +62,7 @@ impl VectorEncoding {
         CompactVector::naming(ours, recent.chain(self.likely.iter().copied()))
     }
 
-    fn frontier(&self, state: &PartitionState) -> ToldFrontier {
+    fn frontier(&self, state: &PartitionState) -> CompactFrontier {
         let ours = state.hashed_frontier();
         let short = ours.vector().len() <= self.max_whole;
         let vector = if self.terms.frontier == ours.hash() && !short && !self.terms.whole {
@@ -72,7 +72,7 @@ impl VectorEncoding {
         } else {
             CompactVector::naming(&ours, ours.vector().recent())
         };
-        ToldFrontier {
+        CompactFrontier {
             vector,
             rank: state.frontier.rank,
         }
@@ -82,14 +82,14 @@ impl VectorEncoding {
 impl PullRequest {
     /// Returns the message for a page. `state` is the partition in the snapshot from which the page was read.
     #[must_use]
-    pub fn answer(&self, clock: Timestamp, state: &PartitionState, page: DeltaPage) -> Message {
+    pub fn response(&self, clock: Timestamp, state: &PartitionState, page: DeltaPage) -> Message {
         Message::Delta {
             pull: self.pull,
             page: self.page,
             partition: self.partition,
             clock,
             unclaimed: state.unclaimed > 0,
-            delta: ToldDelta {
+            delta: CompactDelta {
                 vector: self.vector_encoding.vector(&state.hashed()),
                 stamp: page.stamp,
                 next: page.next,
@@ -112,7 +112,7 @@ impl PullRequest {
 }
 
 impl StateRequest {
-    /// Returns the vector of the asking node. Cells that it covers need not be sent.
+    /// Returns the vector of the requester. Cells that it covers need not be sent.
     #[must_use]
     pub const fn vector(&self) -> &VersionVector {
         self.vector_encoding.known.vector()
@@ -120,13 +120,13 @@ impl StateRequest {
 
     /// Returns the message for a page. `state` is the partition in the snapshot from which the page was read.
     #[must_use]
-    pub fn answer(&self, clock: Timestamp, state: &PartitionState, page: StatePage) -> Message {
+    pub fn response(&self, clock: Timestamp, state: &PartitionState, page: StatePage) -> Message {
         Message::State {
             pull: self.pull,
             page: self.page,
             partition: self.partition,
             clock,
-            state: ToldState {
+            state: CompactState {
                 vector: self.vector_encoding.vector(&state.hashed()),
                 frontier: self.vector_encoding.frontier(state),
                 next: page.next,
@@ -138,7 +138,7 @@ impl StateRequest {
 
 /// The encoding of the request for the awaited page.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct RequestEncoding {
     /// True if the first page is requested while this node holds cells that its vector does not cover.
     pub(super) open: bool,
     /// The vector in the request.
@@ -147,13 +147,13 @@ pub(super) struct Asking {
     attempts: u8,
     /// The table that the peer sent for its own vector.
     table: Option<Table>,
-    /// True if an answer could not be decoded.
+    /// True if a response could not be decoded.
     whole: bool,
 }
 
-impl Asking {
+impl RequestEncoding {
     /// Resets the attempts after the page has arrived.
-    pub(super) fn answered(&mut self) {
+    pub(super) fn reset(&mut self) {
         *self = Self {
             sent: std::mem::take(&mut self.sent),
             ..Self::default()
@@ -174,14 +174,16 @@ impl Asking {
     /// before.
     pub(super) fn vector(
         &self,
-        told: &CompactVector,
+        compact: &CompactVector,
         before: &HashedVector,
     ) -> Option<HashedVector> {
-        told.resolve(&self.sent).or_else(|| told.resolve(before))
+        compact
+            .resolve(&self.sent)
+            .or_else(|| compact.resolve(before))
     }
 
-    /// Asks for the next answer in full, because this one could not be decoded. Every node can decode a full
-    /// answer.
+    /// Asks for the next response in full, because this one could not be decoded. Every node can decode a full
+    /// response.
     pub(super) const fn request_in_full(
         &mut self,
         partition: PartitionId,
@@ -206,13 +208,13 @@ impl Asking {
 pub(super) fn frontier(
     view: &dyn View,
     partition: PartitionId,
-    told: &ToldFrontier,
+    compact: &CompactFrontier,
 ) -> Option<Frontier> {
     let ours = view.partition(partition).hashed_frontier();
-    let vector = told.vector.resolve(&ours)?;
+    let vector = compact.vector.resolve(&ours)?;
     Some(Frontier {
         vector: vector.into_vector(),
-        rank: told.rank,
+        rank: compact.rank,
     })
 }
 
@@ -228,7 +230,7 @@ impl Engine {
         let mut likely: Vec<ReplicaId> = ours.vector.recent().collect();
         likely.extend(view.replica());
         likely.extend(self.peers.all_up().into_iter().take(MAX_NAMED));
-        likely.extend(self.collecting.members().take(MAX_NAMED));
+        likely.extend(self.gc.members().take(MAX_NAMED));
         if let Some(report) = self.peers.report(peer, partition).vector() {
             let above = ours.vector.raised_above(report);
             let differing = above.chain(report.raised_above(&ours.vector));
@@ -242,26 +244,26 @@ impl Engine {
         likely
     }
 
-    /// Returns our vector for a request, and the terms for its answer. `seen` is true if this node has a
+    /// Returns our vector for a request, and the terms for its response. `seen` is true if this node has a
     /// vector of an earlier page.
-    pub(super) fn ask_with(
+    pub(super) fn encode_request(
         &self,
         view: &dyn View,
         (peer, partition): (ReplicaId, PartitionId),
-        asking: &mut Asking,
+        encoding: &mut RequestEncoding,
         seen: bool,
     ) -> (CompactVector, Terms) {
         let ours = view.partition(partition);
-        asking.sent = ours.hashed();
+        encoding.sent = ours.hashed();
         let likely = self.likely(view, peer, partition);
-        let vector = match &asking.table {
-            Some(table) if asking.attempts + 1 < MAX_ATTEMPTS => {
-                CompactVector::beside(&asking.sent, table, likely)
+        let vector = match &encoding.table {
+            Some(table) if encoding.attempts + 1 < MAX_ATTEMPTS => {
+                CompactVector::beside(&encoding.sent, table, likely)
             }
             Some(_) => CompactVector::whole(&ours.vector),
-            None => self.guess(&asking.sent, likely),
+            None => self.guess(&encoding.sent, likely),
         };
-        (vector, asking.terms(&ours, seen))
+        (vector, encoding.terms(&ours, seen))
     }
 
     /// Encodes the base of a pull, relative to the vector in the same message.
@@ -269,18 +271,18 @@ impl Engine {
         &self,
         view: &dyn View,
         (peer, partition): (ReplicaId, PartitionId),
-        asking: &Asking,
+        encoding: &RequestEncoding,
         base: &HashedVector,
     ) -> CompactVector {
-        let exact = CompactVector::against(base, &asking.sent);
-        if exact.named() <= MAX_NAMED || asking.attempts > 0 {
+        let exact = CompactVector::against(base, &encoding.sent);
+        if exact.named() <= MAX_NAMED || encoding.attempts > 0 {
             return exact;
         }
         self.guess(base, self.likely(view, peer, partition))
     }
 
     fn guess(&self, vector: &HashedVector, likely: Vec<ReplicaId>) -> CompactVector {
-        if vector.vector().len() <= self.config.max_told_whole.max(likely.len()) {
+        if vector.vector().len() <= self.config.max_full_vector_entries.max(likely.len()) {
             return CompactVector::whole(vector.vector());
         }
         CompactVector::naming(vector, likely)
@@ -291,18 +293,18 @@ impl Engine {
         &self,
         view: &dyn View,
         (peer, partition): (ReplicaId, PartitionId),
-        told: &CompactVector,
+        compact: &CompactVector,
     ) -> Result<Option<HashedVector>, Violation> {
-        validate::compact_vector(partition, told)?;
-        let ours = || told.resolve(&view.partition(partition).hashed());
+        validate::compact_vector(partition, compact)?;
+        let ours = || compact.resolve(&view.partition(partition).hashed());
         let before = || {
             let report = self.peers.report(peer, partition);
-            told.resolve(&Report::hashed(report)?)
+            compact.resolve(&Report::hashed(report)?)
         };
         Ok(ours().or_else(before))
     }
 
-    /// Returns how to encode the vectors of an answer.
+    /// Returns how to encode the vectors of a response.
     pub(super) fn vector_encoding(
         &self,
         view: &dyn View,
@@ -314,7 +316,7 @@ impl Engine {
             known,
             terms,
             likely: self.likely(view, peer, partition),
-            max_whole: self.config.max_told_whole,
+            max_whole: self.config.max_full_vector_entries,
         }
     }
 
@@ -331,7 +333,7 @@ impl Engine {
             page,
             partition,
             unclaimed: ours.unclaimed > 0,
-            table: Table::of(&ours.vector, self.likely(step.view, peer, partition)),
+            table: Table::new(&ours.vector, self.likely(step.view, peer, partition)),
         };
         step.send(peer, message);
     }
@@ -356,11 +358,11 @@ impl Engine {
                 self.record_vector(step, sender, partition, HashedVector::default(), false);
                 return Ok(());
             }
-            pull.asking.misunderstood(partition, table)?;
-            self.ask(step, name.0);
-        } else if let Some(asking) = self.awaited_state(sender, name) {
-            asking.misunderstood(partition, table)?;
-            self.ask_for_state(step);
+            pull.encoding.misunderstood(partition, table)?;
+            self.request_page(step, name.0);
+        } else if let Some(encoding) = self.awaited_state(sender, name) {
+            encoding.misunderstood(partition, table)?;
+            self.request_state(step);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The answer to one scrape, in the text format of Prometheus (version 0.0.4).
+//! The response to one scrape, in the text format of Prometheus (version 0.0.4).
 
 use std::{fmt, sync::atomic::AtomicU64, time::Duration};
 
@@ -85,10 +85,10 @@ impl Exposition {
 
     /// Adds any other metric.
     pub fn metric(&mut self, name: &'static str, help: &'static str, metric: impl Metric) {
-        self.0.register(name, help, Named(metric));
+        self.0.register(name, help, AlwaysListedMetric(metric));
     }
 
-    /// Returns the text of the whole answer.
+    /// Returns the text of the whole response.
     pub fn text(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         prometheus_text::encode(&mut text, &self.0)?;
@@ -98,9 +98,9 @@ impl Exposition {
 
 /// A metric whose name appears even while it has no series, so that a query never names an unknown metric.
 #[derive(Debug)]
-struct Named<M>(M);
+struct AlwaysListedMetric<M>(M);
 
-impl<M: EncodeMetric> EncodeMetric for Named<M> {
+impl<M: EncodeMetric> EncodeMetric for AlwaysListedMetric<M> {
     fn encode(&self, encoder: MetricEncoder<'_>) -> fmt::Result {
         self.0.encode(encoder)
     }

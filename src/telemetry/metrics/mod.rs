@@ -1,4 +1,4 @@
-//! Metrics: builds the answer to a scrape, and measures this process.
+//! Metrics: builds the response to a scrape, and measures this process.
 //!
 //! Each layer keeps its own counters and histograms, and adds them to an [`Exposition`] when a scrape asks
 //! for them. Nothing here runs between two scrapes. On a hot path, use an atomic, or a histogram behind a

@@ -39,9 +39,9 @@ pub fn measure_process(out: &mut Exposition) {
         out.gauge("process_open_fds", help, real(open.count()));
     }
     let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    if let Some(most) = most_files(&limits) {
+    if let Some(max) = max_files(&limits) {
         let help = "Greatest allowed number of open files and sockets";
-        out.gauge("process_max_fds", help, most);
+        out.gauge("process_max_fds", help, max);
     }
 }
 
@@ -65,7 +65,7 @@ impl Stat {
         // The program name is in parentheses and may contain any character, also spaces and parentheses.
         let (_, rest) = stat.rsplit_once(')')?;
         let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
-        let number = |place: usize| fields.get(place)?.parse::<f64>().ok();
+        let number = |index: usize| fields.get(index)?.parse::<f64>().ok();
         let ticks = number(11)? + number(12)?;
         Some(Self {
             cpu: Duration::try_from_secs_f64(ticks / TICKS_PER_SECOND).ok()?,
@@ -80,7 +80,7 @@ fn booted(stat: &str) -> Option<f64> {
     line.trim().parse().ok()
 }
 
-fn most_files(limits: &str) -> Option<f64> {
+fn max_files(limits: &str) -> Option<f64> {
     let line = limits
         .lines()
         .find_map(|line| line.strip_prefix("Max open files"))?;
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(Stat::parse(stat), Some(expected));
         assert_eq!(Stat::parse("nonsense"), None);
         let limits = "Limit  Soft Limit  Hard Limit  Units\nMax open files            1024                 4096                 files\n";
-        assert_eq!(most_files(limits), Some(1_024.0));
+        assert_eq!(max_files(limits), Some(1_024.0));
         assert_eq!(kibibytes("VmRSS:\t  12 kB\n", "VmRSS:"), Some(12_288.0));
     }
 

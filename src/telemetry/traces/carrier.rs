@@ -15,11 +15,11 @@ use hyper_util::{
 use opentelemetry_http::{HttpClient, HttpError, Request, Response};
 use tokio::{runtime::Handle, time::timeout};
 
-/// The most time that the collector may take for one batch of spans.
+/// Maximum time that the collector may take for one batch of spans.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The most bytes of the collector's response.
-const MAX_ANSWER_BYTES: usize = 64 * 1024;
+/// Maximum number of bytes of the collector's response.
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// Sends spans over HTTP without TLS.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl HttpClient for Carrier {
         let asking = async move {
             let response = client.request(request.map(Full::new)).await?;
             let (parts, body) = response.into_parts();
-            let body = Limited::new(body, MAX_ANSWER_BYTES).collect().await?;
+            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?;
             Ok::<_, HttpError>(Response::from_parts(parts, body.to_bytes()))
         };
         // The timer needs the runtime too.

@@ -27,7 +27,7 @@ const ENDPOINTS: [&str; 2] = [
     "OTEL_EXPORTER_OTLP_ENDPOINT",
 ];
 
-/// The most time to send the last spans when the process stops.
+/// Maximum time to send the last spans when the process stops.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why spans cannot be sent.
@@ -124,8 +124,8 @@ impl Collector {
         let sampled = self
             .sampler
             .should_sample(None, trace, "commit", &kind, &[], &[]);
-        let is_told = sampled.decision == SamplingDecision::RecordAndSample;
-        let flags = TraceFlags::default().with_sampled(is_told);
+        let is_sampled = sampled.decision == SamplingDecision::RecordAndSample;
+        let flags = TraceFlags::default().with_sampled(is_sampled);
         SpanContext::new(trace, span, flags, true, TraceState::default())
     }
 }
@@ -138,9 +138,9 @@ thread_local! {
 /// Begins a span with the ids of `write`.
 pub(super) fn under_ids_of<T>(write: WriteName, begin: impl FnOnce() -> T) -> T {
     NEXT_IDS.set(Some(write.ids()));
-    let made = begin();
+    let result = begin();
     NEXT_IDS.set(None);
-    made
+    result
 }
 
 /// Makes random ids, unless the span is that of a write.

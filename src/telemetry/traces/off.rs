@@ -44,9 +44,9 @@ impl RequestSpan {
         Self(())
     }
 
-    /// Runs `answering`.
-    pub async fn scope<F: Future>(&self, answering: F) -> F::Output {
-        answering.await
+    /// Runs `handler`.
+    pub async fn scope<F: Future>(&self, handler: F) -> F::Output {
+        handler.await
     }
 
     /// Does nothing.

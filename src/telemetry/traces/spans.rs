@@ -26,7 +26,7 @@ use super::{
     write_name::WriteName,
 };
 
-/// The most spans for the writes of one step.
+/// Maximum number of spans for the writes of one step.
 const MAX_SPANS_PER_STEP: usize = 64;
 
 /// Routes without spans: they are called all the time and say nothing about the use of the node.
@@ -35,7 +35,7 @@ const ROUTES_WITHOUT_SPANS: [&str; 4] = ["/ping", "/healthz", "/readyz", "/metri
 type SharedSpan = Arc<Mutex<Span>>;
 
 tokio::task_local! {
-    /// The span of the request that this task answers.
+    /// The span of the request that this task handles.
     static CURRENT: SharedSpan;
 }
 
@@ -63,11 +63,11 @@ impl RequestSpan {
         }))
     }
 
-    /// Runs `answering`. The writes that it makes are linked with this span.
-    pub async fn scope<F: Future>(&self, answering: F) -> F::Output {
+    /// Runs `handler`. The writes that it makes are linked with this span.
+    pub async fn scope<F: Future>(&self, handler: F) -> F::Output {
         match &self.0 {
-            Some(span) => CURRENT.scope(Arc::clone(span), answering).await,
-            None => answering.await,
+            Some(span) => CURRENT.scope(Arc::clone(span), handler).await,
+            None => handler.await,
         }
     }
 
@@ -101,21 +101,21 @@ fn above(headers: &HeaderMap) -> Context {
 
 /// The spans of the writes of one step of this node. All clones share them.
 #[derive(Clone, Debug)]
-pub struct WriteSpans(Option<Arc<Writing>>);
+pub struct WriteSpans(Option<Arc<WriteTrace>>);
 
 #[derive(Debug)]
-struct Writing {
+struct WriteTrace {
     request: Option<SharedSpan>,
     began: SystemTime,
     writes: Mutex<Vec<WriteName>>,
 }
 
 impl WriteSpans {
-    /// Begins the spans, for the request that this task answers, if there is one.
+    /// Begins the spans, for the request that this task handles, if there is one.
     #[must_use]
     pub fn begin() -> Self {
         Self(collector().map(|_| {
-            Arc::new(Writing {
+            Arc::new(WriteTrace {
                 request: CURRENT.try_with(Arc::clone).ok(),
                 began: now(),
                 writes: Mutex::default(),
@@ -158,8 +158,8 @@ fn commit_span(write: WriteName, began: SystemTime, request: Option<&SharedSpan>
     };
     let name = || KeyValue::new("grapevine.write", write.to_string());
     let mut request = request.map(|span| span.lock().unwrap_or_else(PoisonError::into_inner));
-    let asked = request.as_ref().map(|span| span.span_context().clone());
-    let links = asked.map(Link::with_context).into_iter();
+    let request_context = request.as_ref().map(|span| span.span_context().clone());
+    let links = request_context.map(Link::with_context).into_iter();
     let builder = collector
         .tracer
         .span_builder("commit")
@@ -215,13 +215,13 @@ impl ApplySpans {
 /// Returns the writes whose cells are in a step, at most [`MAX_SPANS_PER_STEP`].
 fn writes_of(op: &Op) -> BTreeSet<WriteName> {
     let mut writes = BTreeSet::new();
-    for held in op.entities.iter().flat_map(|entity| &entity.cells) {
+    for field_cell in op.entities.iter().flat_map(|entity| &entity.cells) {
         if writes.len() >= MAX_SPANS_PER_STEP {
             break;
         }
         writes.insert(WriteName {
             partition: op.partition,
-            dot: held.cell.dot,
+            dot: field_cell.cell.dot,
         });
     }
     writes

@@ -4,22 +4,22 @@ use serde_json::json;
 
 use super::world::{World, token_of};
 use crate::support::{
-    answers::{expect, send},
+    responses::{expect, send},
     wait::until,
 };
 
 #[tokio::test]
 async fn a_malformed_token_is_refused_as_rfc_6750_says() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
-    let other = World::of(1).await.first().await;
+    let other = World::with_nodes(1).await.first().await;
     let mut cut = admin.clone();
     cut.pop();
     let (named, _) = admin.rsplit_once('.').expect("a token has three parts");
     let (_, secret) = other.rsplit_once('.').expect("a token has three parts");
     let mixed = format!("{named}.{secret}");
     for bad in ["x", &cut, &other, &mixed] {
-        let refused = send(world.ask(0, bad, "GET", "/v1/kv")).await;
+        let refused = send(world.request(0, bad, "GET", "/v1/kv")).await;
         let challenge = &refused.headers()["www-authenticate"];
         assert_eq!(
             challenge,
@@ -30,22 +30,25 @@ async fn a_malformed_token_is_refused_as_rfc_6750_says() {
         assert_eq!(problem["type"], "urn:problem-type:grapevine:unauthorized");
         assert!(!problem.to_string().contains(bad) || bad == "x");
     }
-    let ask = async |authorization: &str| {
+    let call = async |authorization: &str| {
         let request = world
-            .ask(0, "", "GET", "/v1/kv")
+            .request(0, "", "GET", "/v1/kv")
             .header("authorization", authorization);
         send(request).await
     };
-    // Another scheme is not an attempt to use a token: the answer names the scheme to use.
-    let basic = ask("Basic YTpi").await;
+    // Another scheme is not an attempt to use a token: the response names the scheme to use.
+    let basic = call("Basic YTpi").await;
     assert_eq!(
         basic.headers()["www-authenticate"],
         "Bearer realm=\"grapevine\""
     );
     assert_eq!(basic.status().as_u16(), 401);
-    assert_eq!(ask(&format!("bEARER {admin}")).await.status().as_u16(), 200);
+    assert_eq!(
+        call(&format!("bEARER {admin}")).await.status().as_u16(),
+        200
+    );
     let twice = world
-        .ask(0, &admin, "GET", "/v1/kv")
+        .request(0, &admin, "GET", "/v1/kv")
         .header("authorization", "Bearer x");
     expect(send(twice).await, 400).await;
     // A token in the URL is not accepted: it would be in every log on the way.
@@ -59,7 +62,7 @@ async fn a_malformed_token_is_refused_as_rfc_6750_says() {
 
 #[tokio::test]
 async fn an_expired_token_is_refused() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
     let token = token_of(
         &world
@@ -67,11 +70,11 @@ async fn an_expired_token_is_refused() {
             .await,
     );
     until("the token expires", async || {
-        let refused = send(world.ask(0, &token, "GET", "/v1/kv")).await;
+        let refused = send(world.request(0, &token, "GET", "/v1/kv")).await;
         if refused.status().as_u16() == 200 {
             return Err("the token is still accepted".to_owned());
         }
-        // If the token was valid a moment ago, the answer says that it has expired.
+        // If the token was valid a moment ago, the response says that it has expired.
         let problem = expect(refused, 401).await;
         let why = problem["detail"].as_str().unwrap_or_default();
         if why.contains("expired") {
@@ -85,12 +88,12 @@ async fn an_expired_token_is_refused() {
 
 #[tokio::test]
 async fn a_client_that_guesses_tokens_has_to_wait_and_a_good_token_still_works() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
     let mut statuses = Vec::new();
     for number in 0..100 {
         let guess = format!("gvt1.{number:016x}.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc");
-        let refused = send(world.ask(0, &guess, "GET", "/v1/kv")).await;
+        let refused = send(world.request(0, &guess, "GET", "/v1/kv")).await;
         let status = refused.status().as_u16();
         if status == 429 {
             let wait = refused.headers()["retry-after"].to_str().expect("ASCII");
@@ -117,7 +120,7 @@ async fn a_client_that_guesses_tokens_has_to_wait_and_a_good_token_still_works()
 async fn answered_guesses(world: &World, forwarded: impl Fn(usize) -> String) -> usize {
     let mut answered_guesses = 0;
     for number in 0..40 {
-        let guess = world.ask(0, "nonsense", "GET", "/v1/kv");
+        let guess = world.request(0, "nonsense", "GET", "/v1/kv");
         let guess = guess.header("x-forwarded-for", forwarded(number));
         answered_guesses += usize::from(send(guess).await.status().as_u16() == 401);
     }
@@ -126,7 +129,7 @@ async fn answered_guesses(world: &World, forwarded: impl Fn(usize) -> String) ->
 
 #[tokio::test]
 async fn a_client_cannot_escape_the_limit_on_guesses_with_a_forged_header() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     world.first().await;
     let answered_guesses = answered_guesses(&world, |number| format!("203.0.113.{number}")).await;
     assert!((20..30).contains(&answered_guesses), "{answered_guesses}");
@@ -142,7 +145,7 @@ async fn behind_a_proxy_each_client_has_its_own_limit_on_guesses() {
     // The address that the client itself wrote into the header does not help it.
     let guesser = answered_guesses(&world, |number| format!("203.0.113.{number}, 192.0.2.1")).await;
     assert!((20..30).contains(&guesser), "{guesser}");
-    let other = world.ask(0, "nonsense", "GET", "/v1/kv");
+    let other = world.request(0, "nonsense", "GET", "/v1/kv");
     let other = send(other.header("x-forwarded-for", "192.0.2.2, 127.0.0.2")).await;
     assert_eq!(other.status().as_u16(), 401);
 }
@@ -150,12 +153,12 @@ async fn behind_a_proxy_each_client_has_its_own_limit_on_guesses() {
 #[tokio::test]
 async fn a_stream_ends_when_its_token_is_revoked() {
     let world = World::set(|config| config.heartbeat_ms = 100).await;
-    let open = send(world.ask(0, "", "GET", "/v1/watch")).await;
+    let open = send(world.request(0, "", "GET", "/v1/watch")).await;
     let admin = world.first().await;
-    let made = world.token(&admin, json!({"role": "read"})).await;
-    let (id, token) = (made["id"].as_str().expect("an id"), token_of(&made));
-    let watching = send(world.ask(0, &token, "GET", "/v1/watch")).await;
-    let listening = send(world.ask(0, &token, "GET", "/v1/topics/news/stream")).await;
+    let created = world.token(&admin, json!({"role": "read"})).await;
+    let (id, token) = (created["id"].as_str().expect("an id"), token_of(&created));
+    let watching = send(world.request(0, &token, "GET", "/v1/watch")).await;
+    let listening = send(world.request(0, &token, "GET", "/v1/topics/news/stream")).await;
     assert_eq!(watching.status().as_u16(), 200);
     // A stream that was opened without a token ends when access is closed.
     let ended = async |stream: reqwest::Response| {
@@ -183,19 +186,19 @@ async fn a_stream_ends_when_its_token_is_revoked() {
 
 #[tokio::test]
 async fn a_revoked_token_ends_an_export_and_a_read_that_waits() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
     for number in 0..250 {
         let contact = json!({"name": "Ada", "note": "x".repeat(60_000)});
         let path = format!("/v1/contacts/{number}");
-        let put = world.ask(0, &admin, "PUT", &path).json(&contact);
+        let put = world.request(0, &admin, "PUT", &path).json(&contact);
         assert_eq!(send(put).await.status().as_u16(), 201);
     }
-    let made = world.token(&admin, json!({"role": "read"})).await;
-    let (id, token) = (made["id"].as_str().expect("an id"), token_of(&made));
+    let created = world.token(&admin, json!({"role": "read"})).await;
+    let (id, token) = (created["id"].as_str().expect("an id"), token_of(&created));
     let mut exports = Vec::new();
     for path in ["/v1/contacts/export", "/v1/bundle"] {
-        let mut export = send(world.ask(0, &token, "GET", path)).await;
+        let mut export = send(world.request(0, &token, "GET", path)).await;
         assert_eq!(export.status().as_u16(), 200, "{path}");
         export
             .chunk()
@@ -205,9 +208,9 @@ async fn a_revoked_token_ends_an_export_and_a_read_that_waits() {
         exports.push(export);
     }
     let path = "/v1/counters/visits?at-least=1&wait=30s";
-    let waiting = tokio::spawn(world.ask(0, &token, "GET", path).send());
+    let waiting = tokio::spawn(world.request(0, &token, "GET", path).send());
     until("the read waits", async || {
-        let metrics = send(world.ask(0, &admin, "GET", "/metrics")).await;
+        let metrics = send(world.request(0, &admin, "GET", "/metrics")).await;
         let text = metrics.text().await.expect("text");
         let waits = text.contains("grapevine_http_requests_under_way 2");
         waits.then_some(()).ok_or(text)
@@ -217,11 +220,11 @@ async fn a_revoked_token_ends_an_export_and_a_read_that_waits() {
     assert_eq!(world.status(&admin, "DELETE", &token_path).await, 204);
     let counted = world.status(&admin, "POST", "/v1/counters/visits/increment");
     assert_eq!(counted.await, 200);
-    let answered = waiting
+    let result = waiting
         .await
         .expect("the task does not panic")
         .expect("the waiting read is answered");
-    assert_eq!(answered.status().as_u16(), 401);
+    assert_eq!(result.status().as_u16(), 401);
     for export in exports {
         export.bytes().await.expect_err("the export is cut off");
     }
@@ -231,17 +234,17 @@ async fn a_revoked_token_ends_an_export_and_a_read_that_waits() {
 async fn a_token_that_is_revoked_while_it_waits_for_a_lease_does_not_get_it() {
     let world = World::set(|_| {}).await;
     let admin = world.first().await;
-    let voters = world.ask(0, &admin, "PUT", "/v1/cluster/voters");
+    let voters = world.request(0, &admin, "PUT", "/v1/cluster/voters");
     expect(send(voters.json(&json!({"voters": ["alone"]}))).await, 200).await;
     let acquire = |token: &str, holder: &str| {
-        let request = world.ask(0, token, "POST", "/v1/leases/report/acquire");
+        let request = world.request(0, token, "POST", "/v1/leases/report/acquire");
         send(request.json(&json!({"holder": holder, "ttl": 600, "wait": 30})))
     };
-    let held = expect(acquire(&admin, "ann").await, 200).await;
-    let made = world.token(&admin, json!({"role": "write"})).await;
-    let waiting = tokio::spawn(acquire(&token_of(&made), "eve"));
+    let lease = expect(acquire(&admin, "ann").await, 200).await;
+    let created = world.token(&admin, json!({"role": "write"})).await;
+    let waiting = tokio::spawn(acquire(&token_of(&created), "eve"));
     crate::support::wait::eventually("the request waits", async || {
-        let metrics = send(world.ask(0, &admin, "GET", "/metrics")).await;
+        let metrics = send(world.request(0, &admin, "GET", "/metrics")).await;
         metrics
             .text()
             .await
@@ -249,10 +252,10 @@ async fn a_token_that_is_revoked_while_it_waits_for_a_lease_does_not_get_it() {
             .find("grapevine_http_requests_under_way 2")
     })
     .await;
-    let path = format!("/v1/tokens/{}", made["id"].as_str().expect("an id"));
+    let path = format!("/v1/tokens/{}", created["id"].as_str().expect("an id"));
     assert_eq!(world.status(&admin, "DELETE", &path).await, 204);
-    let release = world.ask(0, &admin, "POST", "/v1/leases/report/release");
-    send(release.json(&json!({"token": held["token"]}))).await;
+    let release = world.request(0, &admin, "POST", "/v1/leases/report/release");
+    send(release.json(&json!({"token": lease["token"]}))).await;
     assert!(waiting.await.expect("no panic").status().is_client_error());
     expect(acquire(&admin, "bob").await, 200).await;
     world.close().await;

@@ -9,17 +9,17 @@ use serde_json::Value;
 
 use super::world::{World, token_of};
 use crate::support::{
-    answers::{expect, send},
     nodes,
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
+    responses::{expect, send},
     wait::until,
 };
 
 #[tokio::test]
 async fn the_first_token_closes_every_node() {
-    let world = World::of(2).await;
+    let world = World::with_nodes(2).await;
     for node in [0, 1] {
-        let open = send(world.ask(node, "", "PUT", "/v1/kv/a").body("x")).await;
+        let open = send(world.request(node, "", "PUT", "/v1/kv/a").body("x")).await;
         assert_eq!(open.status().as_u16(), 204);
     }
     // As long as the node is open, a bad token is ignored.
@@ -29,14 +29,14 @@ async fn the_first_token_closes_every_node() {
     assert_eq!(world.status("", "POST", "/v1/tokens/first").await, 401);
     assert_eq!(world.status(&admin, "POST", "/v1/tokens/first").await, 409);
     until("the other node is closed too", async || {
-        let open = send(world.ask(1, "", "GET", "/v1/kv/a")).await;
+        let open = send(world.request(1, "", "GET", "/v1/kv/a")).await;
         (open.status().as_u16() == 401)
             .then_some(())
             .ok_or("the node is still open")
     })
     .await;
     until("the other node knows the token", async || {
-        let read = send(world.ask(1, &admin, "GET", "/v1/kv/a")).await;
+        let read = send(world.request(1, &admin, "GET", "/v1/kv/a")).await;
         let status = read.status().as_u16();
         (status == 200).then_some(()).ok_or(status)
     })
@@ -56,24 +56,24 @@ async fn the_first_token_closes_every_node() {
 
 #[tokio::test]
 async fn a_token_that_is_revoked_on_one_node_is_refused_on_the_others() {
-    let world = World::of(2).await;
+    let world = World::with_nodes(2).await;
     let admin = world.first().await;
-    let made = world
+    let created = world
         .token(&admin, serde_json::json!({"role": "read"}))
         .await;
-    let (id, token) = (made["id"].as_str().expect("an id"), token_of(&made));
+    let (id, token) = (created["id"].as_str().expect("an id"), token_of(&created));
     // A node is open until it has received the first token.
     until("the other node knows the token", async || {
         let statuses = [
-            send(world.ask(1, "", "GET", "/v1/kv"))
+            send(world.request(1, "", "GET", "/v1/kv"))
                 .await
                 .status()
                 .as_u16(),
-            send(world.ask(1, &token, "GET", "/v1/kv"))
+            send(world.request(1, &token, "GET", "/v1/kv"))
                 .await
                 .status()
                 .as_u16(),
-            send(world.ask(1, &admin, "GET", "/v1/kv"))
+            send(world.request(1, &admin, "GET", "/v1/kv"))
                 .await
                 .status()
                 .as_u16(),
@@ -81,12 +81,12 @@ async fn a_token_that_is_revoked_on_one_node_is_refused_on_the_others() {
         (statuses == [401, 200, 200]).then_some(()).ok_or(statuses)
     })
     .await;
-    let revoke = world.ask(1, &admin, "DELETE", &format!("/v1/tokens/{id}"));
+    let revoke = world.request(1, &admin, "DELETE", &format!("/v1/tokens/{id}"));
     assert_eq!(send(revoke).await.status().as_u16(), 204);
-    let read = send(world.ask(1, &token, "GET", "/v1/kv")).await;
+    let read = send(world.request(1, &token, "GET", "/v1/kv")).await;
     assert_eq!(read.status().as_u16(), 401);
     until("the first node knows of the revocation", async || {
-        let read = send(world.ask(0, &token, "GET", "/v1/kv")).await;
+        let read = send(world.request(0, &token, "GET", "/v1/kv")).await;
         (read.status().as_u16() == 401)
             .then_some(())
             .ok_or("the token is still accepted")
@@ -96,9 +96,13 @@ async fn a_token_that_is_revoked_on_one_node_is_refused_on_the_others() {
 
 #[tokio::test]
 async fn a_node_stays_closed_after_every_token_is_revoked() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
-    let all = expect(send(world.ask(0, &admin, "GET", "/v1/tokens")).await, 200).await;
+    let all = expect(
+        send(world.request(0, &admin, "GET", "/v1/tokens")).await,
+        200,
+    )
+    .await;
     let id = all["items"][0]["id"].as_str().expect("an id").to_owned();
     let revoke = world
         .status(&admin, "DELETE", &format!("/v1/tokens/{id}"))
@@ -117,7 +121,7 @@ async fn a_node_that_others_can_reach_needs_a_token_from_its_first_moment() {
         ("POST", "/v1/tokens/first"),
         ("GET", "/v1/nowhere"),
     ] {
-        let refused = send(world.ask(0, "", method, path)).await;
+        let refused = send(world.request(0, "", method, path)).await;
         assert_eq!(
             refused.headers()["www-authenticate"],
             "Bearer realm=\"grapevine\""
@@ -150,15 +154,19 @@ async fn the_first_token_is_refused_while_peers_need_no_secret() {
         ("/v1/tokens/first", serde_json::json!({})),
         ("/v1/tokens", serde_json::json!({"role": "admin"})),
     ] {
-        let problem = expect(send(world.ask(0, "", "POST", path).json(&body)).await, 409).await;
+        let problem = expect(
+            send(world.request(0, "", "POST", path).json(&body)).await,
+            409,
+        )
+        .await;
         let detail = problem["detail"].as_str().unwrap_or_default();
         assert!(detail.contains("grapevine secret new"), "{problem}");
     }
     assert_eq!(world.status("", "GET", "/v1/kv").await, 200);
     world.close().await;
     // If a token was created offline, a node without a cluster secret does not start.
-    let made = bootstrap(&data, &directory.path().join("token"));
-    assert!(made.status.success(), "{}", complaint(&made));
+    let created = bootstrap(&data, &directory.path().join("token"));
+    assert!(created.status.success(), "{}", error_message(&created));
     let free = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut config = NodeConfig::new("alone", data, free, free);
     let error = Node::start(config.clone())
@@ -191,11 +199,11 @@ async fn the_first_token_can_be_made_once_before_the_node_first_runs() {
         directory.path().join("alone"),
         directory.path().join("token"),
     );
-    let made = bootstrap(&data, &out);
-    assert!(made.status.success(), "{}", complaint(&made));
-    let info: Value = serde_json::from_slice(&made.stdout).expect("the text is JSON");
+    let created = bootstrap(&data, &out);
+    assert!(created.status.success(), "{}", error_message(&created));
+    let info: Value = serde_json::from_slice(&created.stdout).expect("the text is JSON");
     let token = std::fs::read_to_string(&out).expect("the token file exists");
-    assert!(!String::from_utf8_lossy(&made.stdout).contains(token.trim()));
+    assert!(!String::from_utf8_lossy(&created.stdout).contains(token.trim()));
     assert_eq!(info["role"], "admin");
     #[cfg(unix)]
     {
@@ -208,7 +216,7 @@ async fn the_first_token_can_be_made_once_before_the_node_first_runs() {
     }
     let other = directory.path().join("other");
     let again = bootstrap(&data, &other);
-    assert_eq!(again.status.code(), Some(1), "{}", complaint(&again));
+    assert_eq!(again.status.code(), Some(1), "{}", error_message(&again));
     assert!(!other.exists());
     let world = World::set(|config| {
         config.data.clone_from(&data);
@@ -218,7 +226,12 @@ async fn the_first_token_can_be_made_once_before_the_node_first_runs() {
     assert_eq!(world.status("", "GET", "/v1/kv").await, 401);
     assert_eq!(world.status(token.trim(), "GET", "/v1/tokens").await, 200);
     let running = bootstrap(&data, &other);
-    assert_eq!(running.status.code(), Some(2), "{}", complaint(&running));
+    assert_eq!(
+        running.status.code(),
+        Some(2),
+        "{}",
+        error_message(&running)
+    );
 }
 
 #[tokio::test]
@@ -232,9 +245,9 @@ async fn an_operator_can_make_a_new_token_in_the_data_directory() {
             .args(arguments)
             .arg("--data")
             .arg(&data);
-        let made = run(&mut command);
-        assert!(made.status.success(), "{}", complaint(&made));
-        String::from_utf8(made.stdout)
+        let created = run(&mut command);
+        assert!(created.status.success(), "{}", error_message(&created));
+        String::from_utf8(created.stdout)
             .expect("the output is UTF-8")
             .trim()
             .to_owned()

@@ -4,15 +4,20 @@ use serde_json::{Value, json};
 
 use super::world::World;
 use crate::support::{
-    answers::{expect, send},
+    responses::{expect, send},
     wait::until,
 };
 
 /// A node with data of every kind, inside and outside of the limit `mine`.
 async fn filled() -> (World, String) {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     for key in ["mine/a", "mine/b", "yours/a"] {
-        let put = send(world.ask(0, "", "PUT", &format!("/v1/kv/{key}")).body("x")).await;
+        let put = send(
+            world
+                .request(0, "", "PUT", &format!("/v1/kv/{key}"))
+                .body("x"),
+        )
+        .await;
         assert_eq!(put.status().as_u16(), 204);
     }
     for name in ["mine-a", "yours-a"] {
@@ -20,10 +25,10 @@ async fn filled() -> (World, String) {
             .status("", "POST", &format!("/v1/counters/{name}/increment"))
             .await;
         assert_eq!(counted, 200);
-        let contact = world.ask(0, "", "PUT", &format!("/v1/contacts/{name}"));
+        let contact = world.request(0, "", "PUT", &format!("/v1/contacts/{name}"));
         let contact = contact.json(&json!({"name": format!("Secret {name}"), "groups": ["all"]}));
         expect(send(contact).await, 201).await;
-        let message = world.ask(0, "", "POST", &format!("/v1/topics/{name}/messages"));
+        let message = world.request(0, "", "POST", &format!("/v1/topics/{name}/messages"));
         let message = message.json(&json!({"author": "ada", "body": "hi"}));
         expect(send(message).await, 201).await;
     }
@@ -43,7 +48,7 @@ fn keys(list: &Value, name: &str) -> Vec<String> {
 async fn lists_show_only_what_the_token_allows() {
     let (world, admin) = filled().await;
     let list = async |token: &str, path: &str| {
-        expect(send(world.ask(0, token, "GET", path)).await, 200).await
+        expect(send(world.request(0, token, "GET", path)).await, 200).await
     };
     let kv = world.limited(&admin, "read", "kv", "mine/").await;
     assert_eq!(
@@ -110,11 +115,11 @@ async fn lists_show_only_what_the_token_allows() {
 async fn changes_and_watch_show_only_what_the_token_allows() {
     let (world, admin) = filled().await;
     let kv = world.limited(&admin, "read", "kv", "mine/").await;
-    let mut watching = send(world.ask(0, &kv, "GET", "/v1/watch")).await;
+    let mut watching = send(world.request(0, &kv, "GET", "/v1/watch")).await;
     for key in ["yours/new", "mine/new"] {
         let put = send(
             world
-                .ask(0, &admin, "PUT", &format!("/v1/kv/{key}"))
+                .request(0, &admin, "PUT", &format!("/v1/kv/{key}"))
                 .body("x"),
         )
         .await;
@@ -132,7 +137,7 @@ async fn changes_and_watch_show_only_what_the_token_allows() {
     let mut found = Vec::new();
     let mut path = "/v1/changes?limit=1000".to_owned();
     loop {
-        let page = expect(send(world.ask(0, &kv, "GET", &path)).await, 200).await;
+        let page = expect(send(world.request(0, &kv, "GET", &path)).await, 200).await;
         found.extend(keys(&page, "key"));
         let Some(next) = page["next"].as_str() else {
             break;
@@ -155,7 +160,7 @@ async fn each_write_of_a_batch_and_each_offline_edit_is_authorized_alone() {
         {"collection": "contacts", "op": "create", "contact": {"name": "Eve"}},
         {"collection": "topics", "op": "post", "key": "mine", "message": {"author": "a", "body": "b"}},
     ]});
-    let results = send(world.ask(0, &kv, "POST", "/v1/batch").json(&batch)).await;
+    let results = send(world.request(0, &kv, "POST", "/v1/batch").json(&batch)).await;
     let results = expect(results, 200).await;
     let statuses = results["results"].as_array().expect("results").iter();
     let statuses: Vec<u64> = statuses
@@ -168,13 +173,13 @@ async fn each_write_of_a_batch_and_each_offline_edit_is_authorized_alone() {
     };
     let merge =
         json!({"now": 1_800_000_000_001_u64, "edits": [edit(1, "yours/a"), edit(2, "mine/c")]});
-    let merged = send(world.ask(0, &kv, "POST", "/v1/merge").json(&merge)).await;
+    let merged = send(world.request(0, &kv, "POST", "/v1/merge").json(&merge)).await;
     let merged = expect(merged, 200).await;
     assert_eq!(merged["results"][0]["status"], "rejected", "{merged}");
     assert_eq!(merged["results"][1]["status"], "applied", "{merged}");
     let text = async |key: &str| {
-        let read = send(world.ask(0, &admin, "GET", &format!("/v1/kv/{key}"))).await;
-        read.text().await.expect("the answer is text")
+        let read = send(world.request(0, &admin, "GET", &format!("/v1/kv/{key}"))).await;
+        read.text().await.expect("the response is text")
     };
     assert_eq!(text("yours/a").await, "x");
     assert_eq!(text("mine/a").await, "new");
@@ -194,7 +199,7 @@ async fn each_write_of_a_batch_and_each_offline_edit_is_authorized_alone() {
     until(
         "the bundle of all data needs an unlimited token",
         async || {
-            let all = send(world.ask(0, &admin, "GET", "/v1/bundle/token")).await;
+            let all = send(world.request(0, &admin, "GET", "/v1/bundle/token")).await;
             (all.status().as_u16() == 200)
                 .then_some(())
                 .ok_or("refused")

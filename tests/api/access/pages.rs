@@ -1,7 +1,7 @@
 //! The page of a node, and what web pages cannot do: use the browser of a user to change data on a node.
 
 use super::world::World;
-use crate::support::answers::send;
+use crate::support::responses::send;
 
 const EVIL: &str = "https://evil.example";
 
@@ -10,7 +10,7 @@ async fn a_page_of_another_origin_cannot_write_to_an_open_node() {
     let world =
         World::set(|config| config.cors_origins = vec!["https://good.example".to_owned()]).await;
     let count = async |origin: &str| {
-        let request = world.ask(0, "", "POST", "/v1/counters/visits/increment");
+        let request = world.request(0, "", "POST", "/v1/counters/visits/increment");
         send(request.header("origin", origin))
             .await
             .status()
@@ -22,13 +22,15 @@ async fn a_page_of_another_origin_cannot_write_to_an_open_node() {
     let own = format!("http://127.0.0.1:{}", world.nodes[0].http_addr().port());
     assert_eq!(count(&own).await, 200);
     // A WebSocket begins with a GET, which any page may send.
-    let socket = world.ask(0, "", "GET", "/v1/watch").header("origin", EVIL);
+    let socket = world
+        .request(0, "", "GET", "/v1/watch")
+        .header("origin", EVIL);
     let socket = socket
         .header("connection", "upgrade")
         .header("upgrade", "websocket");
     assert_eq!(send(socket).await.status().as_u16(), 403);
     let read = world
-        .ask(0, "", "GET", "/v1/counters/visits")
+        .request(0, "", "GET", "/v1/counters/visits")
         .header("origin", EVIL);
     let read = send(read).await;
     assert!(!read.headers().contains_key("access-control-allow-origin"));
@@ -37,7 +39,7 @@ async fn a_page_of_another_origin_cannot_write_to_an_open_node() {
         "same-origin"
     );
     let first = world
-        .ask(0, "", "POST", "/v1/tokens/first")
+        .request(0, "", "POST", "/v1/tokens/first")
         .header("origin", EVIL);
     assert_eq!(send(first).await.status().as_u16(), 403);
 }
@@ -47,7 +49,7 @@ async fn an_open_node_refuses_a_host_name_that_is_not_its_own() {
     let world =
         World::set(|config| config.cors_origins = vec!["https://good.example".to_owned()]).await;
     let status = async |token: &str, path: &str, host: &str| {
-        let request = world.ask(0, token, "GET", path).header("host", host);
+        let request = world.request(0, token, "GET", path).header("host", host);
         send(request).await.status().as_u16()
     };
     for host in [
@@ -67,13 +69,13 @@ async fn an_open_node_refuses_a_host_name_that_is_not_its_own() {
 
 #[tokio::test]
 async fn a_browser_does_not_run_a_stored_page() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let page = "<script>fetch('/v1/tokens/first', {method: 'POST'})</script>";
     let put = world
-        .ask(0, "", "PUT", "/v1/kv/page.html")
+        .request(0, "", "PUT", "/v1/kv/page.html")
         .header("content-type", "text/html");
     assert_eq!(send(put.body(page)).await.status().as_u16(), 204);
-    let read = send(world.ask(0, "", "GET", "/v1/kv/page.html")).await;
+    let read = send(world.request(0, "", "GET", "/v1/kv/page.html")).await;
     let policy = read.headers()["content-security-policy"]
         .to_str()
         .expect("ASCII");
@@ -87,31 +89,31 @@ async fn a_browser_does_not_run_a_stored_page() {
     assert_eq!(read.headers()["cache-control"], "private, no-cache");
     assert!(!read.headers().contains_key("strict-transport-security"));
     for path in ["/v1/kv", "/v1/nowhere", "/ping", "/v1/cluster"] {
-        let answer = send(world.ask(0, "", "GET", path)).await;
+        let response = send(world.request(0, "", "GET", path)).await;
         for name in [
             "x-content-type-options",
             "content-security-policy",
             "cache-control",
         ] {
-            assert!(answer.headers().contains_key(name), "{path}: {name}");
+            assert!(response.headers().contains_key(name), "{path}: {name}");
         }
     }
 }
 
 #[tokio::test]
 async fn the_id_of_a_request_is_in_its_problem() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let missing = async |id: Option<&str>| {
-        let mut request = world.ask(0, "", "GET", "/v1/kv/none");
+        let mut request = world.request(0, "", "GET", "/v1/kv/none");
         if let Some(id) = id {
             request = request.header("x-request-id", id);
         }
-        let answer = send(request).await;
-        let header = answer.headers()["x-request-id"]
+        let response = send(request).await;
+        let header = response.headers()["x-request-id"]
             .to_str()
             .expect("ASCII")
             .to_owned();
-        let problem: serde_json::Value = answer.json().await.expect("a problem");
+        let problem: serde_json::Value = response.json().await.expect("a problem");
         assert_eq!(problem["request_id"], header);
         header
     };
@@ -120,16 +122,16 @@ async fn the_id_of_a_request_is_in_its_problem() {
     assert_ne!(one, other);
     assert_eq!((one.len(), other.len()), (16, 16));
     let found = world
-        .ask(0, "", "GET", "/v1/kv")
+        .request(0, "", "GET", "/v1/kv")
         .header("x-request-id", "trace-8");
     assert_eq!(send(found).await.headers()["x-request-id"], "trace-8");
 }
 
 #[tokio::test]
 async fn the_page_and_its_files_need_no_token_and_run_only_scripts_of_the_node() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     world.first().await;
-    let read = async |path: &str| send(world.ask(0, "", "GET", path)).await;
+    let read = async |path: &str| send(world.request(0, "", "GET", path)).await;
     let page = read("/").await;
     assert_eq!(page.headers()["content-type"], "text/html; charset=utf-8");
     let policy = page.headers()["content-security-policy"].to_str();
@@ -166,15 +168,15 @@ async fn the_page_and_its_files_need_no_token_and_run_only_scripts_of_the_node()
 
 #[tokio::test]
 async fn the_client_is_sent_compressed_and_once() {
-    let world = World::of(1).await;
-    let entry = send(world.ask(0, "", "GET", "/client.js")).await;
+    let world = World::with_nodes(1).await;
+    let entry = send(world.request(0, "", "GET", "/client.js")).await;
     let entry = entry.text().await.expect("a script is text");
     let path = entry
         .split('"')
         .find(|text| text.ends_with("/grapevine.js"));
     let path = path.expect("the client imports its main module");
     let read = async |name: &str, value: &str| {
-        let request = world.ask(0, "", "GET", path).header(name, value);
+        let request = world.request(0, "", "GET", path).header(name, value);
         send(request).await
     };
     let plain = read("accept-encoding", "identity").await;
@@ -184,10 +186,10 @@ async fn the_client_is_sent_compressed_and_once() {
     let tag = gzip.headers()["etag"].to_str().expect("ASCII").to_owned();
     assert_ne!(plain.headers()["etag"], tag);
     let [plain, gzip] = [plain.bytes().await, gzip.bytes().await];
-    let [plain, gzip] = [plain, gzip].map(|bytes| bytes.expect("the answer is complete").len());
+    let [plain, gzip] = [plain, gzip].map(|bytes| bytes.expect("the response is complete").len());
     assert!(gzip * 2 < plain, "{gzip} of {plain}");
     let again = world
-        .ask(0, "", "GET", path)
+        .request(0, "", "GET", path)
         .header("accept-encoding", "gzip");
     let again = send(again.header("if-none-match", tag)).await;
     assert_eq!(again.status().as_u16(), 304);
@@ -195,8 +197,8 @@ async fn the_client_is_sent_compressed_and_once() {
 
 #[tokio::test]
 async fn a_page_of_this_machine_may_use_a_node_on_this_machine() {
-    let world = World::of(1).await;
-    let count = world.ask(0, "", "POST", "/v1/counters/visits/increment");
+    let world = World::with_nodes(1).await;
+    let count = world.request(0, "", "POST", "/v1/counters/visits/increment");
     let count = send(count.header("origin", "http://localhost:5173")).await;
     assert_eq!(count.status().as_u16(), 200);
     assert_eq!(

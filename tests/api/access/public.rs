@@ -4,14 +4,14 @@ use serde_json::{Value, json};
 
 use super::world::{World, token_of};
 use crate::support::{
-    answers::{expect, send},
     events::Events,
+    responses::{expect, send},
     wait::until,
 };
 
 #[tokio::test]
 async fn a_token_for_a_web_page_only_adds_to_its_counter_or_topic() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
     let limited = async |collection: &str, key: &str| {
         let draft = json!({"role": "add", "collection": collection, "key": key});
@@ -68,16 +68,16 @@ async fn a_token_for_a_web_page_only_adds_to_its_counter_or_topic() {
         (&news, "PUT", "topics/news", json!({"retain_count": 1}), 403),
         (&news, "POST", "topics/news2/messages", message.clone(), 403),
     ] {
-        let request = world.ask(0, token, method, &format!("/v1/{path}"));
+        let request = world.request(0, token, method, &format!("/v1/{path}"));
         let request = if body.is_null() {
             request
         } else {
             request.json(&body)
         };
-        let answer = send(request).await.status().as_u16();
-        assert_eq!(answer, status, "{method} {path} {body}");
+        let actual = send(request).await.status().as_u16();
+        assert_eq!(actual, status, "{method} {path} {body}");
     }
-    let posted = send(world.ask(0, &news, "GET", "/v1/topics/news/messages")).await;
+    let posted = send(world.request(0, &news, "GET", "/v1/topics/news/messages")).await;
     let posted = expect(posted, 200).await;
     let id = posted["items"][0]["id"]
         .as_str()
@@ -89,22 +89,24 @@ async fn a_token_for_a_web_page_only_adds_to_its_counter_or_topic() {
 
 #[tokio::test]
 async fn a_ticket_opens_live_streams_on_every_node_and_nothing_else() {
-    let world = World::of(2).await;
+    let world = World::with_nodes(2).await;
     let admin = world.first().await;
     until("the other node knows the token", async || {
         // Before it knows of any token, the node lets everybody in.
-        let open = send(world.ask(1, "", "GET", "/v1/kv")).await.status();
-        let known = send(world.ask(1, &admin, "GET", "/v1/kv")).await.status();
+        let open = send(world.request(1, "", "GET", "/v1/kv")).await.status();
+        let known = send(world.request(1, &admin, "GET", "/v1/kv"))
+            .await
+            .status();
         let statuses = (open.as_u16(), known.as_u16());
         (statuses == (401, 200)).then_some(()).ok_or(statuses)
     })
     .await;
-    let ticket = send(world.ask(0, &admin, "POST", "/v1/tickets")).await;
+    let ticket = send(world.request(0, &admin, "POST", "/v1/tickets")).await;
     let ticket = expect(ticket, 200).await;
     let ticket = ticket["ticket"]
         .as_str()
-        .expect("the answer has the ticket");
-    let mut stream = Events::open(world.ask(
+        .expect("the response has the ticket");
+    let mut stream = Events::open(world.request(
         1,
         "",
         "GET",
@@ -113,7 +115,7 @@ async fn a_ticket_opens_live_streams_on_every_node_and_nothing_else() {
     .await;
     stream.position().await;
     let message = json!({"author": "ada", "body": "hi"});
-    let posted = world.ask(0, &admin, "POST", "/v1/topics/news/messages");
+    let posted = world.request(0, &admin, "POST", "/v1/topics/news/messages");
     let posted = expect(send(posted.json(&message)).await, 201).await;
     assert_eq!(stream.expect().await.data, posted);
     let (start, end) = ticket.split_at(ticket.len() - 1);
@@ -138,7 +140,7 @@ async fn a_batch_that_is_repeated_with_more_rights_counts_once() {
         |by| json!({"collection": "counters", "op": "increment", "key": "visits", "by": by});
     for token in [&page, &admin] {
         let batch = world
-            .ask(0, token, "POST", "/v1/batch")
+            .request(0, token, "POST", "/v1/batch")
             .header("idempotency-key", "one");
         expect(
             send(batch.json(&json!({"writes": [count(5), count(1)]}))).await,
@@ -146,7 +148,7 @@ async fn a_batch_that_is_repeated_with_more_rights_counts_once() {
         )
         .await;
     }
-    let read = send(world.ask(0, &admin, "GET", "/v1/counters/visits")).await;
+    let read = send(world.request(0, &admin, "GET", "/v1/counters/visits")).await;
     assert_eq!(expect(read, 200).await["value"], 6);
     world.close().await;
 }

@@ -4,7 +4,7 @@ use reqwest::{RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
 use super::world::{World, token_of};
-use crate::support::answers::{expect, send};
+use crate::support::responses::{expect, send};
 
 /// The operations that need no token.
 const OPEN: [&str; 5] = [
@@ -114,9 +114,9 @@ impl<'a> Operation<'a> {
     }
 
     /// The request, with the example of its body.
-    fn ask(&self, world: &World, token: &str) -> RequestBuilder {
+    fn request(&self, world: &World, token: &str) -> RequestBuilder {
         let method = self.method.to_uppercase();
-        let request = world.ask(0, token, &method, &self.path);
+        let request = world.request(0, token, &method, &self.path);
         let content = self.documented["requestBody"]["content"].as_object();
         let Some(contents) = content else {
             return request;
@@ -139,9 +139,9 @@ impl<'a> Operation<'a> {
 
 #[tokio::test]
 async fn every_operation_checks_the_rights_of_its_token() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
-    let description = send(world.ask(0, "", "GET", "/openapi.json")).await;
+    let description = send(world.request(0, "", "GET", "/openapi.json")).await;
     let description = expect(description, 200).await;
     let paths = description["paths"].as_object().expect("paths");
     let operations: Vec<Operation<'_>> = paths
@@ -160,42 +160,42 @@ async fn every_operation_checks_the_rights_of_its_token() {
         }
     };
     for operation in &operations {
-        let answer = send(operation.ask(&world, "")).await;
+        let response = send(operation.request(&world, "")).await;
         let expected = operation.role().map(|_| 401);
         check(
             operation,
             "without a token",
-            answer.status().as_u16(),
+            response.status().as_u16(),
             expected,
         );
     }
     for collection in COLLECTIONS {
         let token = world.limited(&admin, "write", collection, "").await;
         for operation in &operations {
-            let answer = send(operation.ask(&world, &token)).await;
+            let response = send(operation.request(&world, &token)).await;
             let is_allowed = operation.is_within(collection) && operation.role() != Some("admin");
             let expected = (!is_allowed).then_some(403);
             let who = format!("limited to {collection}");
-            check(operation, &who, answer.status().as_u16(), expected);
+            check(operation, &who, response.status().as_u16(), expected);
         }
     }
     let roles = ["read", "add", "write", "admin"];
-    for (place, role) in roles.into_iter().enumerate() {
+    for (index, role) in roles.into_iter().enumerate() {
         let token = token_of(&world.token(&admin, json!({"role": role})).await);
         for operation in &operations {
-            let answer = send(operation.ask(&world, &token)).await;
+            let response = send(operation.request(&world, &token)).await;
             let least = roles
                 .iter()
                 .position(|role| Some(*role) == operation.role());
             let is_hidden = role == "add" && HIDDEN_FROM_PAGES.contains(&operation.name());
-            let is_refused = is_hidden || least.is_some_and(|least| place < least);
+            let is_refused = is_hidden || least.is_some_and(|least| index < least);
             let expected = is_refused.then_some(403);
-            if answer.status().as_u16() == 403 {
-                let challenge = &answer.headers()["www-authenticate"];
+            if response.status().as_u16() == 403 {
+                let challenge = &response.headers()["www-authenticate"];
                 let insufficient = "Bearer realm=\"grapevine\", error=\"insufficient_scope\"";
                 assert_eq!(challenge, insufficient, "{}", operation.name());
             }
-            check(operation, role, answer.status().as_u16(), expected);
+            check(operation, role, response.status().as_u16(), expected);
         }
     }
     assert_eq!(wrong, [""; 0]);
@@ -203,7 +203,7 @@ async fn every_operation_checks_the_rights_of_its_token() {
 
 #[tokio::test]
 async fn an_unknown_path_needs_a_token_too() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
     assert_eq!(world.status("", "GET", "/v1/nowhere").await, 401);
     assert_eq!(world.status(&admin, "GET", "/v1/nowhere").await, 404);
@@ -211,7 +211,7 @@ async fn an_unknown_path_needs_a_token_too() {
 
 #[tokio::test]
 async fn a_limit_holds_for_every_spelling_of_a_key() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
     let cases: [(&str, &str, &[&str], &[&str]); 4] = [
         (

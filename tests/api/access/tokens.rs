@@ -3,35 +3,35 @@
 use serde_json::json;
 
 use super::world::{World, token_of};
-use crate::support::answers::{expect, send};
+use crate::support::responses::{expect, send};
 
 #[tokio::test]
 async fn a_token_is_shown_once_and_listed_without_its_secret() {
-    let world = World::of(1).await;
+    let world = World::with_nodes(1).await;
     let admin = world.first().await;
     let draft = json!({"role": "write", "name": "till 7", "collection": "kv", "prefix": "till-7/", "expires_in": 60});
-    let made = send(world.ask(0, &admin, "POST", "/v1/tokens").json(&draft)).await;
-    assert_eq!(made.headers()["cache-control"], "no-store");
-    let location = made.headers()["location"]
+    let created = send(world.request(0, &admin, "POST", "/v1/tokens").json(&draft)).await;
+    assert_eq!(created.headers()["cache-control"], "no-store");
+    let location = created.headers()["location"]
         .to_str()
         .expect("ASCII")
         .to_owned();
-    let mut made = expect(made, 201).await;
-    let token = token_of(&made);
+    let mut created = expect(created, 201).await;
+    let token = token_of(&created);
     let secret = token
         .rsplit('.')
         .next()
         .expect("a token has three parts")
         .to_owned();
-    let one = send(world.ask(0, &admin, "GET", &location)).await;
+    let one = send(world.request(0, &admin, "GET", &location)).await;
     let one = expect(one, 200).await;
-    made.as_object_mut().expect("an object").remove("token");
-    assert_eq!(one, made);
+    created.as_object_mut().expect("an object").remove("token");
+    assert_eq!(one, created);
     assert_eq!(one["prefix"], "till-7/");
-    let all = send(world.ask(0, &admin, "GET", "/v1/tokens?limit=1")).await;
+    let all = send(world.request(0, &admin, "GET", "/v1/tokens?limit=1")).await;
     let all = expect(all, 200).await;
     let next = all["next"].as_str().expect("there is another page");
-    let rest = send(world.ask(0, &admin, "GET", &format!("/v1/tokens?cursor={next}"))).await;
+    let rest = send(world.request(0, &admin, "GET", &format!("/v1/tokens?cursor={next}"))).await;
     let rest = expect(rest, 200).await;
     assert_eq!(rest["items"].as_array().map(Vec::len), Some(1));
     assert!(!format!("{all}{rest}{one}").contains(&secret));
@@ -53,11 +53,11 @@ async fn a_token_is_shown_once_and_listed_without_its_secret() {
         (json!({"role": "read", "name": "x".repeat(129)}), "body"),
         (json!({"role": "read", "secret": "x"}), "secret"),
     ] {
-        let refused = send(world.ask(0, &admin, "POST", "/v1/tokens").json(&bad)).await;
+        let refused = send(world.request(0, &admin, "POST", "/v1/tokens").json(&bad)).await;
         assert_eq!(expect(refused, 422).await["field"], field, "{bad}");
     }
     let keyed = world
-        .ask(0, &admin, "POST", "/v1/tokens")
+        .request(0, &admin, "POST", "/v1/tokens")
         .header("idempotency-key", "a");
     expect(send(keyed.json(&json!({"role": "read"}))).await, 422).await;
     assert_eq!(

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::support::{
-    answers::{expect, send},
     nodes,
+    responses::{expect, send},
 };
 
 /// The nodes of one cluster.
@@ -20,7 +20,7 @@ pub(crate) struct World {
 
 impl World {
     /// Starts `count` nodes and joins them.
-    pub(crate) async fn of(count: usize) -> Self {
+    pub(crate) async fn with_nodes(count: usize) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut nodes: Vec<Node> = Vec::new();
         for number in 0..count {
@@ -55,7 +55,13 @@ impl World {
     }
 
     /// A request to the node with index `node`.
-    pub(crate) fn ask(&self, node: usize, token: &str, method: &str, path: &str) -> RequestBuilder {
+    pub(crate) fn request(
+        &self,
+        node: usize,
+        token: &str,
+        method: &str,
+        path: &str,
+    ) -> RequestBuilder {
         let port = self.nodes[node].http_addr().port();
         let method = method.parse().expect("a method");
         let request = self
@@ -70,7 +76,7 @@ impl World {
 
     /// Returns the status of a request to the first node.
     pub(crate) async fn status(&self, token: &str, method: &str, path: &str) -> u16 {
-        send(self.ask(0, token, method, path))
+        send(self.request(0, token, method, path))
             .await
             .status()
             .as_u16()
@@ -78,14 +84,14 @@ impl World {
 
     /// Makes the first token on the first node.
     pub(crate) async fn first(&self) -> String {
-        let made = send(self.ask(0, "", "POST", "/v1/tokens/first")).await;
-        token_of(&expect(made, 201).await)
+        let created = send(self.request(0, "", "POST", "/v1/tokens/first")).await;
+        token_of(&expect(created, 201).await)
     }
 
     /// Makes a token from `draft`.
     pub(crate) async fn token(&self, admin: &str, draft: Value) -> Value {
-        let made = self.ask(0, admin, "POST", "/v1/tokens").json(&draft);
-        expect(send(made).await, 201).await
+        let created = self.request(0, admin, "POST", "/v1/tokens").json(&draft);
+        expect(send(created).await, 201).await
     }
 
     /// Makes a token for `role`, limited to the keys of `collection` that begin with `prefix`.
@@ -101,9 +107,9 @@ impl World {
     }
 }
 
-pub(crate) fn token_of(made: &Value) -> String {
-    made["token"]
+pub(crate) fn token_of(created: &Value) -> String {
+    created["token"]
         .as_str()
-        .expect("the answer has the token")
+        .expect("the response has the token")
         .to_owned()
 }

@@ -7,7 +7,7 @@ use super::{BOOK, Program, between, card, status};
 use crate::{
     access::world::World,
     support::{
-        answers::{body, expect, send},
+        responses::{body, expect, send},
         server::TestServer,
         wait::until,
     },
@@ -24,10 +24,10 @@ async fn an_edit_of_an_older_card_is_merged_or_refused_as_the_setting_says() {
             program.put("m1.vcf", ("If-None-Match", "*"), &sent).await,
             201
         );
-        let (tag, shown) = program.get("m1.vcf").await;
-        let other = shown.replace("TITLE:Cook", "TITLE:Baker");
+        let (tag, fetched) = program.get("m1.vcf").await;
+        let other = fetched.replace("TITLE:Cook", "TITLE:Baker");
         assert_eq!(program.put("m1.vcf", ("If-Match", &tag), &other).await, 204);
-        let edited = shown.replace("END:VCARD", "NOTE:tall\r\nEND:VCARD");
+        let edited = fetched.replace("END:VCARD", "NOTE:tall\r\nEND:VCARD");
         let merged = program.put("m1.vcf", ("If-Match", &tag), &edited).await;
         assert_eq!(merged, if merges { 204 } else { 412 });
         let (_, now) = program.get("m1.vcf").await;
@@ -91,10 +91,10 @@ async fn a_group_of_a_mac_is_a_group_of_contacts() {
     );
 
     // Somebody else adds a contact to the group, and the Mac is told that the card of the group has changed.
-    let (tag, shown) = mac.get("g1.vcf").await;
+    let (tag, fetched) = mac.get("g1.vcf").await;
     assert!(
-        shown.contains("X-ADDRESSBOOKSERVER-MEMBER:urn:uuid:d1\r\n"),
-        "{shown}"
+        fetched.contains("X-ADDRESSBOOKSERVER-MEMBER:urn:uuid:d1\r\n"),
+        "{fetched}"
     );
     let (_, token) = mac.changes("", "").await;
     let cleo = all["items"]
@@ -140,15 +140,15 @@ async fn a_group_of_a_mac_is_a_group_of_contacts() {
 
 #[tokio::test]
 async fn a_program_goes_on_at_another_node_with_its_position_and_its_older_card() {
-    let world = World::of(2).await;
+    let world = World::with_nodes(2).await;
     let text = async |node: usize, request: (&str, &str), headers: &[(&str, &str)], sent: &str| {
-        let request = world.ask(node, "", request.0, request.1);
+        let request = world.request(node, "", request.0, request.1);
         let request = headers.iter().fold(request, |request, (name, value)| {
             request.header(*name, *value)
         });
-        let answer = send(request.body(sent.to_owned())).await;
-        assert!(answer.status().is_success(), "{answer:?}");
-        answer.text().await.expect("the answer is text")
+        let response = send(request.body(sent.to_owned())).await;
+        assert!(response.status().is_success(), "{response:?}");
+        response.text().await.expect("the response is text")
     };
     let path = format!("{BOOK}w1.vcf");
     let list = "<sync-collection xmlns=\"DAV:\"><sync-token>POSITION</sync-token><prop><getetag/></prop></sync-collection>";
@@ -165,7 +165,7 @@ async fn a_program_goes_on_at_another_node_with_its_position_and_its_older_card(
     let other = read.replace("TITLE:Cook", "TITLE:Baker");
     text(0, ("PUT", &path), &[("If-Match", &tag)], &other).await;
     until("the card on the other node", async || {
-        let there = send(world.ask(1, "", "GET", &path))
+        let there = send(world.request(1, "", "GET", &path))
             .await
             .text()
             .await

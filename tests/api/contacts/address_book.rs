@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{etag, expect, expect_problem, send},
+    responses::{etag, expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -87,7 +87,7 @@ async fn book() -> TestServer {
 #[tokio::test]
 async fn a_search_finds_contacts_by_what_people_type() {
     let server = book().await;
-    for (query, wanted) in [
+    for (query, expected) in [
         ("nguyen", &["nguyen"][..]),
         ("NGUYÊN duc", &["nguyen"]),
         ("van nguyen doi", &["nguyen"]),
@@ -109,7 +109,7 @@ async fn a_search_finds_contacts_by_what_people_type() {
         ("ada nobody", &[]),
         ("lovelac ana", &["ada"]),
     ] {
-        assert_eq!(found(&server, query).await, wanted, "{query}");
+        assert_eq!(found(&server, query).await, expected, "{query}");
     }
     // A query without a word finds nothing.
     for query in ["", " ", "+"] {
@@ -164,12 +164,12 @@ async fn lists_are_sorted_by_name_and_by_group() {
 #[tokio::test]
 async fn a_list_shows_only_the_fields_that_were_asked_for() {
     let server = book().await;
-    let answer = expect(
+    let reply = expect(
         server.get("/v1/contacts?fields=name,phones&limit=1").await,
         200,
     )
     .await;
-    let ada = &answer["items"][0];
+    let ada = &reply["items"][0];
     let phones = expect(server.get("/v1/contacts/ada").await, 200).await["phones"].clone();
     assert_eq!(
         ada,
@@ -235,15 +235,15 @@ async fn duplicates_are_listed_with_their_reason() {
         json!({"reason": reason, "value": value, "contacts": contacts, "more": false})
     };
     let (ada, ada2) = (("ada", "Ada Lovelace"), ("ada2", "LOVELACE, Ada"));
-    let wanted = [
+    let expected = [
         expected_group("phone", "+442079460000", &[ada, ada2]),
         expected_group("email", "ada.l@example.org", &[ada, ada2]),
         expected_group("name", "ada lovelace", &[ada, ("ada3", "Ada  Lovelace")]),
     ];
     let whole = expect(server.get("/v1/contacts/duplicates").await, 200).await;
-    assert_eq!(whole, json!({"items": wanted, "next": null}));
+    assert_eq!(whole, json!({"items": expected, "next": null}));
     let mut at = "/v1/contacts/duplicates?limit=1".to_owned();
-    for item in wanted {
+    for item in expected {
         let page = expect(server.get(&at).await, 200).await;
         assert_eq!(page["items"], json!([item]));
         let next = page["next"].as_str().unwrap_or_default();

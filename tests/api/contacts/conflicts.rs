@@ -5,7 +5,7 @@ use grapevine_model::{Collection, EntityId};
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{etag, expect, expect_problem, send},
+    responses::{etag, expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -19,8 +19,8 @@ fn contact_id(id: &str) -> EntityId {
     EntityId::new(Collection::Contacts, id).expect("a valid key")
 }
 
-/// Returns the cells that a peer holding `held` writes when it puts `contact`.
-fn edit(held: &Entity, number: u8, contact: &Value) -> Vec<FieldCell> {
+/// Returns the cells that a peer holding `stored` writes when it puts `contact`.
+fn edit(stored: &Entity, number: u8, contact: &Value) -> Vec<FieldCell> {
     let stamp = WriteStamp {
         dot: Dot::new(replica(number), Seq::new(1)),
         time: Timestamp::from_unix_ms(NOW_MS + u64::from(number)),
@@ -28,7 +28,7 @@ fn edit(held: &Entity, number: u8, contact: &Value) -> Vec<FieldCell> {
         region: None,
     };
     let draft = ContactDraft::from_json(None, contact).expect("a valid contact");
-    edits::put(held, &draft, stamp).0
+    edits::put(stored, &draft, stamp).0
 }
 
 async fn arrives(server: &TestServer, id: &str, cells: Vec<FieldCell>) {
@@ -42,7 +42,7 @@ async fn torn(server: &TestServer, id: &str) {
     let path = format!("/v1/contacts/{id}");
     expect(server.json("PUT", &path, &base).await, 201).await;
     let snapshot = server.store.snapshot();
-    let held = snapshot
+    let stored = snapshot
         .entity(&contact_id(id))
         .expect("the store can be read")
         .expect("the contact was just written");
@@ -61,7 +61,7 @@ async fn torn(server: &TestServer, id: &str) {
             json!({"name": "Ada", "note": "three", "phones": phone("3")}),
         ),
     ] {
-        arrives(server, id, edit(&held, number, &contact)).await;
+        arrives(server, id, edit(&stored, number, &contact)).await;
     }
 }
 
@@ -100,24 +100,24 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
             "node": (number == 2).then_some("ship"), "at": format!("2023-11-14T22:13:20.00{number}Z"),
         })
     };
-    let conflict = |lost: Value, field: &str, element: Value, shown: &Value| {
+    let conflict = |lost: Value, field: &str, element: Value, visible: &Value| {
         let mut lost = lost;
         lost["contact"] = json!("ada");
         lost["field"] = json!(field);
         lost["element"] = element;
-        lost["shown"] = shown.clone();
+        lost["shown"] = visible.clone();
         lost
     };
-    let shown_note = version(3, json!("three"));
-    let shown_phone = version(3, json!({"label": null, "number": "3"}));
+    let visible_note = version(3, json!("three"));
+    let visible_phone = version(3, json!({"label": null, "number": "3"}));
     let expected = [
-        conflict(version(2, json!("two")), "note", Value::Null, &shown_note),
-        conflict(version(1, json!("one")), "note", Value::Null, &shown_note),
+        conflict(version(2, json!("two")), "note", Value::Null, &visible_note),
+        conflict(version(1, json!("one")), "note", Value::Null, &visible_note),
         conflict(
             version(2, json!({"label": null, "number": "2"})),
             "phones",
             json!("home"),
-            &shown_phone,
+            &visible_phone,
         ),
     ];
     let bare: Vec<Value> = items

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -116,7 +116,7 @@ async fn a_csv_export_can_be_imported_without_a_loss() {
     let response = server.get("/v1/contacts/export?format=csv").await;
     let media_type = response.headers()["content-type"].clone();
     assert_eq!(media_type, "text/csv; charset=utf-8; header=present");
-    let file = response.text().await.expect("the answer is UTF-8");
+    let file = response.text().await.expect("the response is UTF-8");
     assert!(file.starts_with("Id,Name,Last Name,First Name,"), "{file}");
     let other = TestServer::start().await;
     assert_eq!(import(&other, &file).await["created"], 1);
@@ -136,7 +136,7 @@ async fn a_csv_export_can_be_imported_without_a_loss() {
     // The export of an empty address book still has a header.
     let empty = TestServer::start().await;
     let response = empty.get("/v1/contacts/export?format=csv").await;
-    let header = response.text().await.expect("the answer is UTF-8");
+    let header = response.text().await.expect("the response is UTF-8");
     assert_eq!(header.lines().count(), 1);
     assert_eq!(import(&empty, &header).await["created"], 0);
 }

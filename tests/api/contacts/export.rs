@@ -9,14 +9,14 @@ use tokio::{
 };
 
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::TestServer,
 };
 
 async fn export(server: &TestServer, query: &str) -> String {
     let response = server.get(&format!("/v1/contacts/export{query}")).await;
     assert_eq!(response.status(), 200);
-    response.text().await.expect("the answer is UTF-8")
+    response.text().await.expect("the response is UTF-8")
 }
 
 async fn import(server: &TestServer, content_type: &str, file: impl Into<Vec<u8>>) -> Value {
@@ -129,7 +129,7 @@ async fn an_export_has_the_requested_contacts_in_the_requested_format() {
     }
 }
 
-/// Sends a request and reads only the beginning of the answer.
+/// Sends a request and reads only the beginning of the response.
 async fn unread(server: &TestServer, path: &str) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket

@@ -4,7 +4,7 @@ use grapevine_model::{Claim, Collection, EntityId, Op};
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{etag, expect, expect_problem, send},
+    responses::{etag, expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -12,13 +12,13 @@ fn ada() -> EntityId {
     EntityId::new(Collection::Contacts, "ada").expect("a valid key")
 }
 
-fn held(server: &TestServer) -> Entity {
-    let held = server
+fn stored(server: &TestServer) -> Entity {
+    let stored = server
         .store
         .snapshot()
         .entity(&ada())
         .expect("the store can be read");
-    held.unwrap_or_default()
+    stored.unwrap_or_default()
 }
 
 /// Returns the first write of a peer, made when the contact was as `seen`.
@@ -43,8 +43,8 @@ async fn post(server: &TestServer, what: &str, status: u16) -> Value {
 }
 
 async fn put(server: &TestServer, contact: Value) {
-    let answer = server.json("PUT", "/v1/contacts/ada", &contact).await;
-    assert!(answer.status().is_success(), "{answer:?}");
+    let response = server.json("PUT", "/v1/contacts/ada", &contact).await;
+    assert!(response.status().is_success(), "{response:?}");
 }
 
 async fn history(server: &TestServer) -> Vec<Value> {
@@ -158,7 +158,7 @@ async fn an_edit_that_an_undo_had_not_seen_is_kept() {
     for at_ms in [1_000, 4_000_000_000_000] {
         let server = TestServer::start().await;
         put(&server, json!({"name": "Ada", "note": "1", "title": "t"})).await;
-        let seen = held(&server);
+        let seen = stored(&server);
         put(&server, json!({"name": "Ada", "note": "2", "title": "t"})).await;
         post(&server, "undo", 200).await;
         let elsewhere = json!({"name": "Ada", "note": "elsewhere", "title": "Admiral"});
@@ -194,7 +194,7 @@ async fn a_restore_keeps_an_edit_that_another_node_made_in_the_meantime() {
         json!({"name": "Ada", "note": "1", "phones": [{"id": "a", "number": "1"}]}),
     )
     .await;
-    let seen = held(&server);
+    let seen = stored(&server);
     expect(server.delete("/v1/contacts/ada").await, 204).await;
     let restored = post(&server, "restore", 200).await;
     assert_eq!(
@@ -255,7 +255,7 @@ async fn a_contact_can_be_restored_after_its_removal_was_garbage_collected() {
         .await
         .expect("the node answers")
         .expect("collected");
-    assert!(held(&server).is_empty());
+    assert!(stored(&server).is_empty());
     let restored = post(&server, "restore", 200).await;
     assert_eq!(
         (&restored["note"], &restored["groups"]),

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf};
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -58,14 +58,14 @@ fn numbers(contact: &Value) -> Vec<(&str, &str)> {
 }
 
 /// Returns the parts of an address that have a value.
-fn address(contact: &Value, place: usize) -> Value {
-    let mut address = contact["addresses"][place].clone();
+fn address(contact: &Value, index: usize) -> Value {
+    let mut address = contact["addresses"][index].clone();
     let parts = address.as_object_mut().expect("an address");
     parts.retain(|name, part| name != "id" && !part.is_null());
     address
 }
 
-fn kept(contact: &Value) -> Vec<&str> {
+fn retained(contact: &Value) -> Vec<&str> {
     let names = contact["vcard"].as_array().expect("names").iter();
     names.map(|name| name.as_str().expect("a name")).collect()
 }
@@ -124,7 +124,7 @@ async fn android_vcard_21_with_quoted_printable_and_charsets() {
         "{note}"
     );
     assert_eq!(
-        kept(&cards[3])
+        retained(&cards[3])
             .iter()
             .filter(|name| **name == "NOTE")
             .count(),
@@ -141,19 +141,19 @@ async fn android_vcard_21_with_quoted_printable_and_charsets() {
     assert_eq!(cards[4]["emails"][0]["address"], "ozgur@bakery.example");
     assert_eq!(cards[4]["emails"][1]["address"], "henüzöğrenemediğimadres");
     assert_eq!(cards[4]["organization"], "Güneş Fırını ve Çörekçisi");
-    assert!(kept(&cards[4]).contains(&"PHOTO"));
+    assert!(retained(&cards[4]).contains(&"PHOTO"));
     let urls: Vec<&Value> = (0..2)
-        .map(|place| &cards[4]["urls"][place]["url"])
+        .map(|index| &cards[4]["urls"][index]["url"])
         .collect();
     assert_eq!(urls, ["www.bakery.example", "http://www.bakery.example"]);
     assert!(
-        !kept(&cards[4]).contains(&"URL"),
+        !retained(&cards[4]).contains(&"URL"),
         "a field has all of the URL"
     );
     let organization = cards[5]["organization"].as_str().expect("all of them");
     assert!(organization.starts_with("Συνεταιρισμός Ελαιοπαραγωγών Κάτω Λιμανιού; "));
     assert_eq!(
-        kept(&cards[5])
+        retained(&cards[5])
             .iter()
             .filter(|name| **name == "ORG")
             .count(),
@@ -183,7 +183,7 @@ async fn evolution_vcard_30_with_folding_and_a_uuid() {
     );
     assert_eq!(card["address"], Value::Null);
     assert!(
-        !kept(card).contains(&"ADR"),
+        !retained(card).contains(&"ADR"),
         "a field has all of the address"
     );
     assert_eq!(card["groups"], json!(["VIP"]));
@@ -205,10 +205,10 @@ async fn evolution_vcard_30_with_folding_and_a_uuid() {
         "REV",
         "X-COUCHDB-APPLICATION-ANNOTATIONS",
     ] {
-        assert!(kept(card).contains(&name), "{name}");
+        assert!(retained(card).contains(&name), "{name}");
     }
     assert!(
-        !kept(card).contains(&"TITLE"),
+        !retained(card).contains(&"TITLE"),
         "a field has all of the title"
     );
 }
@@ -232,13 +232,13 @@ async fn gmail_vcard_30_with_groups_and_lines_within_an_address() {
         "{note}"
     );
     assert_eq!(
-        kept(card)
+        retained(card)
             .iter()
             .filter(|name| **name == "X-ABLABEL")
             .count(),
         2
     );
-    assert!(kept(card).contains(&"X-PHONETIC-FIRST-NAME"));
+    assert!(retained(card).contains(&"X-PHONETIC-FIRST-NAME"));
 }
 
 #[tokio::test]
@@ -267,7 +267,7 @@ async fn iphone_vcard_30_with_custom_labels_and_a_photo() {
     );
     assert_eq!(card["addresses"][1]["label"], "work");
     for name in ["PHOTO", "PRODID", "X-ABADR", "ADR", "URL"] {
-        assert!(kept(card).contains(&name), "{name}");
+        assert!(retained(card).contains(&name), "{name}");
     }
 }
 
@@ -305,7 +305,7 @@ async fn outlook_vcard_21_with_bare_types() {
         "FBURL",
         "ROLE",
     ] {
-        assert!(kept(card).contains(&name), "{name}");
+        assert!(retained(card).contains(&name), "{name}");
     }
 }
 
@@ -342,7 +342,7 @@ async fn plain_vcards_30_and_40_are_imported() {
         "TZ",
         "TEL",
     ] {
-        assert!(kept(card).contains(&name), "{name}");
+        assert!(retained(card).contains(&name), "{name}");
     }
     assert_eq!(card["name_parts"]["suffix"], "arch. dipl, Ph.D.");
     let url = &card["urls"][0];
@@ -465,7 +465,7 @@ async fn a_changed_card_updates_its_contact_and_the_same_card_keeps_an_edit() {
     assert_eq!(contact["name"], "Ada Lovelace");
     assert_eq!(contact["title"], "Countess");
     assert_eq!(numbers(&contact), [("home", "1"), ("", "2")]);
-    assert_eq!(kept(&contact), ["UID", "REV"]);
+    assert_eq!(retained(&contact), ["UID", "REV"]);
 }
 
 #[tokio::test]
@@ -499,10 +499,10 @@ async fn a_put_keeps_the_lines_of_a_card_that_are_left_for_export() {
         200,
     )
     .await;
-    assert_eq!(kept(&put), ["UID", "X-SPOUSE"]);
+    assert_eq!(retained(&put), ["UID", "X-SPOUSE"]);
     server.delete(&at).await;
     let put = expect(server.json("PUT", &at, &json!({"name": "Eve"})).await, 201).await;
-    assert_eq!(kept(&put), [""; 0]);
+    assert_eq!(retained(&put), [""; 0]);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use tokio::{
 
 use super::import::{card, import};
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -65,9 +65,12 @@ async fn a_body_that_is_cut_off_changes_nothing() {
         .await
         .expect("the server reads");
     stream.shutdown().await.expect("the connection is open");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    let mut response = String::new();
+    stream
+        .read_to_string(&mut response)
+        .await
+        .expect("a response");
+    assert!(response.starts_with("HTTP/1.1 400"), "{response}");
     let listed = expect(server.get("/v1/contacts").await, 200).await;
     assert_eq!(listed["items"], json!([]));
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::support::{
-    answers::{expect, expect_problem, send},
+    responses::{expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -14,10 +14,10 @@ const READ: &str = "+33123456789";
 async fn put(server: &TestServer, id: &str, phones: Value) -> Value {
     let contact = json!({"name": id, "phones": phones});
     let path = format!("/v1/contacts/{id}");
-    let answer = server.json("PUT", &path, &contact).await;
-    let status = answer.status().as_u16();
+    let response = server.json("PUT", &path, &contact).await;
+    let status = response.status().as_u16();
     assert!([200, 201].contains(&status), "{status}");
-    expect(answer, status).await
+    expect(response, status).await
 }
 
 async fn read(server: &TestServer, id: &str) -> Value {
@@ -33,9 +33,9 @@ async fn a_number_gets_its_e164_form_from_every_kind_of_write() {
         READ
     );
 
-    let made = json!({"name": "made", "phones": number});
-    let made = expect(server.json("POST", "/v1/contacts", &made).await, 201).await;
-    assert_eq!(made["phones"][0]["e164"], READ);
+    let created = json!({"name": "made", "phones": number});
+    let created = expect(server.json("POST", "/v1/contacts", &created).await, 201).await;
+    assert_eq!(created["phones"][0]["e164"], READ);
 
     put(&server, "patched", json!([])).await;
     let at = "/v1/contacts/patched";
@@ -88,12 +88,12 @@ async fn a_number_gets_its_e164_form_from_every_kind_of_write() {
         let phones = read(&server, key).await["phones"].clone();
         let phones = phones.as_array().expect("phones").iter();
         let all: Vec<&str> = phones.filter_map(|phone| phone["e164"].as_str()).collect();
-        let wanted: &[&str] = if key == "put" {
+        let expected: &[&str] = if key == "put" {
             &[READ, "+442079460000"]
         } else {
             &[READ]
         };
-        assert_eq!(all, wanted, "{merged}");
+        assert_eq!(all, expected, "{merged}");
     }
 }
 
@@ -101,33 +101,33 @@ async fn a_number_gets_its_e164_form_from_every_kind_of_write() {
 async fn a_number_that_cannot_be_parsed_stays_as_it_was_written() {
     let server = TestServer::start().await;
     for number in ["01 23 45 67 89", "ask Bob", "+33 1", "1234"] {
-        let made = put(&server, "a", json!([{"number": number}])).await;
-        assert_eq!(made["phones"][0]["number"], number);
-        assert_eq!(made["phones"][0]["e164"], Value::Null);
+        let created = put(&server, "a", json!([{"number": number}])).await;
+        assert_eq!(created["phones"][0]["number"], number);
+        assert_eq!(created["phones"][0]["e164"], Value::Null);
     }
-    let made = put(&server, "a", json!([{"number": "+33 1 23 45 67 89"}])).await;
-    assert_eq!(made["phones"][0]["e164"], READ);
+    let created = put(&server, "a", json!([{"number": "+33 1 23 45 67 89"}])).await;
+    assert_eq!(created["phones"][0]["e164"], READ);
 }
 
 #[tokio::test]
 async fn an_e164_form_that_a_client_sends_is_ignored() {
     let server = TestServer::start_in("FR").await;
-    let made = put(&server, "a", json!([{"number": "ask Bob", "e164": READ}])).await;
-    assert_eq!(made["phones"][0]["e164"], Value::Null);
-    let made = put(
+    let created = put(&server, "a", json!([{"number": "ask Bob", "e164": READ}])).await;
+    assert_eq!(created["phones"][0]["e164"], Value::Null);
+    let created = put(
         &server,
         "a",
         json!([{"number": "01 23 45 67 89", "e164": "+1"}]),
     )
     .await;
-    assert_eq!(made["phones"][0]["e164"], READ);
-    let id = made["phones"][0]["id"].as_str().expect("an id");
+    assert_eq!(created["phones"][0]["e164"], READ);
+    let id = created["phones"][0]["id"].as_str().expect("an id");
     let patch = json!({"phones": {id: {"e164": "+1"}}});
     let same = expect(server.json("PATCH", "/v1/contacts/a", &patch).await, 200).await;
-    assert_eq!(same, made);
+    assert_eq!(same, created);
     assert_eq!(
-        put(&server, "a", made["phones"].clone()).await,
-        made,
+        put(&server, "a", created["phones"].clone()).await,
+        created,
         "an unchanged contact writes nothing"
     );
     let other = json!([{"number": "01 23 45 67 89", "E164": READ}]);

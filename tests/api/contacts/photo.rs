@@ -8,7 +8,7 @@ use reqwest::Response;
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{NO_CONTENT, etag, expect, expect_problem, send},
+    responses::{NO_CONTENT, etag, expect, expect_problem, send},
     server::TestServer,
 };
 
@@ -41,7 +41,7 @@ async fn bytes(response: Response) -> Vec<u8> {
     response
         .bytes()
         .await
-        .expect("the answer is complete")
+        .expect("the response is complete")
         .to_vec()
 }
 
@@ -58,7 +58,7 @@ async fn import(server: &TestServer, lines: &str) {
 async fn exported(server: &TestServer, format: &str) -> Vec<String> {
     let path = format!("/v1/contacts/export?format={format}");
     let text = bytes(server.get(&path).await).await;
-    let text = String::from_utf8(text).expect("the answer is UTF-8");
+    let text = String::from_utf8(text).expect("the response is UTF-8");
     let text = text.replace("\r\n ", "");
     let photos = text.lines().filter(|line| line.contains("PHOTO"));
     photos.map(str::to_owned).collect()
@@ -70,13 +70,13 @@ async fn a_photo_is_returned_byte_for_byte_until_it_is_removed() {
     assert_eq!(ada(&server).await["photo"], Value::Null);
     expect_problem(server.get(PHOTO).await, 404, None).await;
     expect_problem(server.delete(PHOTO).await, 404, None).await;
-    let made = put(&server, "image/PNG; a=b", PNG).await;
-    let tag = etag(&made);
-    assert!(made.headers().contains_key("grapevine-token"));
-    let made = expect(made, 201).await;
-    let wanted = json!({"media_type": "image/png", "bytes": PNG.len(), "href": PHOTO});
-    assert_eq!(made, wanted);
-    assert_eq!(ada(&server).await["photo"], wanted);
+    let created = put(&server, "image/PNG; a=b", PNG).await;
+    let tag = etag(&created);
+    assert!(created.headers().contains_key("grapevine-token"));
+    let created = expect(created, 201).await;
+    let expected = json!({"media_type": "image/png", "bytes": PNG.len(), "href": PHOTO});
+    assert_eq!(created, expected);
+    assert_eq!(ada(&server).await["photo"], expected);
     let read = server.get(PHOTO).await;
     assert_eq!(etag(&read), tag);
     let headers = read.headers().clone();
@@ -126,9 +126,9 @@ async fn a_photo_that_has_changed_is_not_replaced_or_removed_by_an_old_tag() {
         expect_problem(stale, 412, Some("If-Match")).await;
     }
     let current = etag(&server.get(PHOTO).await);
-    let kept = conditional("PUT", "if-match", &current).await;
-    assert_eq!(etag(&kept), tag);
-    expect(kept, 200).await;
+    let response = conditional("PUT", "if-match", &current).await;
+    assert_eq!(etag(&response), tag);
+    expect(response, 200).await;
     // A photo that the node cannot serve still exists.
     import(&server, "PHOTO:https://a.example/a.png").await;
     expect_problem(server.get(PHOTO).await, 404, None).await;
@@ -176,7 +176,7 @@ async fn an_invalid_or_too_large_photo_is_refused_and_writes_nothing() {
 }
 
 #[tokio::test]
-async fn a_photo_from_a_card_is_served_or_the_answer_says_why_not() {
+async fn a_photo_from_a_card_is_served_or_the_response_says_why_not() {
     let server = with_ada().await;
     import(&server, &format!("PHOTO;ENCODING=b;TYPE=JPEG:{PNG_BASE64}")).await;
     let read = server.get(PHOTO).await;
@@ -280,8 +280,8 @@ async fn two_contacts_that_are_merged_keep_one_photo() {
     assert_eq!(merged["vcard"], json!(["PHOTO"]));
 }
 
-/// Returns the cells that a peer holding `held` writes when it sets a photo with these bytes.
-fn set_elsewhere(held: &Entity, bytes: &[u8]) -> Vec<FieldCell> {
+/// Returns the cells that a peer holding `stored` writes when it sets a photo with these bytes.
+fn set_elsewhere(stored: &Entity, bytes: &[u8]) -> Vec<FieldCell> {
     let stamp = WriteStamp {
         dot: Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1)),
         time: Timestamp::from_unix_ms(1_700_000_000_000),
@@ -289,19 +289,19 @@ fn set_elsewhere(held: &Entity, bytes: &[u8]) -> Vec<FieldCell> {
         region: None,
     };
     let photo = NewPhoto::new("image/gif", bytes).expect("a photo");
-    photo::set(held, &photo, stamp).expect("the value fits")
+    photo::set(stored, &photo, stamp).expect("the value fits")
 }
 
 #[tokio::test]
 async fn a_photo_that_lost_a_conflict_can_be_chosen() {
     let server = with_ada().await;
     let id = EntityId::new(Collection::Contacts, "ada").expect("a valid key");
-    let held = server
+    let stored = server
         .store
         .snapshot()
         .entity(&id)
         .expect("the store can be read");
-    let cells = set_elsewhere(&held.expect("the contact exists"), b"theirs");
+    let cells = set_elsewhere(&stored.expect("the contact exists"), b"theirs");
     expect(put(&server, "image/png", PNG).await, 201).await;
     let announced = Timestamp::from_unix_ms(1_700_000_001_000);
     server.arrives(id, cells, announced).await;

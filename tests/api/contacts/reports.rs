@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use serde_json::{Value, json};
 
 use crate::support::{
-    answers::{expect, send},
+    responses::{expect, send},
     server::TestServer,
 };
 

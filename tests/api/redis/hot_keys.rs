@@ -23,7 +23,7 @@ const COMMANDS: [&str; 14] = [
 ];
 
 #[tokio::test]
-async fn commands_in_a_pipeline_have_the_answers_of_single_ones() {
+async fn commands_in_a_pipeline_have_the_replies_of_single_ones() {
     let world = world().await;
     let mut client = connect(&world).await;
     let mut random = StdRng::seed_from_u64(1);
@@ -32,13 +32,13 @@ async fn commands_in_a_pipeline_have_the_answers_of_single_ones() {
         let commands = [(); 20].map(|()| one_of(&COMMANDS).replace('#', one_of(&["#a", "#b"])));
         let mut expected = Vec::new();
         for command in &commands {
-            expected.push(client.ask(&command.replace('#', "single")).await);
+            expected.push(client.request(&command.replace('#', "single")).await);
         }
         client
             .send((commands.join("\r\n").replace('#', "piped") + "\r\n").as_bytes())
             .await;
         for expected in expected {
-            assert_eq!(client.answer().await, expected, "{commands:?}");
+            assert_eq!(client.read_reply().await, expected, "{commands:?}");
         }
     }
     world.close().await;
@@ -54,8 +54,8 @@ async fn clients_that_count_one_key_get_each_number_once() {
             client.send("INCR visits\r\n".repeat(500).as_bytes()).await;
             let mut numbers = Vec::new();
             for _ in 0..500 {
-                let number = client.answer().await[1..].trim().parse::<u32>();
-                numbers.push(number.expect("the answer is a number"));
+                let number = client.read_reply().await[1..].trim().parse::<u32>();
+                numbers.push(number.expect("the reply is a number"));
             }
             numbers
         });
@@ -64,7 +64,7 @@ async fn clients_that_count_one_key_get_each_number_once() {
     numbers.sort_unstable();
     assert!(numbers.into_iter().eq(1..=10_000));
     assert_eq!(
-        connect(&world).await.ask("GET visits").await,
+        connect(&world).await.request("GET visits").await,
         "$5\r\n10000\r\n"
     );
     world.close().await;

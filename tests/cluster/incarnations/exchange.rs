@@ -25,9 +25,9 @@ const BUDGET: DeltaBudget = DeltaBudget {
 /// The number of ticks within which two nodes must agree.
 const MAX_TICKS: u64 = 100;
 
-struct Held(State, ReplicaId);
+struct NodeView(State, ReplicaId);
 
-impl View for Held {
+impl View for NodeView {
     fn root(&self) -> Root {
         self.0.root()
     }
@@ -44,7 +44,7 @@ impl View for Held {
 
 /// A node.
 pub(crate) struct Side {
-    held: Held,
+    view: NodeView,
     rows: MemoryRows,
     engine: Engine,
 }
@@ -52,7 +52,7 @@ pub(crate) struct Side {
 impl Side {
     pub(crate) fn new(incarnation: ReplicaId) -> Self {
         Self {
-            held: Held(State::default(), incarnation),
+            view: NodeView(State::default(), incarnation),
             rows: MemoryRows::default(),
             engine: Engine::new(EngineConfig::default()),
         }
@@ -78,7 +78,7 @@ impl Side {
     }
 
     pub(crate) fn write(&mut self, id: &EntityId) {
-        let incarnation = self.held.1;
+        let incarnation = self.view.1;
         let written = self.change(|write_batch| {
             write_batch.write(id, incarnation, UNIX_MS, |edit: Edit<'_>| {
                 Ok::<_, core::convert::Infallible>(name(&edit))
@@ -88,12 +88,12 @@ impl Side {
     }
 
     fn change<T>(&mut self, change: impl FnOnce(&mut WriteBatch<'_, MemoryRows>) -> T) -> T {
-        let mut write_batch = WriteBatch::new(&self.rows, self.held.0.clone(), SCHEMA);
-        let answer = change(&mut write_batch);
+        let mut write_batch = WriteBatch::new(&self.rows, self.view.0.clone(), SCHEMA);
+        let result = change(&mut write_batch);
         let (_, changes) = write_batch.finish(1);
         self.rows.apply(changes.rows);
-        self.held.0 = changes.state;
-        answer
+        self.view.0 = changes.state;
+        result
     }
 
     fn info(&self) -> PeerInfo {
@@ -101,8 +101,8 @@ impl Side {
             version: PROTOCOL_VERSION,
             cluster: "grapevine".to_owned(),
             name: "peer".to_owned(),
-            replica: self.held.1,
-            store: uuid::Uuid::from_bytes(*self.held.1.as_bytes()),
+            replica: self.view.1,
+            store: uuid::Uuid::from_bytes(*self.view.1.as_bytes()),
             http: String::new(),
             peer: String::new(),
             unix_ms: UNIX_MS,
@@ -111,20 +111,20 @@ impl Side {
     }
 
     fn serve(&self, request: &Request) -> Message {
-        let (state, clock) = (&self.held.0, self.held.0.clock());
+        let (state, clock) = (&self.view.0, self.view.0.clock());
         let readable = "rows in memory can be read";
         match request {
-            Request::Page(asked) => {
-                let (partition, cursor) = (asked.partition, asked.cursor);
+            Request::Page(requested) => {
+                let (partition, cursor) = (requested.partition, requested.cursor);
                 let of = state.partition(partition);
-                let page = read_delta(&self.rows, partition, of, &asked.base, cursor, BUDGET);
-                asked.answer(clock, of, page.expect(readable))
+                let page = read_delta(&self.rows, partition, of, &requested.base, cursor, BUDGET);
+                requested.response(clock, of, page.expect(readable))
             }
-            Request::State(asked) => {
-                let (vector, cursor) = (asked.vector(), asked.cursor.as_ref());
-                let of = state.partition(asked.partition);
-                let page = read_state(&self.rows, asked.partition, of, vector, cursor, BUDGET);
-                asked.answer(clock, of, page.expect(readable))
+            Request::State(requested) => {
+                let (vector, cursor) = (requested.vector(), requested.cursor.as_ref());
+                let of = state.partition(requested.partition);
+                let page = read_state(&self.rows, requested.partition, of, vector, cursor, BUDGET);
+                requested.response(clock, of, page.expect(readable))
             }
             Request::List(_) | Request::Cells(_) => panic!("no repair is due"),
         }
@@ -138,7 +138,7 @@ impl Side {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(7);
         let mut commands = Vec::new();
         self.engine
-            .step(now, event, &self.held, &mut rng, &mut commands);
+            .step(now, event, &self.view, &mut rng, &mut commands);
         for command in commands {
             match command {
                 Command::Send(_, message) => sent.push(message),
@@ -199,7 +199,7 @@ pub(crate) fn exchange_until_equal(ann: &mut Side, bob: &mut Side) -> TestResult
             };
             events.push((to_ann, Event::Received(from, message)));
         }
-        if ann.held.root() == bob.held.root() {
+        if ann.view.root() == bob.view.root() {
             return Ok(traffic);
         }
         events = vec![(true, Event::Tick), (false, Event::Tick)];

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::support::{
-    answers::{expect, send},
     manual_cluster::{ManualCluster, ManualNode},
+    responses::{expect, send},
 };
 
 /// No reading in these tests needs more pages.

@@ -48,23 +48,26 @@ struct ReportQuery {
 
 /// Serves the page until the test ends.
 pub(crate) async fn serve_page() -> (SocketAddr, Arc<Mutex<PageReport>>) {
-    let said = Arc::new(Mutex::new(PageReport::default()));
+    let report = Arc::new(Mutex::new(PageReport::default()));
     let router = Router::new()
         .route("/page", get(async || Html(PAGE)))
-        .route("/page/said", get(hear))
-        .with_state(Arc::clone(&said));
+        .route("/page/said", get(receive_report))
+        .with_state(Arc::clone(&report));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("the socket is bound");
     tokio::spawn(async move { axum::serve(listener, router).await });
-    (address, said)
+    (address, report)
 }
 
-async fn hear(State(said): State<Arc<Mutex<PageReport>>>, Query(word): Query<ReportQuery>) {
-    let mut said = said.lock().expect("no holder of the lock panics");
+async fn receive_report(
+    State(report): State<Arc<Mutex<PageReport>>>,
+    Query(word): Query<ReportQuery>,
+) {
+    let mut report = report.lock().expect("no holder of the lock panics");
     match word.what.as_str() {
-        "opened" => said.opened += 1,
-        "heard" => drop(said.heard.insert(word.value)),
-        _ => said.gave_up = true,
+        "opened" => report.opened += 1,
+        "heard" => drop(report.heard.insert(word.value)),
+        _ => report.gave_up = true,
     }
 }
 

@@ -1,9 +1,9 @@
-//! Checks histories: the states that are allowed at the end, and the answers that a session may get on the
+//! Checks histories: the states that are allowed at the end, and the responses that a session may get on the
 //! way.
 
 use std::collections::BTreeMap;
 
-use super::history::{Answer, Call, Entry, State};
+use super::history::{Call, Entry, Outcome, State};
 
 /// Refusals that are allowed while the network is bad.
 const EXPECTED: [&str; 2] = ["behind", "overloaded"];
@@ -13,48 +13,48 @@ const EXPECTED: [&str; 2] = ["behind", "overloaded"];
 pub(crate) struct Tally {
     pub(crate) acknowledged: i64,
     /// The increments and decrements with an unknown result that may have been counted.
-    pub(crate) at_most_more: i64,
-    pub(crate) at_most_less: i64,
+    pub(crate) max_increase: i64,
+    pub(crate) max_decrease: i64,
 }
 
 impl Tally {
     fn holds(&self, value: i64) -> bool {
-        let least = self.acknowledged - self.at_most_less;
-        (least..=self.acknowledged + self.at_most_more).contains(&value)
+        let least = self.acknowledged - self.max_decrease;
+        (least..=self.acknowledged + self.max_increase).contains(&value)
     }
 
     fn doubt(&mut self, by: i64) {
         if by < 0 {
-            self.at_most_less -= by;
+            self.max_decrease -= by;
         } else {
-            self.at_most_more += by;
+            self.max_increase += by;
         }
     }
 
     /// An increment that was in doubt is certain now.
     fn settle(&mut self, by: i64) {
         if by < 0 {
-            self.at_most_less += by;
+            self.max_decrease += by;
         } else {
-            self.at_most_more -= by;
+            self.max_increase -= by;
         }
     }
 }
 
 /// Everything that the histories allow.
 #[derive(Debug, Default)]
-pub(crate) struct Expected {
-    /// The allowed states of each entity: one, or more if an answer was indeterminate.
+pub(crate) struct Expectations {
+    /// The allowed states of each entity: one, or more if a response was indeterminate.
     pub(crate) entities: BTreeMap<String, Vec<Option<State>>>,
     pub(crate) counters: BTreeMap<String, Tally>,
-    /// Answers that were not allowed.
+    /// Responses that were not allowed.
     pub(crate) violations: Vec<String>,
     pub(crate) figures: BTreeMap<String, usize>,
 }
 
 /// The state that a node shows at the end.
 #[derive(Debug, Default)]
-pub(crate) struct Final {
+pub(crate) struct FinalState {
     pub(crate) entities: BTreeMap<String, Option<State>>,
     pub(crate) counters: BTreeMap<String, i64>,
 }
@@ -68,8 +68,8 @@ struct Session {
 }
 
 /// Replays the history of each client.
-pub(crate) fn expect(histories: &[Vec<Entry>]) -> Expected {
-    let mut expected = Expected::default();
+pub(crate) fn expect(histories: &[Vec<Entry>]) -> Expectations {
+    let mut expected = Expectations::default();
     for history in histories {
         let mut session = Session::default();
         for entry in history {
@@ -79,16 +79,16 @@ pub(crate) fn expect(histories: &[Vec<Entry>]) -> Expected {
     expected
 }
 
-impl Expected {
+impl Expectations {
     fn take(&mut self, entry: &Entry, session: &mut Session) {
         self.count(entry);
-        if let Answer::Refused(why) = &entry.answer {
+        if let Outcome::Refused(why) = &entry.outcome {
             if !EXPECTED.contains(&why.as_str()) {
                 self.violations.push(format!("refused: {entry}"));
             }
             return;
         }
-        let certain = !matches!(entry.answer, Answer::Indeterminate(_));
+        let certain = !matches!(entry.outcome, Outcome::Indeterminate(_));
         match &entry.call {
             Call::Put(path, state) => self.write(path, certain, |_| Some(state.clone())),
             Call::Remove(path) => self.write(path, certain, |_| None),
@@ -155,7 +155,7 @@ impl Expected {
     }
 
     fn reads(&mut self, path: &str, entry: &Entry) {
-        let Answer::Shown(state) = &entry.answer else {
+        let Outcome::Read(state) = &entry.outcome else {
             return;
         };
         let nothing = vec![None];
@@ -169,38 +169,38 @@ impl Expected {
 
     /// Checks a counter that only this client increments.
     fn reads_counter(&mut self, counter: &str, entry: &Entry, session: &Session) {
-        let Answer::Counted(value) = entry.answer else {
+        let Outcome::Counter(value) = entry.outcome else {
             return;
         };
         let tally = self.counters.get(counter).copied().unwrap_or_default();
         let least = session.counted.get(counter).copied().unwrap_or_default();
-        let most = tally.acknowledged + tally.at_most_more;
-        if !(least..=most).contains(&value) {
+        let max = tally.acknowledged + tally.max_increase;
+        if !(least..=max).contains(&value) {
             self.violations.push(format!(
-                "read the count {value}, not {least} to {most}: {entry}"
+                "read the count {value}, not {least} to {max}: {entry}"
             ));
         }
     }
 
     fn count(&mut self, entry: &Entry) {
-        let what = match (&entry.answer, entry.call.is_write()) {
-            (Answer::Done, true) => "writes acknowledged".to_owned(),
-            (Answer::Done, false) => "new sessions".to_owned(),
-            (Answer::Shown(_) | Answer::Counted(_), _) => "reads answered".to_owned(),
-            (Answer::Refused(why), true) => format!("writes refused, {why}"),
-            (Answer::Refused(why), false) => format!("reads refused, {why}"),
-            (Answer::Indeterminate(why), true) => format!("writes indeterminate, {why}"),
-            (Answer::Indeterminate(why), false) => format!("reads without answer, {why}"),
+        let what = match (&entry.outcome, entry.call.is_write()) {
+            (Outcome::Done, true) => "writes acknowledged".to_owned(),
+            (Outcome::Done, false) => "new sessions".to_owned(),
+            (Outcome::Read(_) | Outcome::Counter(_), _) => "reads answered".to_owned(),
+            (Outcome::Refused(why), true) => format!("writes refused, {why}"),
+            (Outcome::Refused(why), false) => format!("reads refused, {why}"),
+            (Outcome::Indeterminate(why), true) => format!("writes indeterminate, {why}"),
+            (Outcome::Indeterminate(why), false) => format!("reads without answer, {why}"),
         };
         *self.figures.entry(what).or_default() += 1;
     }
 
     /// Returns everything that is wrong in the final states.
-    pub(crate) fn judge(&self, finals: &[Final]) -> Vec<String> {
+    pub(crate) fn judge(&self, finals: &[FinalState]) -> Vec<String> {
         let mut wrong = Vec::new();
-        for (node, shown) in finals.iter().enumerate() {
+        for (node, actual) in finals.iter().enumerate() {
             for (path, allowed) in &self.entities {
-                let state = shown.entities.get(path).unwrap_or(&None);
+                let state = actual.entities.get(path).unwrap_or(&None);
                 if !allowed.contains(state) {
                     wrong.push(format!(
                         "node {node} lost a write: {path} shows {state:?}; allowed {allowed:?}"
@@ -208,12 +208,12 @@ impl Expected {
                 }
             }
             for (counter, tally) in &self.counters {
-                let value = shown.counters.get(counter).copied().unwrap_or_default();
+                let value = actual.counters.get(counter).copied().unwrap_or_default();
                 if !tally.holds(value) {
                     wrong.push(format!("node {node}: {counter} is {value}, not {tally:?}"));
                 }
             }
-            if shown.entities != finals[0].entities || shown.counters != finals[0].counters {
+            if actual.entities != finals[0].entities || actual.counters != finals[0].counters {
                 wrong.push(format!("node {node} differs from the first"));
             }
         }

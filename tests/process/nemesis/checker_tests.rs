@@ -2,28 +2,28 @@
 //! without it.
 
 use super::{
-    checker::{Final, expect},
-    history::{Answer, Call, Entry, State},
+    checker::{FinalState, expect},
+    history::{Call, Entry, Outcome, State},
 };
 
 const KEY: &str = "/v1/kv/a";
 const CARD: &str = "/v1/contacts/a";
 
-fn entry(call: Call, answer: Answer) -> Entry {
+fn entry(call: Call, outcome: Outcome) -> Entry {
     Entry {
         at_ms: 0,
         node: 0,
         call,
-        answer,
+        outcome,
     }
 }
 
 fn done(call: Call) -> Entry {
-    entry(call, Answer::Done)
+    entry(call, Outcome::Done)
 }
 
 fn unknown(call: Call) -> Entry {
-    entry(call, Answer::Indeterminate("no answer".to_owned()))
+    entry(call, Outcome::Indeterminate("no answer".to_owned()))
 }
 
 fn state(fields: &[(&str, &str)]) -> State {
@@ -35,8 +35,8 @@ fn put(value: &str) -> Call {
     Call::Put(KEY.to_owned(), state(&[("value", value)]))
 }
 
-fn read(path: &str, shown: Option<State>) -> Entry {
-    entry(Call::Read(path.to_owned()), Answer::Shown(shown))
+fn read(path: &str, state: Option<State>) -> Entry {
+    entry(Call::Read(path.to_owned()), Outcome::Read(state))
 }
 
 fn count(by: i64, key: Option<&str>) -> Call {
@@ -44,13 +44,13 @@ fn count(by: i64, key: Option<&str>) -> Call {
 }
 
 fn counted(value: i64) -> Entry {
-    entry(Call::ReadCounter("own".to_owned()), Answer::Counted(value))
+    entry(Call::ReadCounter("own".to_owned()), Outcome::Counter(value))
 }
 
 /// A node that shows this state.
-fn shows(path: &str, shown: Option<State>, counted: i64) -> Final {
-    let mut all = Final::default();
-    all.entities.insert(path.to_owned(), shown);
+fn shows(path: &str, state: Option<State>, counted: i64) -> FinalState {
+    let mut all = FinalState::default();
+    all.entities.insert(path.to_owned(), state);
     all.counters.insert("own".to_owned(), counted);
     all
 }
@@ -59,7 +59,7 @@ fn violations(history: Vec<Entry>) -> usize {
     expect(&[history]).violations.len()
 }
 
-fn wrongs(history: Vec<Entry>, shows: Final) -> usize {
+fn wrongs(history: Vec<Entry>, shows: FinalState) -> usize {
     expect(&[history]).judge(&[shows]).len()
 }
 
@@ -132,8 +132,8 @@ fn a_session_that_reads_older_data_is_found() {
 }
 
 #[test]
-fn an_answer_that_no_healthy_node_gives_is_found() {
-    let refused = |why: &str| entry(put("1"), Answer::Refused(why.to_owned()));
+fn a_response_that_no_healthy_node_gives_is_found() {
+    let refused = |why: &str| entry(put("1"), Outcome::Refused(why.to_owned()));
     assert_eq!(violations(vec![refused("behind")]), 0);
     assert_eq!(violations(vec![refused("internal")]), 1);
 }

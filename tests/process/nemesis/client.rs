@@ -17,7 +17,7 @@ use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 
 use super::{
-    history::{Answer, Call, Entry, State},
+    history::{Call, Entry, Outcome, State},
     network::NODES,
 };
 
@@ -27,7 +27,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// The pause between two requests, so that they do not take the whole machine.
 const PAUSE: Duration = Duration::from_millis(8);
 
-/// The pause after a request without an answer.
+/// The pause after a request without a response.
 const PAUSE_AFTER_NOTHING: Duration = Duration::from_millis(60);
 
 /// The number of entities of each kind that a client writes.
@@ -162,12 +162,12 @@ impl Client {
             Call::Remove(path)
         };
         match self.call(call.clone()).await {
-            Answer::Done => self.keys[which].1 = put,
-            Answer::Indeterminate(_) => {
+            Outcome::Done => self.keys[which].1 = put,
+            Outcome::Indeterminate(_) => {
                 self.again(call).await;
                 self.keys[which] = (self.keys[which].0 + 1, false);
             }
-            Answer::Refused(_) | Answer::Shown(_) | Answer::Counted(_) => {}
+            Outcome::Refused(_) | Outcome::Read(_) | Outcome::Counter(_) => {}
         }
     }
 
@@ -189,16 +189,16 @@ impl Client {
             Call::Put(path, state)
         };
         match self.call(call.clone()).await {
-            Answer::Done => {
+            Outcome::Done => {
                 self.contacts[which].1 = !removes;
             }
-            Answer::Indeterminate(_) => {
+            Outcome::Indeterminate(_) => {
                 if !removes {
                     self.again(call).await;
                 }
                 self.contacts[which] = (self.contacts[which].0 + 1, false);
             }
-            Answer::Refused(_) | Answer::Shown(_) | Answer::Counted(_) => {}
+            Outcome::Refused(_) | Outcome::Read(_) | Outcome::Counter(_) => {}
         }
     }
 
@@ -206,7 +206,7 @@ impl Client {
     async fn again(&mut self, call: Call) {
         for _ in 0..RETRIES {
             self.hop();
-            if matches!(self.call(call.clone()).await, Answer::Done) {
+            if matches!(self.call(call.clone()).await, Outcome::Done) {
                 return;
             }
         }
@@ -216,9 +216,9 @@ impl Client {
         let by = self.rng.random_range(1..5);
         let call = Call::Count(self.keyed(), by, Some(format!("k{}", self.idempotent)));
         for _ in 0..KEYED_RETRIES {
-            let answer = self.call(call.clone()).await;
-            // Sometimes repeats an increment that was acknowledged, as if the answer had been lost.
-            if matches!(answer, Answer::Done) && self.rng.random_bool(0.7) {
+            let outcome = self.call(call.clone()).await;
+            // Sometimes repeats an increment that was acknowledged, as if the response had been lost.
+            if matches!(outcome, Outcome::Done) && self.rng.random_bool(0.7) {
                 break;
             }
             self.hop();
@@ -237,29 +237,29 @@ impl Client {
     }
 
     /// Sends one request to the current node and records it.
-    async fn call(&mut self, call: Call) -> Answer {
-        let answer = match self.ask(&call).await {
-            Ok(answer) => answer,
+    async fn call(&mut self, call: Call) -> Outcome {
+        let outcome = match self.send_call(&call).await {
+            Ok(outcome) => outcome,
             Err(error) if error.is_timeout() => {
-                Answer::Indeterminate("no answer in time".to_owned())
+                Outcome::Indeterminate("no answer in time".to_owned())
             }
-            Err(_) => Answer::Indeterminate("the connection was cut off".to_owned()),
+            Err(_) => Outcome::Indeterminate("the connection was cut off".to_owned()),
         };
-        let pause = match &answer {
-            Answer::Indeterminate(_) => PAUSE_AFTER_NOTHING,
-            Answer::Done | Answer::Shown(_) | Answer::Counted(_) | Answer::Refused(_) => PAUSE,
+        let pause = match &outcome {
+            Outcome::Indeterminate(_) => PAUSE_AFTER_NOTHING,
+            Outcome::Done | Outcome::Read(_) | Outcome::Counter(_) | Outcome::Refused(_) => PAUSE,
         };
-        self.note(call, answer.clone());
+        self.note(call, outcome.clone());
         tokio::time::sleep(pause).await;
-        answer
+        outcome
     }
 
-    fn note(&mut self, call: Call, answer: Answer) {
+    fn note(&mut self, call: Call, outcome: Outcome) {
         self.history.push(Entry {
             at_ms: self.began.elapsed().as_millis(),
             node: self.node,
             call,
-            answer,
+            outcome,
         });
     }
 
@@ -291,7 +291,7 @@ impl Client {
         }
     }
 
-    async fn ask(&mut self, call: &Call) -> reqwest::Result<Answer> {
+    async fn send_call(&mut self, call: &Call) -> reqwest::Result<Outcome> {
         let mut request = self.request(call);
         let sends = !self.forgetful || call.is_write();
         if let Some(token) = self.token.as_ref().filter(|_| sends) {
@@ -308,45 +308,45 @@ impl Client {
             let token = token.as_ref().and_then(|token| token.to_str().ok());
             self.token = Some(
                 token
-                    .expect("every answer to a write has a token")
+                    .expect("every response to a write has a token")
                     .to_owned(),
             );
-            return Ok(Answer::Done);
+            return Ok(Outcome::Done);
         }
-        Ok(shown(call, &bytes))
+        Ok(parse_read(call, &bytes))
     }
 }
 
-fn refusal(call: &Call, status: StatusCode, bytes: &[u8]) -> Answer {
+fn refusal(call: &Call, status: StatusCode, bytes: &[u8]) -> Outcome {
     if status == StatusCode::NOT_FOUND && matches!(call, Call::Read(_)) {
-        return Answer::Shown(None);
+        return Outcome::Read(None);
     }
     let problem: Value = serde_json::from_slice(bytes).unwrap_or_default();
     let kind = problem["type"].as_str().unwrap_or_default();
     let kind = kind.rsplit(':').next().unwrap_or_default().to_owned();
     match kind.as_str() {
-        "timeout" | "unavailable" | "insufficient-storage" => Answer::Indeterminate(kind),
-        _ => Answer::Refused(kind),
+        "timeout" | "unavailable" | "insufficient-storage" => Outcome::Indeterminate(kind),
+        _ => Outcome::Refused(kind),
     }
 }
 
-/// Returns what the answer to a read shows.
-pub(crate) fn shown(call: &Call, bytes: &[u8]) -> Answer {
+/// Returns what the response to a read shows.
+pub(crate) fn parse_read(call: &Call, bytes: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(bytes).into_owned();
     match call {
         Call::Read(path) if path.starts_with("/v1/kv/") => {
-            Answer::Shown(Some(State::from([("value".to_owned(), text)])))
+            Outcome::Read(Some(State::from([("value".to_owned(), text)])))
         }
         Call::Read(_) => {
             let contact: Value = serde_json::from_str(&text).expect("a contact is JSON");
             let field = |name: &str| Some((name.to_owned(), contact[name].as_str()?.to_owned()));
             let fields = ["name", "title", "note"].into_iter().filter_map(field);
-            Answer::Shown(Some(fields.collect()))
+            Outcome::Read(Some(fields.collect()))
         }
         Call::ReadCounter(_) => {
             let counter: Value = serde_json::from_str(&text).expect("a counter is JSON");
-            Answer::Counted(counter["value"].as_i64().expect("a value is an integer"))
+            Outcome::Counter(counter["value"].as_i64().expect("a value is an integer"))
         }
-        Call::Put(..) | Call::Patch(..) | Call::Remove(_) | Call::Count(..) => Answer::Done,
+        Call::Put(..) | Call::Patch(..) | Call::Remove(_) | Call::Count(..) => Outcome::Done,
     }
 }

@@ -1,4 +1,4 @@
-//! The requests of the clients and their answers, in the order of each client.
+//! The requests of the clients and their responses, in the order of each client.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -18,27 +18,27 @@ pub(crate) enum Call {
     ReadCounter(String),
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Outcome {
     /// A write was acknowledged.
     Done,
     /// The state that a read shows; `None` if the entity does not exist.
-    Shown(Option<State>),
-    Counted(i64),
+    Read(Option<State>),
+    Counter(i64),
     /// The request was refused, for this reason (the last part of the problem's type).
     Refused(String),
-    /// The request may take effect or not: there was no answer, or the answer says so.
+    /// The request may take effect or not: there was no response, or the response says so.
     Indeterminate(String),
 }
 
-/// A request of one client and its answer.
+/// A request of one client and its response.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) at_ms: u128,
     pub(crate) node: usize,
     pub(crate) call: Call,
-    pub(crate) answer: Answer,
+    pub(crate) outcome: Outcome,
 }
 
 impl fmt::Display for Entry {
@@ -46,7 +46,7 @@ impl fmt::Display for Entry {
         write!(
             formatter,
             "{:>7} ms, node {}: {:?} -> {:?}",
-            self.at_ms, self.node, self.call, self.answer
+            self.at_ms, self.node, self.call, self.outcome
         )
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each node lives in its own network namespace, in which the addresses of the other nodes are local. There
 //! the [`port`](super::port) of the node listens, and passes all traffic over Unix sockets to the one switch
-//! here. So neither the nodes nor the kernel notice that the network is simulated, and a cut is as silent as
+//! here. So neither the nodes nor the kernel notice that the network is simulated, and a partition is as silent as
 //! a pulled cable.
 
 use std::{
@@ -146,7 +146,7 @@ async fn connect_peers(
                 return;
             }
             let began = conditions.borrow().resets;
-            // A connection attempt into a cut waits, as the caller's kernel would keep trying.
+            // A connection attempt across a partition waits, as the caller's kernel would keep trying.
             let mut asking = conditions.clone();
             let open = asking.wait_for(|conditions| {
                 let cut = conditions.links[from][to].cut || conditions.links[to][from].cut;
@@ -161,12 +161,12 @@ async fn connect_peers(
             if called.write_all(&header).await.is_err() {
                 return;
             }
-            let (asking_side, answered_side) = caller.into_split();
-            let (answering_side, asked_side) = called.into_split();
+            let (asking_side, server_side) = caller.into_split();
+            let (answering_side, client_side) = called.into_split();
             let mut resets = conditions.clone();
             tokio::select! {
-                () = pass(asking_side, asked_side, from, to, conditions.clone()) => {}
-                () = pass(answering_side, answered_side, to, from, conditions.clone()) => {}
+                () = pass(asking_side, client_side, from, to, conditions.clone()) => {}
+                () = pass(answering_side, server_side, to, from, conditions.clone()) => {}
                 _ = resets.wait_for(|conditions| {
                     conditions.resets[from] != began[from] || conditions.resets[to] != began[to]
                 }) => {}
@@ -205,7 +205,7 @@ async fn pass(
     let write = async move {
         while let Some((due, chunk)) = chunks.recv().await {
             sleep_until(due).await;
-            // TCP delivers nothing without acknowledgements, so a cut in either direction stops both.
+            // TCP delivers nothing without acknowledgements, so a partition in either direction stops both.
             let open = conditions.wait_for(|conditions| {
                 !conditions.links[from][to].cut && !conditions.links[to][from].cut
             });

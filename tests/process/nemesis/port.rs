@@ -78,7 +78,7 @@ pub(crate) async fn run() {
         ));
     }
     tasks.spawn(take_in(datagrams, sockets, node));
-    tasks.spawn(answer(incoming, node));
+    tasks.spawn(serve_incoming(incoming, node));
     let closed = tokio::task::spawn_blocking(|| io::stdin().read_to_end(&mut Vec::new()));
     let _whoever_held_it_is_gone = closed.await;
 }
@@ -100,7 +100,7 @@ async fn call_out(listener: TcpListener, directory: PathBuf, from: usize, to: us
     }
 }
 
-async fn answer(incoming: UnixListener, node: usize) {
+async fn serve_incoming(incoming: UnixListener, node: usize) {
     let mut connections = JoinSet::new();
     while let Ok((mut caller, _)) = incoming.accept().await {
         connections.spawn(async move {

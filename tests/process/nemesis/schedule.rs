@@ -23,7 +23,7 @@ pub(crate) enum Fault {
     },
     /// All traffic is delayed and partly lost.
     BadNetwork { delay_ms: u64, loss: u32 },
-    /// The answers of a node to clients are lost.
+    /// The responses of a node to clients are lost.
     Mute(usize),
     /// All connections of a node are reset.
     Reset(usize),
@@ -35,29 +35,29 @@ pub(crate) enum Fault {
 
 /// A fault and its time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Planned {
+pub(crate) struct ScheduledFault {
     pub(crate) begins: Duration,
     pub(crate) ends: Duration,
     pub(crate) fault: Fault,
 }
 
 /// Returns all faults of a run of `length`.
-pub(crate) fn schedule(seed: u64, length: Duration) -> Vec<Planned> {
+pub(crate) fn schedule(seed: u64, length: Duration) -> Vec<ScheduledFault> {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut planned: Vec<Planned> = Vec::new();
+    let mut planned: Vec<ScheduledFault> = Vec::new();
     let mut at = Duration::from_secs(2);
     while at < length {
         let (fault, longest_ms) = draw(&mut rng);
         let ends = at + Duration::from_millis(rng.random_range(500..longest_ms));
         let ends = ends.min(length);
         // Only one fault at a time kills or pauses a process.
-        let busy = |other: &Planned| {
+        let busy = |other: &ScheduledFault| {
             let same =
                 process_of(other.fault).is_some() && process_of(other.fault) == process_of(fault);
             same && other.ends + Duration::from_secs(1) > at
         };
         if !planned.iter().any(busy) {
-            planned.push(Planned {
+            planned.push(ScheduledFault {
                 begins: at,
                 ends,
                 fault,

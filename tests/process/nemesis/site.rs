@@ -10,11 +10,11 @@ use std::{
 use super::{
     network::{NODES, Network, port_datagram},
     port::{DIRECTORY, NODE, http_address, peer_address},
-    schedule::{Fault, Planned, conditions},
+    schedule::{Fault, ScheduledFault, conditions},
 };
 use crate::support::{
     process::{NodeProcess, Start},
-    program::{complaint, grapevine, run},
+    program::{error_message, grapevine, run},
     wait::until,
 };
 
@@ -83,8 +83,8 @@ impl Site {
     pub(crate) async fn start(isolation: Isolation, directory: &Path) -> Self {
         let network = Network::start(directory).await;
         let secret = directory.join("secret");
-        let made = run(grapevine().args(["secret", "new"]));
-        fs::write(&secret, made.stdout).expect("the test's directory can be written");
+        let output = run(grapevine().args(["secret", "new"]));
+        fs::write(&secret, output.stdout).expect("the test's directory can be written");
         let mut ports = Vec::new();
         let mut nodes = Vec::new();
         for node in 0..NODES {
@@ -134,7 +134,7 @@ impl Site {
     /// Runs all planned faults, and returns after `length`.
     pub(crate) async fn run_faults(
         &mut self,
-        planned: &[Planned],
+        planned: &[ScheduledFault],
         began: Instant,
         length: Duration,
     ) {
@@ -153,8 +153,8 @@ impl Site {
                 active.push(fault);
                 self.begin(fault);
             } else {
-                let place = active.iter().position(|other| *other == fault);
-                active.remove(place.expect("the fault has begun"));
+                let index = active.iter().position(|other| *other == fault);
+                active.remove(index.expect("the fault has begun"));
                 self.end(fault).await;
             }
             self.network.set(conditions(&active, self.resets));
@@ -226,8 +226,12 @@ impl Site {
             wrong.extend(alarms.map(|line| format!("{} logged {line}", start.name)));
             let output = run(grapevine().arg("verify").arg("--data").arg(&start.data));
             if !output.status.success() {
-                let said = String::from_utf8_lossy(&output.stdout).into_owned();
-                wrong.push(format!("{}: {said}{}", start.name, complaint(&output)));
+                let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+                wrong.push(format!(
+                    "{}: {stdout}{}",
+                    start.name,
+                    error_message(&output)
+                ));
             }
         }
         self.ports.clear();

@@ -1,10 +1,10 @@
 //! Invariant 10: if two nodes have equal vectors in a partition and no unclaimed cells, their digests are
 //! equal.
 
-use super::{Observed, to_check};
-use crate::{held::Held, world::World};
+use super::{Observation, to_check};
+use crate::{partition_contents::PartitionContents, world::World};
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     // A member that lost a part of its past may meet one that has not collected yet what others have. Then
     // repair follows, and the end of the run shows whether it was right.
     if world.disturbed {
@@ -16,8 +16,9 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
             let theirs = node.state.partition(partition).summary();
             let comparable = !ours.open && !theirs.open && ours.vector_hash == theirs.vector_hash;
             if comparable && ours.digest != theirs.digest {
-                let ours = Held::of(&world.nodes[number].rows, partition).entities;
-                let theirs = Held::of(&node.rows, partition).entities;
+                let ours =
+                    PartitionContents::from_rows(&world.nodes[number].rows, partition).entities;
+                let theirs = PartitionContents::from_rows(&node.rows, partition).entities;
                 return Err(format!(
                     "nodes {number} and {other} differ in partition {partition}: {ours:?} and {theirs:?}"
                 ));

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use grapevine_crdt::{Dot, FieldCell, FieldKey, ReplicaId, Seq};
 use grapevine_model::{Claim, Op, PartitionId};
 
-use super::Observed;
+use super::Observation;
 use crate::{history::is_local, world::World};
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
-    let Observed::Durable { node, group } = observed else {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
+    let Observation::Durable { node, group } = observed else {
         return Ok(());
     };
     let incarnation = world.nodes[*node].incarnation;

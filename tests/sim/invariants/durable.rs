@@ -3,12 +3,12 @@
 
 use grapevine_model::PartitionState;
 
-use super::Observed;
-use crate::{held::Held, world::World};
+use super::Observation;
+use crate::{partition_contents::PartitionContents, world::World};
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     match observed {
-        Observed::Acknowledged {
+        Observation::Acknowledged {
             node,
             partition,
             dot,
@@ -20,7 +20,7 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
                 ));
             }
         }
-        Observed::Pushed { records } => {
+        Observation::Pushed { records } => {
             let cells = records.iter().flat_map(|record| {
                 let cells = record.entities.iter().flat_map(|entity| &entity.cells);
                 cells.map(|cell| (record.partition, cell.cell.dot))
@@ -31,32 +31,33 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
                 }
             }
         }
-        Observed::Restarted { node, before } => {
+        Observation::Restarted { node, before } => {
             let node = &world.nodes[*node];
             if node.restored {
                 return Ok(());
             }
-            for (partition, shown) in before.partitions() {
+            for (partition, published) in before.partitions() {
                 let state = node.state.partition(partition);
-                survives(shown, state).map_err(|what| format!("partition {partition}: {what}"))?;
-                Held::of(&node.rows, partition).check_state(state)?;
+                survives(published, state)
+                    .map_err(|what| format!("partition {partition}: {what}"))?;
+                PartitionContents::from_rows(&node.rows, partition).check_state(state)?;
             }
         }
-        Observed::DecidedEdit { .. }
-        | Observed::Durable { .. }
-        | Observed::Published { .. }
-        | Observed::Served { .. }
-        | Observed::Everything => {}
+        Observation::DecidedEdit { .. }
+        | Observation::Durable { .. }
+        | Observation::Published { .. }
+        | Observation::Served { .. }
+        | Observation::Everything => {}
     }
     Ok(())
 }
 
 /// Checks that everything that was shown before a crash is there after it. One more group may be there.
-fn survives(shown: &PartitionState, restored: &PartitionState) -> Result<(), String> {
-    if !restored.vector.includes(&shown.vector) {
+fn survives(published: &PartitionState, restored: &PartitionState) -> Result<(), String> {
+    if !restored.vector.includes(&published.vector) {
         return Err(format!(
             "{:?} was shown, {:?} came back",
-            shown.vector, restored.vector
+            published.vector, restored.vector
         ));
     }
     Ok(())

@@ -8,11 +8,11 @@ use grapevine_crdt::{Dot, FieldCell};
 use grapevine_model::{Cursor, EntityId};
 use grapevine_sync::engine::PullRequest;
 
-use super::Observed;
-use crate::{held::Held, world::World};
+use super::Observation;
+use crate::{partition_contents::PartitionContents, world::World};
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
-    let Observed::Served {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
+    let Observation::Served {
         node,
         request,
         page,
@@ -20,7 +20,7 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
     else {
         return Ok(());
     };
-    let held = Held::of(&world.nodes[*node].rows, request.partition);
+    let contents = PartitionContents::from_rows(&world.nodes[*node].rows, request.partition);
     let mut sent = BTreeMap::new();
     for entity in &page.entities {
         let mut cells = entity.cells.clone();
@@ -29,7 +29,7 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
             return Err(format!("{} is in the page twice", entity.id));
         }
     }
-    let expected = exact(&held, request, page.next);
+    let expected = exact(&contents, request, page.next);
     if sent != expected {
         return Err(format!(
             "node {node} sends {sent:?} instead of {expected:?}"
@@ -44,7 +44,7 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
 
 /// The entities whose first uncovered dot of some replica is in this part of the log, each with all its uncovered cells.
 fn exact(
-    held: &Held,
+    contents: &PartitionContents,
     request: &PullRequest,
     next: Option<Cursor>,
 ) -> BTreeMap<EntityId, Vec<FieldCell>> {
@@ -52,7 +52,7 @@ fn exact(
         request.cursor.is_none_or(|Cursor(after)| dot > after)
             && next.is_none_or(|Cursor(last)| dot <= last)
     };
-    let entities = held.entities.iter();
+    let entities = contents.entities.iter();
     entities
         .filter(|(_, entity)| {
             let mut dots: Vec<Dot> = entity.dots().into_iter().collect();

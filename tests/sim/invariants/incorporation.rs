@@ -5,13 +5,13 @@ use grapevine_crdt::{Entity, FieldCell, FieldKey, VersionVector};
 use grapevine_model::PartitionId;
 use grapevine_store::read_entity;
 
-use super::{Observed, to_check};
+use super::{Observation, to_check};
 use crate::{
     history::{Writes, seen_by},
     world::World,
 };
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     // A rejoin drops what the other side has dropped, for whatever reason. The end of the run shows whether
     // it was right.
     if world.disturbed {
@@ -39,19 +39,19 @@ fn check_partition(world: &World, number: usize, partition: PartitionId) -> Resu
     }
     let fences = &writes.fences;
     for (id, writes) in &writes.entities {
-        let held = read_entity(&node.rows, id).expect("rows in memory can be read");
-        let mut held = held.unwrap_or_default();
+        let stored = read_entity(&node.rows, id).expect("rows in memory can be read");
+        let mut stored = stored.unwrap_or_default();
         // A clearing refuses collected cells, also those that had replaced another cell before.
-        let mut uncleared = held.clone();
+        let mut uncleared = stored.clone();
         uncleared.retain(|field, _| !is_clearing(field));
         // A write below the GC frontier may have been collected after it had replaced a cell. A later writer
         // who lacked that cell has replaced it here as well. Invariant 8 checks each collection when it
         // happens.
-        let fence = held.fence().cloned();
+        let fence = stored.fence().cloned();
         let current = writes.iter().filter(|(dot, _)| fences[*dot] == fence);
         let collected = current.filter(|(dot, _)| frontier.covers(**dot));
         for cell in collected.flat_map(|(_, cells)| cells) {
-            held.merge_cell(cell.clone());
+            stored.merge_cell(cell.clone());
             if !is_clearing(&cell.field) {
                 uncleared.merge_cell(cell.clone());
             }
@@ -67,11 +67,11 @@ fn check_partition(world: &World, number: usize, partition: PartitionId) -> Resu
                 by.any(|by| vector.covers(by))
             };
             let missing = |cell: &&FieldCell| {
-                !holds(&held, cell) && !holds(&uncleared, cell) && !replaced(cell)
+                !holds(&stored, cell) && !holds(&uncleared, cell) && !replaced(cell)
             };
             if let Some(cell) = cells.iter().find(missing) {
                 return Err(format!(
-                    "covers {dot:?} but not its cell {cell:?} of {id}: with all below the GC frontier {frontier:?} it is {held:?}"
+                    "covers {dot:?} but not its cell {cell:?} of {id}: with all below the GC frontier {frontier:?} it is {stored:?}"
                 ));
             }
         }

@@ -2,13 +2,13 @@
 
 use grapevine_crdt::{Entity, VersionVector};
 use grapevine_model::{Claim, EntityId, Op};
-use grapevine_store::{Group, read_entity};
+use grapevine_store::{CommitGroup, read_entity};
 
-use super::Observed;
-use crate::{world::World, writer::Before};
+use super::Observation;
+use crate::{world::World, writer::PriorState};
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
-    let Observed::Published {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
+    let Observation::Published {
         node,
         before,
         group,
@@ -25,18 +25,18 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
             continue;
         }
         let joined = join(id, entity.clone(), before, group);
-        let held = read_entity(&world.nodes[*node].rows, id).expect("rows in memory can be read");
-        let held = held.unwrap_or_default();
-        if held != joined {
+        let stored = read_entity(&world.nodes[*node].rows, id).expect("rows in memory can be read");
+        let stored = stored.unwrap_or_default();
+        if stored != joined {
             return Err(format!(
-                "node {node} holds {held:?} of {id} instead of {joined:?}"
+                "node {node} holds {stored:?} of {id} instead of {joined:?}"
             ));
         }
     }
     Ok(())
 }
 
-fn join(id: &EntityId, mut entity: Entity, before: &Before, group: &Group) -> Entity {
+fn join(id: &EntityId, mut entity: Entity, before: &PriorState, group: &CommitGroup) -> Entity {
     let partition = id.partition();
     let mut vector: VersionVector = before.state.partition(partition).vector.clone();
     for op in group.ops.iter().filter(|op| op.partition == partition) {

@@ -2,34 +2,34 @@
 //!
 //! Each file has one check, and a test that breaks the behaviour on purpose and sees the check fail.
 
-mod collection;
+mod atomicity;
 mod digests;
 mod dots;
 mod durable;
 mod exact_delta;
+mod gc;
 mod incorporation;
 mod join;
 mod offline_edit;
 mod rejoin;
 mod time;
-mod together;
 
 use grapevine_crdt::Dot;
 use grapevine_model::{CommitRecord, DeltaPage, PartitionId};
-use grapevine_store::{Group, State};
+use grapevine_store::{CommitGroup, State};
 use grapevine_sync::engine::PullRequest;
 
-use crate::{offline_client::DecidedEdit, world::World, writer::Before};
+use crate::{offline_client::DecidedEdit, world::World, writer::PriorState};
 
 /// An observation to check.
-pub(crate) enum Observed<'a> {
+pub(crate) enum Observation<'a> {
     /// A group reached the disk of a node.
-    Durable { node: usize, group: &'a Group },
+    Durable { node: usize, group: &'a CommitGroup },
     /// A node shows a group.
     Published {
         node: usize,
-        before: &'a Before,
-        group: &'a Group,
+        before: &'a PriorState,
+        group: &'a CommitGroup,
     },
     /// A write was acknowledged to a client.
     Acknowledged {
@@ -87,16 +87,16 @@ impl Invariant {
         Self::OfflineEdit,
     ];
 
-    pub(crate) fn check(self, world: &World, observed: &Observed<'_>) -> Result<(), String> {
+    pub(crate) fn check(self, world: &World, observed: &Observation<'_>) -> Result<(), String> {
         match self {
             Self::Incorporation => incorporation::check(world, observed),
             Self::Dots => dots::check(world, observed),
-            Self::Together => together::check(world, observed),
+            Self::Together => atomicity::check(world, observed),
             Self::ExactDelta => exact_delta::check(world, observed),
             Self::Join => join::check(world, observed),
             Self::Durable => durable::check(world, observed),
             Self::Time => time::check(world, observed),
-            Self::Collection => collection::check(world, observed),
+            Self::Collection => gc::check(world, observed),
             Self::Rejoin => rejoin::check(world, observed),
             Self::Digests => digests::check(world, observed),
             Self::OfflineEdit => offline_edit::check(world, observed),
@@ -105,27 +105,27 @@ impl Invariant {
 }
 
 /// Returns the partitions to check, each with a node.
-fn to_check(world: &World, observed: &Observed<'_>) -> Vec<(usize, PartitionId)> {
+fn to_check(world: &World, observed: &Observation<'_>) -> Vec<(usize, PartitionId)> {
     match observed {
-        Observed::Published { node, group, .. } => {
+        Observation::Published { node, group, .. } => {
             let mut touched: Vec<_> = group.ops.iter().map(|op| (*node, op.partition)).collect();
             touched.sort_unstable();
             touched.dedup();
             touched
         }
-        Observed::Everything => {
+        Observation::Everything => {
             let nodes = (0..world.nodes.len()).filter(|node| world.nodes[*node].up);
             let written = world.history.partitions.keys();
             nodes
                 .flat_map(|node| written.clone().map(move |partition| (node, *partition)))
                 .collect()
         }
-        Observed::Durable { .. }
-        | Observed::Acknowledged { .. }
-        | Observed::Pushed { .. }
-        | Observed::Served { .. }
-        | Observed::Restarted { .. }
-        | Observed::DecidedEdit { .. } => Vec::new(),
+        Observation::Durable { .. }
+        | Observation::Acknowledged { .. }
+        | Observation::Pushed { .. }
+        | Observation::Served { .. }
+        | Observation::Restarted { .. }
+        | Observation::DecidedEdit { .. } => Vec::new(),
     }
 }
 

@@ -4,16 +4,16 @@
 //! nothing.
 
 use grapevine_crdt::{Cell, Dot, FieldCell, FieldKey, Rank, Value};
-use grapevine_model::Fate;
+use grapevine_model::EditOutcome;
 
-use super::Observed;
+use super::Observation;
 use crate::{offline_client::DecidedEdit, world::World};
 
 /// Attributes about the origin of a contact, with timestamps of the same edit.
 const BOOKKEEPING: [&str; 3] = ["created", "touched", "request"];
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
-    let Observed::DecidedEdit { node, decided } = observed else {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
+    let Observation::DecidedEdit { node, decided } = observed else {
         return Ok(());
     };
     let edit = &decided.incoming.edit;
@@ -28,10 +28,10 @@ fn timed(decided: &DecidedEdit) -> impl Iterator<Item = &FieldCell> {
     decided.cells.iter().filter(|cell| {
         let own = matches!(&cell.field, FieldKey::Attribute(name) if BOOKKEEPING.contains(&name.as_str()));
         // An attribute that is restored with the entity keeps its value.
-        let held = decided.entity.field(&cell.field);
-        let again = held.is_some_and(|held| {
-            let shown = held.shown();
-            shown.value == cell.cell.value && shown.rank == cell.cell.rank
+        let stored = decided.entity.field(&cell.field);
+        let again = stored.is_some_and(|stored| {
+            let visible = stored.winner();
+            visible.value == cell.cell.value && visible.rank == cell.cell.rank
         });
         cell.field.is_timed() && !cell.cell.is_marker() && !own && !again
     })
@@ -39,9 +39,10 @@ fn timed(decided: &DecidedEdit) -> impl Iterator<Item = &FieldCell> {
 
 /// The greatest rank that the edit must be above.
 fn least(decided: &DecidedEdit, field: &FieldKey) -> Rank {
-    let held = decided.entity.field(field).into_iter();
-    let held = held.flat_map(grapevine_crdt::Field::cells);
-    held.filter(|cell| decided.incoming.read.seen.covers(cell.dot))
+    let stored = decided.entity.field(field).into_iter();
+    let stored = stored.flat_map(grapevine_crdt::Field::cells);
+    stored
+        .filter(|cell| decided.incoming.read.seen.covers(cell.dot))
         .map(|cell| cell.rank)
         .fold(decided.forgotten, Rank::max)
 }
@@ -55,17 +56,20 @@ fn check_ranks(decided: &DecidedEdit) -> Result<(), String> {
         if cell.rank.time() > decided.time {
             return Err(format!("{cell:?} is later than its write"));
         }
-        let wanted_ms = decided.incoming.wanted.unix_ms();
-        let free = least.time().unix_ms() + 1 < wanted_ms && wanted_ms < decided.time.unix_ms();
-        if free && cell.rank.time().unix_ms() != wanted_ms {
-            return Err(format!("{cell:?} does not have its own time {wanted_ms}"));
+        let edit_time_ms = decided.incoming.edit_time.unix_ms();
+        let free =
+            least.time().unix_ms() + 1 < edit_time_ms && edit_time_ms < decided.time.unix_ms();
+        if free && cell.rank.time().unix_ms() != edit_time_ms {
+            return Err(format!(
+                "{cell:?} does not have its own time {edit_time_ms}"
+            ));
         }
     }
     Ok(())
 }
 
 fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
-    let applied = matches!(decided.fate, Fate::Applied(_));
+    let applied = matches!(decided.fate, EditOutcome::Applied(_));
     if applied == decided.cells.is_empty() {
         return Err("the outcome does not match the cells".to_owned());
     }
@@ -74,29 +78,29 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
         after.merge_cell(cell.clone());
     }
     for FieldCell { field, cell } in timed(decided) {
-        let mut held = after
+        let mut stored = after
             .field(field)
             .into_iter()
             .flat_map(grapevine_crdt::Field::cells);
-        let shown = held.next().is_some_and(|shown| shown.dot == cell.dot);
-        let is_conflict = held.any(|held| held.dot == cell.dot);
-        let kept = shown || (is_conflict && matches!(field, FieldKey::Attribute(_)));
-        if !kept {
+        let visible = stored.next().is_some_and(|visible| visible.dot == cell.dot);
+        let is_conflict = stored.any(|stored| stored.dot == cell.dot);
+        let retained = visible || (is_conflict && matches!(field, FieldKey::Attribute(_)));
+        if !retained {
             return Err(format!(
                 "{cell:?} is written, and neither shown nor a conflict"
             ));
         }
     }
     let value = FieldKey::Register("value".to_owned());
-    let shown: Option<&Cell> = decided
+    let visible: Option<&Cell> = decided
         .entity
         .field(&value)
-        .map(grapevine_crdt::Field::shown);
-    let wanted = decided.incoming.wanted;
-    if let (Fate::Lost(_), Some(shown)) = (&decided.fate, shown) {
-        let later = shown.rank.time().unix_ms() + 1 >= wanted.unix_ms();
-        if decided.incoming.read.seen.covers(shown.dot) || !later {
-            return Err(format!("the edit does not lose to {shown:?}"));
+        .map(grapevine_crdt::Field::winner);
+    let edit_time = decided.incoming.edit_time;
+    if let (EditOutcome::Lost(_), Some(visible)) = (&decided.fate, visible) {
+        let later = visible.rank.time().unix_ms() + 1 >= edit_time.unix_ms();
+        if decided.incoming.read.seen.covers(visible.dot) || !later {
+            return Err(format!("the edit does not lose to {visible:?}"));
         }
     }
     Ok(())

@@ -5,11 +5,13 @@
 use grapevine_crdt::FieldKey;
 use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
-use super::{Invariant, Observed, fault_test::assert_finds};
-use crate::{fault::Fault, held::Held, rules::deleted_meanwhile, world::World};
+use super::{Invariant, Observation, fault_test::assert_finds};
+use crate::{
+    fault::Fault, partition_contents::PartitionContents, rules::deleted_meanwhile, world::World,
+};
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
-    let Observed::Published { node, group, .. } = observed else {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
+    let Observation::Published { node, group, .. } = observed else {
         return Ok(());
     };
     let [op] = group.ops.as_slice() else {
@@ -22,27 +24,27 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
     if !state.vector.includes(&rejoin.vector) || !state.frontier.includes(&rejoin.frontier) {
         return Err(format!("node {node} lacks what it rejoined for"));
     }
-    let held = Held::of(&world.nodes[*node].rows, op.partition);
+    let stored = PartitionContents::from_rows(&world.nodes[*node].rows, op.partition);
     let intended = world.nodes[*node].rejoin.clone();
     let intended = intended.map(|intended| Rejoin {
         issue: rejoin.issue,
         ..intended
     });
-    check_held(&held, intended.as_ref().unwrap_or(rejoin))
+    check_contents(&stored, intended.as_ref().unwrap_or(rejoin))
         .map_err(|what| format!("node {node}: {what}"))
 }
 
-fn check_held(held: &Held, rejoin: &Rejoin) -> Result<(), String> {
+fn check_contents(stored: &PartitionContents, rejoin: &Rejoin) -> Result<(), String> {
     let issuer = rejoin.issue.map(|issue| issue.replica);
-    for (id, entity) in &held.entities {
+    for (id, entity) in &stored.entities {
         if id.collection() == Collection::Counters {
             continue;
         }
-        let theirs = rejoin.held.iter().find(|(held, _)| held == id);
+        let theirs = rejoin.stored.iter().find(|(stored, _)| stored == id);
         let theirs: &[CellName] = theirs.map_or(&[], |(_, names)| names);
         for (key, cell) in entity.cells() {
             let dot = cell.dot;
-            if theirs.contains(&CellName::of(key, cell)) {
+            if theirs.contains(&CellName::new(key, cell)) {
                 continue;
             }
             if rejoin.vector.covers(dot) {
@@ -55,7 +57,7 @@ fn check_held(held: &Held, rejoin: &Rejoin) -> Result<(), String> {
             // A cell that loses to an unchanged cell would win over it with a new timestamp.
             let wins = entity
                 .field(key)
-                .is_some_and(|field| field.shown().dot == dot);
+                .is_some_and(|field| field.winner().dot == dot);
             if is_content && wins && entity.is_visible() && Some(dot.replica) != issuer {
                 return Err(format!(
                     "the peer does not know {dot:?} of {id}, and it was not written again"

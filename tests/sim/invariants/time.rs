@@ -4,20 +4,20 @@
 use grapevine_crdt::{FieldCell, Timestamp};
 use grapevine_model::{EntityCells, EntityId};
 
-use super::Observed;
+use super::Observation;
 use crate::{history::is_local, world::World};
 
-pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String> {
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     let (node, group) = match observed {
-        Observed::Durable { node, group } | Observed::Published { node, group, .. } => {
+        Observation::Durable { node, group } | Observation::Published { node, group, .. } => {
             (*node, *group)
         }
-        Observed::Acknowledged { .. }
-        | Observed::Pushed { .. }
-        | Observed::Served { .. }
-        | Observed::Restarted { .. }
-        | Observed::DecidedEdit { .. }
-        | Observed::Everything => return Ok(()),
+        Observation::Acknowledged { .. }
+        | Observation::Pushed { .. }
+        | Observation::Served { .. }
+        | Observation::Restarted { .. }
+        | Observation::DecidedEdit { .. }
+        | Observation::Everything => return Ok(()),
     };
     let ranks = |entity: &EntityCells| {
         // A marker that a conflict was dropped has no timestamp.
@@ -39,7 +39,7 @@ pub(crate) fn check(world: &World, observed: &Observed<'_>) -> Result<(), String
             group.clock
         ));
     }
-    if let Observed::Published { before, .. } = observed {
+    if let Observation::Published { before, .. } = observed {
         let (was, is) = (before.state.clock(), world.nodes[node].state.clock());
         if is < was {
             return Err(format!(

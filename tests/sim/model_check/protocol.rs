@@ -19,9 +19,9 @@ pub(crate) enum Rule {
     /// A replica collects only what every replica's report covers.
     CollectWhenAllReport,
     /// The removal of a value that is still held stays, if the entity was created again.
-    KeepRemovalsOfWhatIsHeld,
+    KeepRemovalsOfStoredEntities,
     /// A replica that creates an entity again where it was collected writes a clearing.
-    ClearWhenMadeAgain,
+    ClearWhenRecreated,
 }
 
 /// Three replicas of one partition.
@@ -115,17 +115,19 @@ impl World {
     }
 
     fn put(&mut self, node: usize, entity: u8, clears: bool) {
-        self.write(node, entity, |writer, made| {
-            made.push((Kind::Value(0), writer.seen(entity, 0)));
+        self.write(node, entity, |writer, cells| {
+            cells.push((Kind::Value(0), writer.seen(entity, 0)));
             for field in 1..FIELDS {
                 let seen = writer.seen(entity, field);
                 if seen != Vector::default() {
-                    made.push((Kind::Tombstone(field), seen));
+                    cells.push((Kind::Tombstone(field), seen));
                 }
             }
-            if clears && writer.of(entity).next().is_none() && writer.frontier != Vector::default()
+            if clears
+                && writer.cells_of(entity).next().is_none()
+                && writer.frontier != Vector::default()
             {
-                made.push((Kind::Clearing, writer.frontier));
+                cells.push((Kind::Clearing, writer.frontier));
             }
         });
     }
@@ -143,22 +145,26 @@ impl World {
             return;
         };
         let server = &self.nodes[pull.from];
-        let wanted = |cell: &&Cell| !pull.base.covers(cell.dot);
+        let is_missing = |cell: &&Cell| !pull.base.covers(cell.dot);
         let ahead = |dot: Dot| pull.cursor.is_none_or(|cursor| dot > cursor);
         let next = server
             .cells
             .iter()
-            .filter(wanted)
+            .filter(is_missing)
             .filter(|cell| ahead(cell.dot))
             .min_by_key(|cell| cell.dot);
         let (cells, last) = match next {
             None => (Vec::new(), true),
             Some(next) => {
-                let of_it = server.of(next.entity).filter(wanted).copied().collect();
+                let of_it = server
+                    .cells_of(next.entity)
+                    .filter(is_missing)
+                    .copied()
+                    .collect();
                 let more = server
                     .cells
                     .iter()
-                    .filter(wanted)
+                    .filter(is_missing)
                     .any(|cell| cell.dot > next.dot && cell.entity != next.entity);
                 (of_it, !more)
             }
@@ -213,8 +219,8 @@ impl World {
         }
         let mut gone = Vec::new();
         for entity in 0..ENTITIES {
-            let held: Vec<Cell> = collector.of(entity).copied().collect();
-            gone.extend(collectable(&held, collector, entity, &stable, broken));
+            let stored: Vec<Cell> = collector.cells_of(entity).copied().collect();
+            gone.extend(collectable(&stored, collector, entity, &stable, broken));
         }
         for cell in &gone {
             collector.cells.remove(cell);
@@ -227,42 +233,44 @@ impl World {
 }
 
 fn collectable(
-    held: &[Cell],
+    stored: &[Cell],
     node: &Node,
     entity: u8,
     stable: &Vector,
     broken: Option<Rule>,
 ) -> Vec<Cell> {
     let is_stable = |cell: &Cell| stable.covers(cell.dot) && stable.includes(&cell.context);
-    if held.iter().any(|cell| !node.vector.covers(cell.dot)) {
+    if stored.iter().any(|cell| !node.vector.covers(cell.dot)) {
         return Vec::new();
     }
     if !node.is_visible(entity) {
-        let whole = held.iter().all(is_stable);
-        return if whole { held.to_vec() } else { Vec::new() };
+        let whole = stored.iter().all(is_stable);
+        return if whole { stored.to_vec() } else { Vec::new() };
     }
     let covers_a_value = |removal: &Cell| {
-        let mut values = held
+        let mut values = stored
             .iter()
             .filter(|cell| matches!(cell.kind, Kind::Value(_)));
         values.any(|cell| removal.context.covers(cell.dot))
     };
     let may_go = |cell: &&Cell| match cell.kind {
-        Kind::Removal => broken == Some(Rule::KeepRemovalsOfWhatIsHeld) || !covers_a_value(cell),
+        Kind::Removal => {
+            broken == Some(Rule::KeepRemovalsOfStoredEntities) || !covers_a_value(cell)
+        }
         Kind::Clearing => true,
         Kind::Value(_) | Kind::Tombstone(_) => false,
     };
-    let mut gone: Vec<Cell> = held
+    let mut gone: Vec<Cell> = stored
         .iter()
         .filter(may_go)
         .filter(|cell| is_stable(cell))
         .copied()
         .collect();
-    for cell in held
+    for cell in stored
         .iter()
         .filter(|cell| matches!(cell.kind, Kind::Tombstone(_)) && is_stable(cell))
     {
-        let others = held
+        let others = stored
             .iter()
             .filter(|other| other.field() == cell.field() && other.dot != cell.dot);
         let (mut alone, mut beaten) = (true, false);
@@ -300,8 +308,8 @@ impl Model for Protocol {
             collected: false,
         };
         for entity in 0..self.entities {
-            world.write(0, entity, |_, made| {
-                made.extend((0..FIELDS).map(|field| (Kind::Value(field), Vector::default())));
+            world.write(0, entity, |_, cells| {
+                cells.extend((0..FIELDS).map(|field| (Kind::Value(field), Vector::default())));
             });
             for node in 1..REPLICAS {
                 world.push(node, usize::from(entity));
@@ -316,49 +324,49 @@ impl Model for Protocol {
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        for (place, node) in world.nodes.iter().enumerate() {
+        for (index, node) in world.nodes.iter().enumerate() {
             if world.writes.len() < usize::from(self.entities) + self.writes {
                 for entity in 0..self.entities {
                     if node.is_visible(entity) {
-                        actions.push(Action::Edit(place, entity, 1));
+                        actions.push(Action::Edit(index, entity, 1));
                     }
                     if self.edits_only {
                         continue;
                     }
                     if node.is_visible(entity) {
-                        actions.push(Action::Remove(place, entity));
-                        actions.push(Action::Delete(place, entity, 1));
+                        actions.push(Action::Remove(index, entity));
+                        actions.push(Action::Delete(index, entity, 1));
                     } else {
-                        actions.push(Action::Put(place, entity));
+                        actions.push(Action::Put(index, entity));
                     }
                 }
             }
             for (push, cells) in world.writes.iter().enumerate() {
                 let Dot { replica, seq } = cells[0].dot;
                 if node.vector.0[replica] + 1 == seq {
-                    actions.push(Action::Push(place, push));
+                    actions.push(Action::Push(index, push));
                 }
             }
             for (other, peer) in world
                 .nodes
                 .iter()
                 .enumerate()
-                .filter(|(other, _)| *other != place)
+                .filter(|(other, _)| *other != index)
             {
-                if place < self.collectors && node.reports[other] != peer.vector {
-                    actions.push(Action::Report(place, other));
+                if index < self.collectors && node.reports[other] != peer.vector {
+                    actions.push(Action::Report(index, other));
                 }
                 if node.pull.is_none() && (!node.vector.includes(&peer.vector) || peer.is_open()) {
-                    actions.push(Action::Pull(place, other));
+                    actions.push(Action::Pull(index, other));
                 }
             }
             match &node.pull {
-                Some(Pull { page: Some(_), .. }) => actions.push(Action::Arrive(place)),
-                Some(_) => actions.push(Action::Read(place)),
+                Some(Pull { page: Some(_), .. }) => actions.push(Action::Arrive(index)),
+                Some(_) => actions.push(Action::Read(index)),
                 None => {}
             }
-            if place < self.collectors {
-                actions.push(Action::Collect(place));
+            if index < self.collectors {
+                actions.push(Action::Collect(index));
             }
         }
     }
@@ -366,17 +374,17 @@ impl Model for Protocol {
     fn next_state(&self, last: &World, action: Action) -> Option<World> {
         let mut world = last.clone();
         match action {
-            Action::Edit(node, entity, field) => world.write(node, entity, |writer, made| {
-                made.push((Kind::Value(field), writer.seen(entity, field)));
+            Action::Edit(node, entity, field) => world.write(node, entity, |writer, cells| {
+                cells.push((Kind::Value(field), writer.seen(entity, field)));
             }),
-            Action::Delete(node, entity, field) => world.write(node, entity, |writer, made| {
-                made.push((Kind::Tombstone(field), writer.seen(entity, field)));
+            Action::Delete(node, entity, field) => world.write(node, entity, |writer, cells| {
+                cells.push((Kind::Tombstone(field), writer.seen(entity, field)));
             }),
-            Action::Remove(node, entity) => world.write(node, entity, |writer, made| {
-                made.push((Kind::Removal, writer.removal(entity)));
+            Action::Remove(node, entity) => world.write(node, entity, |writer, cells| {
+                cells.push((Kind::Removal, writer.removal(entity)));
             }),
             Action::Put(node, entity) => {
-                world.put(node, entity, self.broken != Some(Rule::ClearWhenMadeAgain));
+                world.put(node, entity, self.broken != Some(Rule::ClearWhenRecreated));
             }
             Action::Push(node, push) => world.push(node, push),
             Action::Pull(node, from) => {

@@ -130,7 +130,7 @@ pub(crate) struct Node {
 
 impl Node {
     /// The cells of one entity.
-    pub(crate) fn of(&self, entity: u8) -> impl Iterator<Item = &Cell> {
+    pub(crate) fn cells_of(&self, entity: u8) -> impl Iterator<Item = &Cell> {
         self.cells.iter().filter(move |cell| cell.entity == entity)
     }
 
@@ -138,25 +138,28 @@ impl Node {
     pub(crate) fn merge(&mut self, cells: &[Cell]) {
         for cell in cells {
             self.clock = self.clock.max(cell.rank);
-            let replaced = self.cells.iter().any(|held| held.replaces(cell));
+            let replaced = self.cells.iter().any(|stored| stored.replaces(cell));
             if self.vector.covers(cell.dot) || replaced {
                 continue;
             }
-            self.cells.retain(|held| !cell.replaces(held));
+            self.cells.retain(|stored| !cell.replaces(stored));
             self.cells.insert(*cell);
         }
     }
 
     /// Returns true if `cell` is held, was replaced by a held cell, or was collected.
     pub(crate) fn incorporates(&self, cell: &Cell) -> bool {
-        let replaced = |held: &Cell| held == cell || held.replaces(cell);
-        self.frontier.covers(cell.dot) || self.of(cell.entity).any(replaced)
+        let replaced = |stored: &Cell| stored == cell || stored.replaces(cell);
+        self.frontier.covers(cell.dot) || self.cells_of(cell.entity).any(replaced)
     }
 
     /// The writes that the removals of an entity hide.
     fn removed(&self, entity: u8) -> Vector {
         let mut removed = Vector::default();
-        for cell in self.of(entity).filter(|cell| cell.kind == Kind::Removal) {
+        for cell in self
+            .cells_of(entity)
+            .filter(|cell| cell.kind == Kind::Removal)
+        {
             removed.join(&cell.context);
         }
         removed
@@ -164,7 +167,7 @@ impl Node {
 
     pub(crate) fn is_visible(&self, entity: u8) -> bool {
         let removed = self.removed(entity);
-        self.of(entity)
+        self.cells_of(entity)
             .any(|cell| matches!(cell.kind, Kind::Value(_)) && !removed.covers(cell.dot))
     }
 
@@ -183,7 +186,7 @@ impl Node {
     /// The context of a removal that is made now.
     pub(crate) fn removal(&self, entity: u8) -> Vector {
         let mut context = self.removed(entity);
-        for cell in self.of(entity).filter(|cell| cell.field().is_some()) {
+        for cell in self.cells_of(entity).filter(|cell| cell.field().is_some()) {
             context.insert(cell.dot);
         }
         context
@@ -192,7 +195,10 @@ impl Node {
     /// The context of a write to a field that is made now.
     pub(crate) fn seen(&self, entity: u8, field: u8) -> Vector {
         let mut seen = Vector::default();
-        for cell in self.of(entity).filter(|cell| cell.field() == Some(field)) {
+        for cell in self
+            .cells_of(entity)
+            .filter(|cell| cell.field() == Some(field))
+        {
             seen.join(&cell.context);
             seen.insert(cell.dot);
         }

@@ -15,13 +15,13 @@ fn incarnation(number: u16) -> ReplicaId {
 fn vector(entries: &[(u16, u64)]) -> HashedVector {
     let entries = entries
         .iter()
-        .map(|(of, seq)| (incarnation(*of), Seq::new(*seq)));
-    HashedVector::of(entries.collect())
+        .map(|(number, seq)| (incarnation(*number), Seq::new(*seq)));
+    HashedVector::new(entries.collect())
 }
 
 /// Generates a common past, settled or not, and two vectors that add some entries to it.
 fn sides() -> impl Strategy<Value = (HashedVector, HashedVector, HashedVector)> {
-    let entries = |most| prop::collection::vec((0_u16..400, 1_u64..40), 0..most);
+    let entries = |max| prop::collection::vec((0_u16..400, 1_u64..40), 0..max);
     (entries(300), entries(12), entries(90), any::<bool>()).prop_map(
         |(past, few, many, settles)| {
             let mut past = vector(&past);
@@ -44,7 +44,7 @@ proptest! {
         ids in prop::collection::vec(0_u16..400, 0..40),
     ) {
         let ids: Vec<ReplicaId> = ids.into_iter().map(incarnation).collect();
-        let table = Table::of(&bob.vector, ids.iter().copied().take(5));
+        let table = Table::new(&bob.vector, ids.iter().copied().take(5));
         prop_assert_eq!(table.check(), Ok(()));
         let compact_vectors = [
             CompactVector::whole(&ann.vector),
@@ -114,7 +114,7 @@ fn entries_that_both_sides_hold_are_not_sent() {
             .len()
     };
     assert!(bytes(&CompactVector::against(&ann, &past)) < 100);
-    let table = Table::of(&past.vector, []);
+    let table = Table::new(&past.vector, []);
     assert!(
         grapevine_util::codec::encode(&table)
             .expect("it is below the size limit")

@@ -55,12 +55,12 @@ impl Source for Writer<'_, '_, '_, '_> {
 const MAX_READ_BYTES: usize = 32 * 1_024 * 1_024;
 
 /// A snapshot, and the size of the entities that were read from it.
-pub(super) struct Reading<'a> {
+pub(super) struct SnapshotSource<'a> {
     pub(super) reader: &'a Reader,
     pub(super) read_bytes: &'a mut usize,
 }
 
-impl Reading<'_> {
+impl SnapshotSource<'_> {
     /// Refuses to read another key if too much was read.
     pub(super) fn check(&self) -> Result<(), ServiceError> {
         if *self.read_bytes > MAX_READ_BYTES {
@@ -71,7 +71,7 @@ impl Reading<'_> {
     }
 }
 
-impl Source for Reading<'_> {
+impl Source for SnapshotSource<'_> {
     fn now_ms(&self) -> u64 {
         self.reader.now_ms
     }
@@ -92,16 +92,16 @@ impl Source for Reading<'_> {
 }
 
 /// The entities of all collections under one key, without those that the client may not see.
-pub(super) struct Found {
+pub(super) struct KeyEntities {
     pub(super) value: Entity,
     pub(super) map: Entity,
-    pub(super) set: Option<FoundSet>,
+    pub(super) set: Option<SetSummary>,
     pub(super) counter: Entity,
     now_ms: u64,
 }
 
 /// A set that has members.
-pub(super) struct FoundSet {
+pub(super) struct SetSummary {
     pub(super) key: SetKey,
     pub(super) size: u64,
     /// Its time, if there is also a value or a map.
@@ -110,7 +110,7 @@ pub(super) struct FoundSet {
 
 /// What a key shows.
 #[derive(Clone, Debug)]
-pub(super) enum Shown<'a> {
+pub(super) enum VisibleValue<'a> {
     Value(KeyValue<'a>),
     Map(Map<'a>),
     /// A set, with its time.
@@ -121,21 +121,21 @@ pub(super) enum Shown<'a> {
 
 /// How much a command must know of a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Needed {
+pub(super) enum LookupScope {
     /// Only the value that the key shows.
-    Shown,
+    Visible,
     /// The entities of all collections.
     All,
     /// The same, but not the value if there is nothing else. The command reads the value when it changes it.
     Others,
 }
 
-impl Found {
+impl KeyEntities {
     /// Looks for the key `id`.
     pub(super) fn find(
         id: &EntityId,
         source: &mut impl Source,
-        needed: Needed,
+        needed: LookupScope,
     ) -> Result<Self, ServiceError> {
         let only = source.only();
         let sees = |collection| only.is_none_or(|only| only == collection);
@@ -149,7 +149,7 @@ impl Found {
         if sees(Collection::Maps) {
             found.map = source.entity(&at(id, Collection::Maps))?;
         }
-        if sees(Collection::Counters) && needed != Needed::Shown {
+        if sees(Collection::Counters) && needed != LookupScope::Visible {
             found.counter = source.entity(&at(id, Collection::Counters))?;
         }
         let mut size = 0;
@@ -157,20 +157,20 @@ impl Found {
             size = size_of_group(source.rows(), id.partition(), Collection::Sets, id.key())?;
         }
         let has_others = size > 0 || !found.map.is_empty() || !found.counter.is_empty();
-        if sees(Collection::Kv) && (has_others || needed != Needed::Others) {
+        if sees(Collection::Kv) && (has_others || needed != LookupScope::Others) {
             found.value = source.entity(id)?;
         }
         if size > 0 {
             let key = SetKey::new(id.key())?;
-            let time = match found.shown() {
-                Shown::Nothing => Timestamp::ZERO,
+            let time = match found.visible() {
+                VisibleValue::Nothing => Timestamp::ZERO,
                 _ => set_time(source, &key)?,
             };
-            found.set = Some(FoundSet { key, size, time });
+            found.set = Some(SetSummary { key, size, time });
         }
         if sees(Collection::Counters)
-            && needed == Needed::Shown
-            && matches!(found.shown(), Shown::Nothing)
+            && needed == LookupScope::Visible
+            && matches!(found.visible(), VisibleValue::Nothing)
         {
             found.counter = source.entity(&at(id, Collection::Counters))?;
         }
@@ -178,11 +178,11 @@ impl Found {
     }
 
     /// Returns the latest of the value, the map and the set. A counter is shown if there is nothing else.
-    pub(super) fn shown(&self) -> Shown<'_> {
+    pub(super) fn visible(&self) -> VisibleValue<'_> {
         let all = [
-            KeyValue::read(&self.value, self.now_ms).map(Shown::Value),
-            Map::read(&self.map, self.now_ms).map(Shown::Map),
-            self.set.as_ref().map(|set| Shown::Set(set.time)),
+            KeyValue::read(&self.value, self.now_ms).map(VisibleValue::Value),
+            Map::read(&self.map, self.now_ms).map(VisibleValue::Map),
+            self.set.as_ref().map(|set| VisibleValue::Set(set.time)),
         ];
         let latest = all.into_iter().flatten().reduce(|one, other| {
             if one.time() > other.time() {
@@ -192,11 +192,11 @@ impl Found {
             }
         });
         match latest {
-            Some(shown) => shown,
+            Some(visible) => visible,
             None if self.counter.is_visible() => {
-                Shown::Counter(counter::read("", &self.counter).value)
+                VisibleValue::Counter(counter::read("", &self.counter).value)
             }
-            None => Shown::Nothing,
+            None => VisibleValue::Nothing,
         }
     }
 
@@ -205,7 +205,7 @@ impl Found {
     }
 }
 
-impl Shown<'_> {
+impl VisibleValue<'_> {
     /// Returns the time of the last write.
     fn time(&self) -> Timestamp {
         match self {
@@ -225,9 +225,9 @@ impl Shown<'_> {
         }
     }
 
-    /// Returns true if the key exists and does not have the type `wanted`.
-    pub(super) fn has_other_type(&self, wanted: Option<KeyType>) -> bool {
-        wanted.is_some() && self.key_type().is_some_and(|it| Some(it) != wanted)
+    /// Returns true if the key exists and does not have the type `expected`.
+    pub(super) fn has_other_type(&self, expected: Option<KeyType>) -> bool {
+        expected.is_some() && self.key_type().is_some_and(|it| Some(it) != expected)
     }
 
     /// Returns the collection that has what the key shows.

@@ -4,7 +4,7 @@ use grapevine_model::{Collection, EntityId, set::SetKey};
 
 use super::{
     KeyType, at,
-    found::{Found, Needed, Reading},
+    found::{KeyEntities, LookupScope, SnapshotSource},
 };
 use crate::{Page, PageRequest, Reader, ServiceError};
 
@@ -34,8 +34,8 @@ impl Reader {
             let sets = self.sets(request, move |set| {
                 let id = EntityId::new(Collection::Kv, set.key.as_str());
                 let id = id.map_err(|error| ServiceError::key("key", error))?;
-                let is_shown = takes(&set.key) && reader.shows(&id, collection)?;
-                let name = if is_shown { set.key.as_bytes() } else { &[] };
+                let is_visible = takes(&set.key) && reader.shows(&id, collection)?;
+                let name = if is_visible { set.key.as_bytes() } else { &[] };
                 Ok(name.to_vec())
             });
             let mut page = sets.await?;
@@ -44,10 +44,10 @@ impl Reader {
             return Ok(page);
         }
         self.list(collection, request, move |reader, id, entity| {
-            let is_shown = takes(id.key())
+            let is_visible = takes(id.key())
                 && entity.is_visible()
                 && reader.shows(&at(id, Collection::Kv), collection)?;
-            Ok(is_shown.then(|| id.key().as_bytes().to_vec()))
+            Ok(is_visible.then(|| id.key().as_bytes().to_vec()))
         })
         .await
     }
@@ -58,21 +58,21 @@ impl Reader {
         let id = EntityId::new(Collection::Kv, set.text());
         let id = id.map_err(|error| ServiceError::key("key", error))?;
         let found = self.find(&id)?;
-        let key_type = found.shown().key_type();
+        let key_type = found.visible().key_type();
         Ok(key_type.is_none_or(|key_type| key_type == KeyType::Set))
     }
 
     /// Returns true if a key shows what `collection` has.
     fn shows(&self, id: &EntityId, collection: Collection) -> Result<bool, ServiceError> {
         let found = self.find(id)?;
-        Ok(found.shown().collection() == Some(collection))
+        Ok(found.visible().collection() == Some(collection))
     }
 
-    fn find(&self, id: &EntityId) -> Result<Found, ServiceError> {
-        let mut source = Reading {
+    fn find(&self, id: &EntityId) -> Result<KeyEntities, ServiceError> {
+        let mut source = SnapshotSource {
             reader: self,
             read_bytes: &mut 0,
         };
-        Found::find(id, &mut source, Needed::Shown)
+        KeyEntities::find(id, &mut source, LookupScope::Visible)
     }
 }

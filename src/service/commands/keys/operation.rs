@@ -9,7 +9,7 @@ use grapevine_model::{
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType, at,
-    found::{Found, Needed, Shown},
+    found::{KeyEntities, LookupScope, VisibleValue},
 };
 use crate::{
     ServiceError,
@@ -36,7 +36,7 @@ pub(super) fn encode(
 
 impl KeyOperation {
     /// Returns the type that the key must have, if it exists.
-    const fn wanted(&self) -> Option<KeyType> {
+    const fn expected_type(&self) -> Option<KeyType> {
         match self {
             Self::Append(_) | Self::Add(_) => Some(KeyType::String),
             Self::ChangeFields(_) | Self::AddToField(..) => Some(KeyType::Hash),
@@ -55,19 +55,19 @@ impl KeyOperation {
         writer: &mut Writer<'_, '_, '_, '_>,
     ) -> Result<KeyReply> {
         let needed = match self {
-            Self::Read(_) => Needed::Shown,
-            Self::Set { exists: None, .. } | Self::Add(_) => Needed::Others,
-            _ => Needed::All,
+            Self::Read(_) => LookupScope::Visible,
+            Self::Set { exists: None, .. } | Self::Add(_) => LookupScope::Others,
+            _ => LookupScope::All,
         };
-        let found = Found::find(id, writer, needed)?;
-        let shown = found.shown();
-        let key_type = shown.key_type();
-        if shown.has_other_type(self.wanted()) {
+        let found = KeyEntities::find(id, writer, needed)?;
+        let visible = found.visible();
+        let key_type = visible.key_type();
+        if visible.has_other_type(self.expected_type()) {
             return Ok(KeyReply::WrongType);
         }
         let is_refused = |exists: Option<bool>| exists.is_some_and(|it| it != key_type.is_some());
         match self {
-            Self::Read(query) => query.answer(&found, writer),
+            Self::Read(query) => query.evaluate(&found, writer),
             Self::Set { exists, .. } | Self::Replace { exists, .. } if is_refused(exists) => {
                 Ok(KeyReply::Nothing)
             }
@@ -76,13 +76,13 @@ impl KeyOperation {
                 Ok(KeyReply::Done)
             }
             Self::Replace { bytes, .. } => {
-                let encoded = encode(&bytes, shown.expires_ms())?;
+                let encoded = encode(&bytes, visible.expires_ms())?;
                 put(id, encoded, &found, writer)?;
                 Ok(KeyReply::Done)
             }
             Self::Append(more) => {
-                let bytes = [&shown.bytes()[..], &more].concat();
-                let encoded = encode(&bytes, shown.expires_ms())?;
+                let bytes = [&visible.bytes()[..], &more].concat();
+                let encoded = encode(&bytes, visible.expires_ms())?;
                 put(id, encoded, &found, writer)?;
                 Ok(KeyReply::count(bytes.len()))
             }
@@ -95,9 +95,10 @@ impl KeyOperation {
                 expires_ms,
                 only_if,
             } => {
-                if key_type.is_none() || !only_if.holds(shown.expires_ms(), expires_ms) {
+                if key_type.is_none() || !only_if.holds(visible.expires_ms(), expires_ms) {
                     let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
-                    let can_expire = matches!(shown, Shown::Value(_) | Shown::Map(_));
+                    let can_expire =
+                        matches!(visible, VisibleValue::Value(_) | VisibleValue::Map(_));
                     if is_persist
                         && can_expire
                         && found.value.fence().or(found.map.fence()).is_none()
@@ -154,7 +155,7 @@ impl KeyOperation {
 fn put(
     id: &EntityId,
     encoded: EncodedValue,
-    found: &Found,
+    found: &KeyEntities,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<()> {
     found.clear(id, Some(KeyType::String), writer)?;
@@ -168,11 +169,11 @@ fn put(
 fn add(
     id: &EntityId,
     by: i64,
-    found: &Found,
+    found: &KeyEntities,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<KeyReply> {
     let only_counters = writer.context.only == Some(Collection::Counters);
-    if only_counters || matches!(found.shown(), Shown::Counter(_)) {
+    if only_counters || matches!(found.visible(), VisibleValue::Counter(_)) {
         return count(&at(id, Collection::Counters), by, writer);
     }
     let now_ms = found.now_ms();
@@ -214,12 +215,12 @@ fn count(id: &EntityId, by: i64, writer: &mut Writer<'_, '_, '_, '_>) -> Result<
 fn expire(
     id: &EntityId,
     expires_ms: Option<u64>,
-    found: &Found,
+    found: &KeyEntities,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<KeyReply> {
     let now_ms = found.now_ms();
-    match found.shown() {
-        Shown::Value(_) => writer.write(id, |edit| {
+    match found.visible() {
+        VisibleValue::Value(_) => writer.write(id, |edit| {
             let map = OrMap::new(edit.entity);
             let cells = map
                 .write(edit.dot, edit.time, now_ms)
@@ -227,32 +228,32 @@ fn expire(
                 .finish();
             Ok((cells, ()))
         })?,
-        Shown::Map(_) => writer.write(&at(id, Collection::Maps), |edit| {
+        VisibleValue::Map(_) => writer.write(&at(id, Collection::Maps), |edit| {
             let cells = write_of(edit, now_ms).expire(expires_ms);
             Ok((cells, ()))
         })?,
-        Shown::Set(_) => {
+        VisibleValue::Set(_) => {
             let detail = "a set cannot expire; delete it, or remove its members";
             return Err(ServiceError::conflict(None, detail));
         }
         // A counter never expires, so it becomes a number that does.
-        shown @ Shown::Counter(_) => {
-            put(id, encode(&shown.bytes(), expires_ms)?, found, writer)?;
+        visible @ VisibleValue::Counter(_) => {
+            put(id, encode(&visible.bytes(), expires_ms)?, found, writer)?;
         }
-        Shown::Nothing => return Ok(KeyReply::Nothing),
+        VisibleValue::Nothing => return Ok(KeyReply::Nothing),
     }
     Ok(KeyReply::Done)
 }
 
-impl Found {
-    /// Deletes what the collections hold under the key, but not what has the type `kept`.
+impl KeyEntities {
+    /// Deletes what the collections hold under the key, but not what has the type `retained`.
     fn clear(
         &self,
         id: &EntityId,
-        kept: Option<KeyType>,
+        retained: Option<KeyType>,
         writer: &mut Writer<'_, '_, '_, '_>,
     ) -> Result<()> {
-        let set = self.set.as_ref().filter(|_| kept != Some(KeyType::Set));
+        let set = self.set.as_ref().filter(|_| retained != Some(KeyType::Set));
         writer.deleted_members += set.map_or(0, |set| set.size);
         if writer.deleted_members > MAX_DELETED_MEMBERS {
             let detail = format!(
@@ -261,13 +262,14 @@ impl Found {
             return Err(ServiceError::too_large(None, detail));
         }
         // A deletion of the key also counts against a value that has not arrived yet.
-        let deletes_unknown = kept.is_none()
+        let deletes_unknown = retained.is_none()
             && self.value.fence().is_none()
             && writer
                 .context
                 .only
                 .is_none_or(|only| only == Collection::Kv);
-        if deletes_unknown || (kept != Some(KeyType::String) && OrMap::new(&self.value).has_data())
+        if deletes_unknown
+            || (retained != Some(KeyType::String) && OrMap::new(&self.value).has_data())
         {
             delete(id, writer, |_| Ok(()))?;
         }
@@ -276,7 +278,7 @@ impl Found {
                 Ok((counter::delete(edit.entity, edit.dot), ()))
             })?;
         }
-        if kept != Some(KeyType::Hash) && OrMap::new(&self.map).has_data() {
+        if retained != Some(KeyType::Hash) && OrMap::new(&self.map).has_data() {
             writer.write(&at(id, Collection::Maps), |edit| {
                 Ok((write_of(edit, self.now_ms()).delete(), ()))
             })?;
@@ -291,14 +293,14 @@ impl Found {
 }
 
 impl ExpiryCondition {
-    fn holds(self, held: Option<u64>, new: Option<u64>) -> bool {
-        let [held_at, new_at] = [held, new].map(|at| at.unwrap_or(u64::MAX));
+    fn holds(self, current: Option<u64>, new: Option<u64>) -> bool {
+        let [current_at, new_at] = [current, new].map(|at| at.unwrap_or(u64::MAX));
         match self {
             Self::Always => true,
-            Self::Never => held.is_none(),
-            Self::Expires => held.is_some(),
-            Self::Later => new_at > held_at,
-            Self::Earlier => new_at < held_at,
+            Self::Never => current.is_none(),
+            Self::Expires => current.is_some(),
+            Self::Later => new_at > current_at,
+            Self::Earlier => new_at < current_at,
         }
     }
 }

@@ -6,7 +6,7 @@ use grapevine_store::group_size;
 
 use super::{
     KeyReply, KeyType, check_returned,
-    found::{Found, Shown, Source},
+    found::{KeyEntities, Source, VisibleValue},
 };
 use crate::ServiceError;
 
@@ -35,7 +35,7 @@ pub enum KeyQuery {
 
 impl KeyQuery {
     /// Returns the type that the key must have, if it exists.
-    const fn wanted(&self) -> Option<KeyType> {
+    const fn expected_type(&self) -> Option<KeyType> {
         match self {
             Self::Value | Self::Length => Some(KeyType::String),
             Self::Values(_) | Self::Fields | Self::FieldCount => Some(KeyType::Hash),
@@ -55,19 +55,22 @@ impl KeyQuery {
         }
     }
 
-    pub(super) fn answer(
+    pub(super) fn evaluate(
         &self,
-        found: &Found,
+        found: &KeyEntities,
         source: &mut impl Source,
     ) -> Result<KeyReply, ServiceError> {
-        let shown = found.shown();
-        let key_type = shown.key_type();
-        if shown.has_other_type(self.wanted()) {
+        let visible = found.visible();
+        let key_type = visible.key_type();
+        if visible.has_other_type(self.expected_type()) {
             return Ok(KeyReply::WrongType);
         }
-        let map = match &shown {
-            Shown::Map(map) => Some(map),
-            Shown::Value(_) | Shown::Set(_) | Shown::Counter(_) | Shown::Nothing => None,
+        let map = match &visible {
+            VisibleValue::Map(map) => Some(map),
+            VisibleValue::Value(_)
+            | VisibleValue::Set(_)
+            | VisibleValue::Counter(_)
+            | VisibleValue::Nothing => None,
         };
         Ok(match self {
             Self::Values(names) => {
@@ -96,10 +99,10 @@ impl KeyQuery {
             Self::Value | Self::Length | Self::Left | Self::Type if key_type.is_none() => {
                 KeyReply::Nothing
             }
-            Self::Value => KeyReply::Value(shown.bytes()),
-            Self::Length => KeyReply::count(shown.bytes().len()),
+            Self::Value => KeyReply::Value(visible.bytes()),
+            Self::Length => KeyReply::count(visible.bytes().len()),
             Self::Left => {
-                let left = shown.expires_ms();
+                let left = visible.expires_ms();
                 KeyReply::Left(left.map(|at| at.saturating_sub(found.now_ms())))
             }
             Self::Type => key_type.map_or(KeyReply::Nothing, KeyReply::Type),

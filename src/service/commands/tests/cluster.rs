@@ -251,7 +251,7 @@ impl Cluster {
         }
         let node = &self.nodes[node];
         let has_version = has_version && node.visible(self.now_ms).is_some();
-        let version = |name| has_version.then(|| EntityVersion::of(&node.entity(name)));
+        let version = |name| has_version.then(|| EntityVersion::from_entity(&node.entity(name)));
         let mut client = OfflineClient {
             versions: NAMES.map(|name| version(name).unwrap_or_default()),
             observed: if has_version {
@@ -303,7 +303,7 @@ impl Cluster {
             let (id, time) = (edit.target.clone(), Timestamp::from_unix_ms(at_ms));
             let command = OfflineCommand {
                 edit,
-                wanted: time,
+                requested_time: time,
                 forgotten: Rank::default(),
                 until: Timestamp::MAX,
                 own: Arc::clone(&own[member]),

@@ -81,7 +81,7 @@ impl CrashDisk {
     }
 
     /// Returns the recorded images and stops recording.
-    pub(super) fn kept(&self) -> Vec<Image> {
+    pub(super) fn retained(&self) -> Vec<Image> {
         match std::mem::replace(&mut self.inner().sink, Sink::Nowhere) {
             Sink::Keep(images, _) => images,
             Sink::Nowhere | Sink::Checker(_) => Vec::new(),
@@ -130,8 +130,8 @@ impl Inner {
         match &self.sink {
             Sink::Nowhere => return,
             Sink::Checker(_) => {}
-            Sink::Keep(images, most) => {
-                if images.len() >= *most || self.rng.random_range(0..4) > 0 {
+            Sink::Keep(images, max_images) => {
+                if images.len() >= *max_images || self.rng.random_range(0..4) > 0 {
                     return;
                 }
             }

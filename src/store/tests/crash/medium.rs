@@ -56,8 +56,8 @@ impl Medium {
 
     pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
         let offset = usize::try_from(offset).map_err(Error::other)?;
-        let place = self.live.get_mut(offset..offset + bytes.len());
-        place
+        let target = self.live.get_mut(offset..offset + bytes.len());
+        target
             .ok_or(ErrorKind::UnexpectedEof)?
             .copy_from_slice(bytes);
         self.pending.push(Change::Write {

@@ -74,10 +74,10 @@ fn check(image: Image, seed: u64, again: usize) {
         let snapshot = store.snapshot();
         check_state(&*snapshot, snapshot.state());
         for (key, known) in &ledger {
-            let held = get(&snapshot, key).map_or(0, |bytes| number(&bytes));
+            let stored = get(&snapshot, key).map_or(0, |bytes| number(&bytes));
             assert!(
-                (known.acknowledged..=known.tried).contains(&held),
-                "{key} holds {held}, not {known:?}"
+                (known.acknowledged..=known.tried).contains(&stored),
+                "{key} holds {stored}, not {known:?}"
             );
         }
     };
@@ -87,7 +87,7 @@ fn check(image: Image, seed: u64, again: usize) {
         .expect("the runtime starts");
     let store = open();
     sound(&store);
-    let images = disk.kept();
+    let images = disk.retained();
     runtime.block_on(async {
         put(&store, "after", b"v")
             .await
@@ -104,15 +104,15 @@ fn check(image: Image, seed: u64, again: usize) {
     }
 }
 
-fn asked_for(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
 /// Writes to a store and checks the image of each crash, until the time is up. One of `failing_syncs` syncs
 /// fails.
 async fn crash_again_and_again(failing_syncs: u32) -> TestResult {
-    let seed = asked_for("CRASH_SEED").unwrap_or_else(rand::random);
-    let enough_after = asked_for("CRASH_SECONDS").map_or(ENOUGH_AFTER, Duration::from_secs);
+    let seed = env_number("CRASH_SEED").unwrap_or_else(rand::random);
+    let enough_after = env_number("CRASH_SECONDS").map_or(ENOUGH_AFTER, Duration::from_secs);
     eprintln!("CRASH_SEED={seed}");
     let directory = tempdir()?;
     let ledger: Arc<Mutex<Ledger>> = Arc::default();
@@ -190,7 +190,7 @@ async fn acknowledged_writes_survive_a_failed_sync_that_the_kernel_forgets() -> 
     crash_again_and_again(12).await
 }
 
-/// A disk that keeps nothing of what was not synced, at the moment of every answer.
+/// A disk that keeps nothing of what was not synced, at the moment of every response.
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_the_loss_of_everything_unsynced() -> TestResult {
     let directory = tempdir()?;

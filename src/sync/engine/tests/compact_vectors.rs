@@ -25,16 +25,19 @@ fn holding(entries: &[(ReplicaId, u64)]) -> Bench {
     let mut state = PartitionState::default();
     state.join(&vector(entries));
     state.vector.settle();
-    bench.held.0.set(partition(), state);
+    bench.view.0.set(partition(), state);
     bench
 }
 
 /// Returns the request for a first page from a peer with the data `theirs`, which sends its vector as
 /// `vector`.
-fn asked(vector: CompactVector, theirs: &[(ReplicaId, u64)]) -> Message {
+fn pull_request(vector: CompactVector, theirs: &[(ReplicaId, u64)]) -> Message {
     let mut pull = pull(0, theirs, theirs, None);
-    if let Message::Pull { vector: told, .. } = &mut pull {
-        *told = vector;
+    if let Message::Pull {
+        vector: reported, ..
+    } = &mut pull
+    {
+        *reported = vector;
     }
     pull
 }
@@ -45,7 +48,7 @@ fn unknown(page: u32, holds: &[(ReplicaId, u64)]) -> Message {
         page,
         partition: partition(),
         unclaimed: false,
-        table: Table::of(&vector(holds), [US, ANN]),
+        table: Table::new(&vector(holds), [US, ANN]),
     }
 }
 
@@ -60,16 +63,16 @@ fn vector_of(command: &Command) -> &CompactVector {
 fn a_hash_that_fits_no_known_vector_is_answered_with_unknown() {
     let mut bench = holding(&past());
     let theirs = and(&past(), &[(ANN, 3), (BOB, 4)]);
-    let told = CompactVector::naming(&hashed(&theirs), [ANN]);
-    let answer = bench.receive(ANN, asked(told, &theirs));
+    let reported = CompactVector::naming(&hashed(&theirs), [ANN]);
+    let response = bench.receive(ANN, pull_request(reported, &theirs));
     // It gets a table of our vector. No page is served, and its vector is not recorded.
-    assert_eq!(answer, [Command::Send(ANN, unknown(0, &past()))]);
+    assert_eq!(response, [Command::Send(ANN, unknown(0, &past()))]);
     assert_eq!(bench.statuses()[0].lag, None);
     // Relative to the table, its vector is decoded, and the partition is pulled.
-    let told = CompactVector::beside(&hashed(&theirs), &Table::of(&vector(&past()), []), []);
-    let answer = bench.receive(ANN, asked(told, &theirs));
-    let [Command::Serve(ANN, Request::Page(request)), pulled] = answer.as_slice() else {
-        panic!("{answer:?}");
+    let reported = CompactVector::beside(&hashed(&theirs), &Table::new(&vector(&past()), []), []);
+    let response = bench.receive(ANN, pull_request(reported, &theirs));
+    let [Command::Serve(ANN, Request::Page(request)), pulled] = response.as_slice() else {
+        panic!("{response:?}");
     };
     assert_eq!(request.base, vector(&theirs));
     assert!(vector_of(pulled).resolve(&hashed(&theirs)).is_some());
@@ -110,16 +113,16 @@ fn a_repeated_request_for_a_first_page_reports_a_vector_too() {
     let theirs = and(&past(), &[(BOB, 4)]);
     bench.receive(
         ANN,
-        asked(CompactVector::naming(&hashed(&theirs), []), &theirs),
+        pull_request(CompactVector::naming(&hashed(&theirs), []), &theirs),
     );
-    let mut again = asked(CompactVector::whole(&vector(&theirs)), &theirs);
+    let mut again = pull_request(CompactVector::whole(&vector(&theirs)), &theirs);
     if let Message::Pull { page, .. } = &mut again {
         *page = 1;
     }
-    let answer = bench.receive(ANN, again);
+    let response = bench.receive(ANN, again);
     assert!(
-        matches!(answer[..], [Command::Serve(..), Command::Send(..)]),
-        "{answer:?}"
+        matches!(response[..], [Command::Serve(..), Command::Send(..)]),
+        "{response:?}"
     );
 }
 
@@ -132,10 +135,10 @@ fn a_base_with_a_false_hash_is_refused() {
         // A guess would decode it as our whole vector.
         *base = CompactVector::naming(&hashed(&past()[..99]), []);
     }
-    let answer = bench.receive(ANN, pull);
+    let response = bench.receive(ANN, pull);
     assert!(
-        matches!(answer[..], [Command::Send(ANN, Message::Unknown { .. })]),
-        "{answer:?}"
+        matches!(response[..], [Command::Send(ANN, Message::Unknown { .. })]),
+        "{response:?}"
     );
 }
 
@@ -190,17 +193,17 @@ fn an_empty_node_is_not_sent_a_vector_in_full() {
     assert_eq!(bench.receive(ANN, unknown(0, &[])), []);
     // An empty node that gets a request wants everything.
     let mut bench = holding(&[]);
-    let told = CompactVector::naming(&hashed(&past()), []);
-    let answer = bench.receive(ANN, asked(told, &past()));
+    let reported = CompactVector::naming(&hashed(&past()), []);
+    let response = bench.receive(ANN, pull_request(reported, &past()));
     assert!(
         matches!(
-            answer[..],
+            response[..],
             [
                 Command::Send(ANN, Message::Unknown { .. }),
                 Command::Send(ANN, Message::Pull { .. })
             ]
         ),
-        "{answer:?}"
+        "{response:?}"
     );
 }
 
@@ -209,11 +212,11 @@ fn a_frontier_that_cannot_be_decoded_is_requested_in_full() {
     let mut bench = holding(&past());
     bench.collect(&past()[..60]);
     bench.receive(ANN, summaries(&and(&past(), &[(ANN, 1)])));
-    let theirs = HashedVector::of(vector(&past()[..61]));
+    let theirs = HashedVector::new(vector(&past()[..61]));
     let page = |page, frontier: CompactVector| {
         let mut delta = delta(page, Vec::new(), &past(), 5, None);
         if let Message::Delta { delta, .. } = &mut delta {
-            delta.frontier = Some(ToldFrontier {
+            delta.frontier = Some(CompactFrontier {
                 vector: frontier,
                 rank: Rank::at(clock()),
             });

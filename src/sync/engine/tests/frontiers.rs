@@ -16,21 +16,21 @@ fn behind(ours: &[(ReplicaId, u64)], collected: &[(ReplicaId, u64)]) -> Message 
         page: 0,
         partition: partition(),
         vector: CompactVector::whole(&vector(ours)),
-        frontier: told_frontier(collected),
+        frontier: compact_frontier(collected),
     }
 }
 
 #[test]
 fn a_pull_from_a_peer_behind_the_frontier_is_answered_with_behind() {
     let mut bench = collected();
-    let answer = behind(&[(US, 5)], &[(US, 4)]);
+    let response = behind(&[(US, 5)], &[(US, 4)]);
     assert_eq!(
         bench.receive(ANN, pull(0, &[(US, 3)], &[(US, 3)], None)),
-        [Command::Send(ANN, answer.clone())]
+        [Command::Send(ANN, response.clone())]
     );
     assert_eq!(
         bench.receive(ANN, not_fresh(pull(0, &[], &[], None))),
-        [Command::Send(ANN, answer)],
+        [Command::Send(ANN, response)],
         "it already has cells of the partition"
     );
     let served = bench.receive(ANN, pull(0, &[(US, 4)], &[(US, 4)], None));
@@ -87,7 +87,7 @@ fn a_pull_is_not_claimed_if_the_frontier_rose_above_our_vector() {
     bench.receive(ANN, summaries(&[(ANN, 1), (BOB, 3)]));
     let mut last = delta(0, written(ANN, 1), &[(ANN, 1), (BOB, 3)], 5, None);
     if let Message::Delta { delta, .. } = &mut last {
-        delta.frontier = Some(told_frontier(&[(BOB, 3)]));
+        delta.frontier = Some(compact_frontier(&[(BOB, 3)]));
     }
     assert_eq!(bench.receive(ANN, last), []);
     let mut bench = Bench::with_peers(&[ANN]);
@@ -95,7 +95,7 @@ fn a_pull_is_not_claimed_if_the_frontier_rose_above_our_vector() {
     bench.receive(ANN, summaries(&[(ANN, 1), (BOB, 3)]));
     let mut last = delta(0, written(ANN, 1), &[(ANN, 1), (BOB, 3)], 5, None);
     if let Message::Delta { delta, .. } = &mut last {
-        delta.frontier = Some(told_frontier(&[(BOB, 2)]));
+        delta.frontier = Some(compact_frontier(&[(BOB, 2)]));
     }
     let claim = Claim::Absorb {
         vector: vector(&[(ANN, 1), (BOB, 3)]),
@@ -113,7 +113,7 @@ fn an_empty_node_takes_over_the_frontier_with_its_first_pull() {
     );
     let mut last = delta(0, written(ANN, 3), &[(ANN, 3)], 5, None);
     if let Message::Delta { delta, .. } = &mut last {
-        delta.frontier = Some(told_frontier(&[(ANN, 2)]));
+        delta.frontier = Some(compact_frontier(&[(ANN, 2)]));
     }
     let claim = Claim::Absorb {
         vector: vector(&[(ANN, 3)]),

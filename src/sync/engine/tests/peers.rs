@@ -29,7 +29,7 @@ fn a_different_root_digest_from_gossip_causes_one_probe_per_period() {
     let mut bench = Bench::with_peers(&[ANN]);
     assert_eq!(bench.step(Event::Gossiped(ANN, Root(9))), [], "just probed");
     bench.now_ms += EngineConfig::default().probe_period_ms;
-    let root = bench.held.0.root();
+    let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::Gossiped(ANN, Root(9))),
         [Command::Send(ANN, Message::Probe { root })]
@@ -45,9 +45,9 @@ fn the_number_of_pulls_is_bounded_and_the_others_wait() {
     bench.step(Event::PeerUp(info(ANN)));
     let mut state = State::default();
     for partition in [4, 5].map(PartitionId::new) {
-        let mut held = PartitionState::default();
-        held.advance(ANN, Seq::new(1));
-        state.set(partition, held);
+        let mut partition_state = PartitionState::default();
+        partition_state.advance(ANN, Seq::new(1));
+        state.set(partition, partition_state);
     }
     let summary = |(_, state): (_, &Arc<PartitionState>)| state.summary();
     let commands = bench.receive(
@@ -105,13 +105,13 @@ fn the_number_of_remembered_peers_is_bounded() {
 }
 
 /// Returns a node whose pull from Ann was interrupted after the first of two pages.
-fn torn() -> (Bench, [(ReplicaId, u64); 2], Cursor) {
+fn interrupted() -> (Bench, [(ReplicaId, u64); 2], Cursor) {
     let mut bench = Bench::with_peers(&[ANN, BOB]);
     bench.hold(&[(BOB, 1)]);
-    let told = [(ANN, 2), (BOB, 1)];
-    bench.receive(ANN, summaries(&told));
+    let reported = [(ANN, 2), (BOB, 1)];
+    bench.receive(ANN, summaries(&reported));
     let next = cursor(ANN, 1);
-    let commands = bench.receive(ANN, delta(0, written(ANN, 1), &told, 5, Some(next)));
+    let commands = bench.receive(ANN, delta(0, written(ANN, 1), &reported, 5, Some(next)));
     let second = pull(1, &[(BOB, 1)], &[(BOB, 1)], Some(next));
     assert_eq!(
         commands,
@@ -121,30 +121,30 @@ fn torn() -> (Bench, [(ReplicaId, u64); 2], Cursor) {
         ]
     );
     bench.step(Event::PeerDown(ANN));
-    (bench, told, next)
+    (bench, reported, next)
 }
 
 #[test]
 fn an_interrupted_pull_goes_on_after_a_reconnect() {
-    let (mut bench, told, next) = torn();
+    let (mut bench, reported, next) = interrupted();
     bench.step(Event::Applied(Ticket(0), Outcome::Applied));
     bench.step(Event::PeerUp(info(ANN)));
     let second = not_fresh(pull(1, &[(BOB, 1)], &[(BOB, 1)], Some(next)));
     assert_eq!(
-        bench.receive(ANN, summaries(&told)),
+        bench.receive(ANN, summaries(&reported)),
         [Command::Send(ANN, second)]
     );
     assert_eq!(
-        bench.receive(ANN, delta(1, written(ANN, 2), &told, 5, None)),
-        [apply(1, written(ANN, 2), absorb(vector(&told)))]
+        bench.receive(ANN, delta(1, written(ANN, 2), &reported, 5, None)),
+        [apply(1, written(ANN, 2), absorb(vector(&reported)))]
     );
 }
 
 #[test]
 fn an_interrupted_pull_starts_again_if_it_cannot_go_on() {
-    let begins_anew = |bench: &mut Bench, told: &[(ReplicaId, u64)]| {
+    let begins_anew = |bench: &mut Bench, reported: &[(ReplicaId, u64)]| {
         bench.step(Event::PeerUp(info(ANN)));
-        let commands = bench.receive(ANN, summaries(told));
+        let commands = bench.receive(ANN, summaries(reported));
         assert!(
             matches!(
                 &commands[..],
@@ -161,18 +161,18 @@ fn an_interrupted_pull_starts_again_if_it_cannot_go_on() {
         );
     };
     // A page of it could not be stored.
-    let (mut bench, told, _) = torn();
+    let (mut bench, reported, _) = interrupted();
     bench.step(Event::ApplyFailed(Ticket(0)));
-    begins_anew(&mut bench, &told);
+    begins_anew(&mut bench, &reported);
     // Another pull of the partition has started.
-    let (mut bench, told, _) = torn();
-    bench.receive(BOB, summaries(&told));
+    let (mut bench, reported, _) = interrupted();
+    bench.receive(BOB, summaries(&reported));
     bench.step(Event::PeerDown(BOB));
-    begins_anew(&mut bench, &told);
+    begins_anew(&mut bench, &reported);
     // Ann broke the protocol.
-    let (mut bench, told, _) = torn();
+    let (mut bench, reported, _) = interrupted();
     bench.step(Event::PeerUp(info(ANN)));
     bench.receive(ANN, Message::Hello(info(ANN)));
     bench.step(Event::PeerDown(ANN));
-    begins_anew(&mut bench, &told);
+    begins_anew(&mut bench, &reported);
 }

@@ -40,9 +40,9 @@ fn a_push_is_applied_and_a_gap_is_pulled() {
         [],
         "it is parked while its partition is pulled"
     );
-    let told = [(ANN, 2)];
-    bench.receive(ANN, delta(0, written(ANN, 2), &told, 1, None));
-    bench.hold(&told);
+    let reported = [(ANN, 2)];
+    bench.receive(ANN, delta(0, written(ANN, 2), &reported, 1, None));
+    bench.hold(&reported);
     assert_eq!(
         bench.step(Event::Applied(Ticket(2), Outcome::Applied)),
         [apply(3, written(ANN, 3), advance(2, 3))]

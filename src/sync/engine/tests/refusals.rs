@@ -55,7 +55,7 @@ fn a_peer_that_sends_an_invalid_message_is_disconnected() {
         bench.receive(ANN, summaries(&[(ANN, 1)]));
         let commands = bench.receive(ANN, message.clone());
         assert!(disconnected(&commands), "{message:?}: {commands:?}");
-        let root = bench.held.0.root();
+        let root = bench.view.0.root();
         assert_eq!(
             bench.receive(ANN, Message::Probe { root }),
             [],

@@ -10,7 +10,7 @@ fn behind(theirs: &[(ReplicaId, u64)], collected: &[(ReplicaId, u64)]) -> Messag
         page: 0,
         partition: partition(),
         vector: CompactVector::whole(&vector(theirs)),
-        frontier: told_frontier(collected),
+        frontier: compact_frontier(collected),
     }
 }
 
@@ -32,10 +32,10 @@ fn rejoin_pull(page: u32, ours: &[(ReplicaId, u64)], cursor: Option<EntityId>) -
 fn name(replica: ReplicaId, seq: u64) -> CellName {
     let FieldCell { field, mut cell } = written(ANN, 1).remove(0).cells.remove(0);
     cell.dot = Dot::new(replica, Seq::new(seq));
-    CellName::of(&field, &cell)
+    CellName::new(&field, &cell)
 }
 
-fn held(id: &EntityId, replica: ReplicaId, seq: u64) -> EntityState {
+fn entity_state(id: &EntityId, replica: ReplicaId, seq: u64) -> EntityState {
     let cells = written(replica, seq).remove(0).cells;
     EntityState {
         id: id.clone(),
@@ -57,10 +57,10 @@ fn state(
         page,
         partition: partition(),
         clock: clock(),
-        state: ToldState {
+        state: CompactState {
             entities,
             vector: CompactVector::whole(&vector(theirs)),
-            frontier: told_frontier(collected),
+            frontier: compact_frontier(collected),
             next,
         },
     }
@@ -92,7 +92,7 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
     let [one, two] = two();
     let first = state(
         0,
-        vec![held(&one, ANN, 2)],
+        vec![entity_state(&one, ANN, 2)],
         &[(ANN, 5)],
         &[(ANN, 4)],
         Some(one.clone()),
@@ -111,7 +111,13 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
             Command::Send(ANN, rejoin_pull(1, &[(US, 1)], Some(one.clone()))),
         ]
     );
-    let last = state(1, vec![held(&two, ANN, 7)], &[(ANN, 9)], &[(ANN, 8)], None);
+    let last = state(
+        1,
+        vec![entity_state(&two, ANN, 7)],
+        &[(ANN, 9)],
+        &[(ANN, 8)],
+        None,
+    );
     assert_eq!(
         bench.receive(ANN, last),
         [apply(1, cells(&two, 7), Claim::Nothing)]
@@ -120,7 +126,7 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
     let rejoin = Rejoin {
         vector: vector(&[(ANN, 5)]),
         frontier: frontier(&[(ANN, 5)]),
-        held: vec![(one, vec![name(ANN, 2)]), (two, vec![name(ANN, 7)])],
+        stored: vec![(one, vec![name(ANN, 2)]), (two, vec![name(ANN, 7)])],
         refresh_theirs: false,
         returning: false,
         issue: None,
@@ -130,7 +136,7 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
         [apply(2, Vec::new(), Claim::Rejoin(Box::new(rejoin)))]
     );
     bench.now_ms += RECHECK_PERIOD_MS;
-    let root = bench.held.0.root();
+    let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::Applied(Ticket(2), Outcome::Applied)),
         [Command::Send(ANN, Message::Probe { root })]
@@ -146,13 +152,19 @@ fn of_two_nodes_behind_each_other_the_one_with_the_smaller_id_rejoins_first() {
     bench.collect(&[(US, 2)]);
     bench.receive(ANN, summaries(&[(ANN, 5)]));
     let began = bench.receive(ANN, behind(&[(ANN, 5)], &[(ANN, 4)]));
-    let mut asked = rejoin_pull(0, &[(US, 3)], None);
-    if let Message::RejoinPull { terms, .. } = &mut asked {
+    let mut request = rejoin_pull(0, &[(US, 3)], None);
+    if let Message::RejoinPull { terms, .. } = &mut request {
         terms.frontier = hashed(&[(US, 2)]).hash();
     }
-    assert_eq!(began, [Command::Send(ANN, asked)]);
+    assert_eq!(began, [Command::Send(ANN, request)]);
     let [one, _] = two();
-    let page = state(0, vec![held(&one, ANN, 5)], &[(ANN, 5)], &[(ANN, 4)], None);
+    let page = state(
+        0,
+        vec![entity_state(&one, ANN, 5)],
+        &[(ANN, 5)],
+        &[(ANN, 4)],
+        None,
+    );
     bench.receive(ANN, page);
     let claim = bench.step(Event::Applied(Ticket(0), Outcome::Applied));
     let [Command::Apply { op, .. }] = claim.as_slice() else {
@@ -178,7 +190,7 @@ fn an_interrupted_rejoin_claims_nothing() {
     let next = Some(one.clone());
     bench.receive(
         ANN,
-        state(0, vec![held(&one, ANN, 2)], &[(ANN, 5)], &[], next),
+        state(0, vec![entity_state(&one, ANN, 2)], &[(ANN, 5)], &[], next),
     );
     bench.step(Event::PeerDown(ANN));
     assert_eq!(bench.step(Event::Applied(Ticket(0), Outcome::Applied)), []);
@@ -202,7 +214,13 @@ fn one_partition_is_rejoined_at_a_time_and_a_stalled_rejoin_is_abandoned() {
     bench.now_ms = EngineConfig::default().pull_abandoned_after_ms;
     bench.step(Event::Tick);
     let [one, _] = two();
-    let late = state(0, vec![held(&one, ANN, 2)], &[(ANN, 5)], &[(ANN, 4)], None);
+    let late = state(
+        0,
+        vec![entity_state(&one, ANN, 2)],
+        &[(ANN, 5)],
+        &[(ANN, 4)],
+        None,
+    );
     assert_eq!(bench.receive(ANN, late), []);
 }
 
@@ -222,26 +240,44 @@ fn invalid_states_are_refused() {
             .collect(),
         cells: Vec::new(),
     };
-    let good = || held(&one, ANN, 2);
+    let good = || entity_state(&one, ANN, 2);
     let with_cells = |state: EntityState| EntityState {
         cells: written(ANN, 2).remove(0).cells,
         ..state
     };
-    let told = [(ANN, 5)];
+    let reported = [(ANN, 5)];
     let wrong = [
-        state(0, vec![held(&two, ANN, 1), good()], &told, &[], None),
-        state(0, vec![good(), good()], &told, &[], None),
-        state(0, vec![held(&elsewhere, ANN, 1)], &told, &[], None),
-        state(0, vec![entity(&[])], &told, &[], None),
-        state(0, vec![entity(&[(ANN, 0)])], &told, &[], None),
-        state(0, vec![entity(&[(ANN, 2), (ANN, 1)])], &told, &[], None),
-        state(0, vec![entity(&[(ANN, 2), (ANN, 2)])], &told, &[], None),
-        state(0, vec![entity(&[(US, 9)])], &told, &[], None),
-        state(0, vec![with_cells(entity(&[(ANN, 3)]))], &told, &[], None),
+        state(
+            0,
+            vec![entity_state(&two, ANN, 1), good()],
+            &reported,
+            &[],
+            None,
+        ),
+        state(0, vec![good(), good()], &reported, &[], None),
+        state(
+            0,
+            vec![entity_state(&elsewhere, ANN, 1)],
+            &reported,
+            &[],
+            None,
+        ),
+        state(0, vec![entity(&[])], &reported, &[], None),
+        state(0, vec![entity(&[(ANN, 0)])], &reported, &[], None),
+        state(0, vec![entity(&[(ANN, 2), (ANN, 1)])], &reported, &[], None),
+        state(0, vec![entity(&[(ANN, 2), (ANN, 2)])], &reported, &[], None),
+        state(0, vec![entity(&[(US, 9)])], &reported, &[], None),
+        state(
+            0,
+            vec![with_cells(entity(&[(ANN, 3)]))],
+            &reported,
+            &[],
+            None,
+        ),
         state(0, vec![good()], &[(US, 9)], &[], None),
-        state(0, vec![good()], &told, &[(ANN, 6)], None),
-        state(0, vec![good()], &told, &[], Some(two.clone())),
-        state(0, Vec::new(), &told, &[], Some(one.clone())),
+        state(0, vec![good()], &reported, &[(ANN, 6)], None),
+        state(0, vec![good()], &reported, &[], Some(two.clone())),
+        state(0, Vec::new(), &reported, &[], Some(one.clone())),
     ];
     for message in wrong {
         let mut bench = returned();
@@ -250,10 +286,10 @@ fn invalid_states_are_refused() {
     }
     let mut bench = returned();
     let next = Some(one.clone());
-    bench.receive(ANN, state(0, vec![good()], &told, &[], next));
+    bench.receive(ANN, state(0, vec![good()], &reported, &[], next));
     let back = bench.receive(
         ANN,
-        state(1, vec![held(&two, ANN, 3)], &[(ANN, 4)], &[], None),
+        state(1, vec![entity_state(&two, ANN, 3)], &[(ANN, 4)], &[], None),
     );
     assert!(disconnected(&back), "its vector lacks earlier writes");
     let mut bench = returned();
@@ -263,7 +299,7 @@ fn invalid_states_are_refused() {
         page: 0,
         partition: partition(),
         vector: CompactVector::whole(&vector(&[(ANN, 5)])),
-        frontier: told_frontier(&[(ANN, 6)]),
+        frontier: compact_frontier(&[(ANN, 6)]),
     };
     assert_eq!(bench.receive(ANN, above), [], "it answers no pull");
 }

@@ -7,9 +7,9 @@ use super::*;
 fn diverged() -> Bench {
     let mut bench = Bench::with_peers(&[ANN]);
     bench.hold(&[(BOB, 1)]);
-    let mut damaged = PartitionState::clone(bench.held.0.partition(partition()));
+    let mut damaged = PartitionState::clone(bench.view.0.partition(partition()));
     damaged.digest = 77;
-    bench.held.0.set(partition(), damaged);
+    bench.view.0.set(partition(), damaged);
     bench
 }
 
@@ -31,13 +31,13 @@ fn listing(page: u32, entries: Vec<(EntityId, u128)>, next: Option<EntityId>) ->
     }
 }
 
-fn cells(page: u32, answered: u32, entities: Vec<EntityCells>) -> Message {
+fn cells(page: u32, handled: u32, entities: Vec<EntityCells>) -> Message {
     Message::Cells {
         pull: 0,
         page,
         partition: partition(),
         clock: clock(),
-        answered,
+        handled,
         entities,
     }
 }
@@ -85,10 +85,10 @@ fn differing_entities_are_listed_compared_fetched_and_merged() {
         "its dot is covered, and it is merged nevertheless"
     );
     bench.now_ms += RECHECK_PERIOD_MS;
-    let mut whole = PartitionState::clone(bench.held.0.partition(partition()));
+    let mut whole = PartitionState::clone(bench.view.0.partition(partition()));
     whole.digest = 0;
-    bench.held.0.set(partition(), whole);
-    let root = bench.held.0.root();
+    bench.view.0.set(partition(), whole);
+    let root = bench.view.0.root();
     assert_eq!(
         bench.step(Event::Applied(Ticket(0), Outcome::Applied)),
         [Command::Send(ANN, Message::Probe { root })]
@@ -140,7 +140,7 @@ fn an_answer_with_data_that_was_not_requested_is_refused() {
         id: other,
         ..written(BOB, 1).remove(0)
     }];
-    for (answered, entities) in [
+    for (handled, entities) in [
         (0, Vec::new()),
         (2, Vec::new()),
         (1, foreign),
@@ -151,7 +151,7 @@ fn an_answer_with_data_that_was_not_requested_is_refused() {
         bench.receive(ANN, summaries(&[(BOB, 1)]));
         bench.receive(ANN, listing(0, vec![(id(), 5)], None));
         bench.step(Event::Compared(0, vec![id()]));
-        let commands = bench.receive(ANN, cells(1, answered, entities));
+        let commands = bench.receive(ANN, cells(1, handled, entities));
         assert!(disconnected(&commands), "{commands:?}");
     }
     let mut bench = diverged();

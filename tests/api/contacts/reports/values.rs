@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{card, counts, filled_fields, import, import_as, list, names};
 use crate::support::{
-    answers::{expect, send},
+    responses::{expect, send},
     server::TestServer,
 };
 

@@ -1,0 +1,76 @@
+//! Finds the id of a contact by its name.
+
+use anyhow::bail;
+use grapevine_client::Client;
+use grapevine_contacts::{contact_key, is_same_text};
+
+use crate::terminal::output::printable;
+
+/// Maximum number of search results that are compared with a name. Contacts with all of its words in their names come
+/// first.
+const MAX_COMPARED: usize = 500;
+/// Maximum number of candidates in the error message for an ambiguous name.
+const MAX_LISTED: usize = 20;
+
+/// Returns the id of the contact `named`, which is an id or a unique name. Case and accents do not matter. If
+/// no contact matches, returns `named` as id, because it may be the id of a removed contact.
+pub(crate) async fn id_of(client: &Client, named: &str) -> anyhow::Result<String> {
+    find(client, named, &is_same_text).await
+}
+
+/// Like [`id_of`], but the name must match exactly: removing `ada` twice must not remove Ada.
+pub(crate) async fn exact_id_of(client: &Client, named: &str) -> anyhow::Result<String> {
+    find(client, named, &|one, other| one == other).await
+}
+
+async fn find(
+    client: &Client,
+    named: &str,
+    is_same: &(dyn Fn(&str, &str) -> bool + Sync),
+) -> anyhow::Result<String> {
+    let id = contact_key(named);
+    if uuid::Uuid::try_parse(named).is_ok() {
+        return Ok(named.to_owned());
+    }
+    if id.is_ok() {
+        match client.contacts().get(named).await {
+            Ok(_) => return Ok(named.to_owned()),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let mut found = client.contacts().find(Some(named), None);
+    let mut found = found.take(MAX_COMPARED).await?;
+    found.retain(|contact| is_same(&contact.name, named));
+    // If several names differ only in case or accents, an exact match wins.
+    if found.len() > 1
+        && let [one] = found
+            .iter()
+            .filter(|it| it.name == named)
+            .collect::<Vec<_>>()[..]
+    {
+        return Ok(one.id.clone());
+    }
+    match &found[..] {
+        [] if id.is_ok() => Ok(named.to_owned()),
+        [] => bail!("no contact is called {}", printable(named)),
+        [one] => Ok(one.id.clone()),
+        several => {
+            let listed = several.iter().take(MAX_LISTED).map(|contact| {
+                let phone = contact.phones.first().map(|phone| phone.number.as_str());
+                let email = contact.emails.first().map(|email| email.address.as_str());
+                let details = [
+                    Some(contact.name.as_str()),
+                    contact.organization.as_deref(),
+                    phone,
+                    email,
+                ];
+                let details: Vec<String> = details.into_iter().flatten().map(printable).collect();
+                format!("\n  {}  {}", printable(&contact.id), details.join(", "))
+            });
+            let listed: String = listed.collect();
+            let (count, name) = (several.len(), printable(named));
+            bail!("{count} contacts are called {name}; use the id of one:{listed}")
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Decides which node gets a request next, and when to stop.
+//!
+//! The decision depends on whether a request may have happened. If it certainly did not (no connection, or
+//! the node says so), the next node gets it. If it may have happened, it is repeated only if it is
+//! idempotent; otherwise the error says that the result is unknown. The number of rounds over all nodes is
+//! limited, with pauses between them.
+
+use std::time::Duration;
+
+use hyper::Method;
+use tokio::time::sleep;
+
+use super::{
+    address::NodeAddress,
+    call::Call,
+    error::ClientError,
+    options::ClientOptions,
+    problem::{Problem, ProblemKind},
+};
+
+/// The longest pause between two rounds.
+const MAX_ROUND_PAUSE: Duration = Duration::from_secs(2);
+
+/// Why a request to one node failed.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The node could not be reached. Nothing was sent.
+    Unreachable(String),
+    /// The node did not answer. The request may have happened.
+    NoResponse(String),
+    /// The node answered with a problem.
+    Refused(Box<Problem>),
+    /// The request would fail on every node.
+    Fatal(ClientError),
+}
+
+impl Failure {
+    pub(super) fn timed_out(limit: Duration) -> Self {
+        Self::NoResponse(format!("no answer within {limit:?}"))
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        Self::Fatal(error)
+    }
+}
+
+/// The attempts at one request.
+#[derive(Debug)]
+pub(super) struct RetryState<'a> {
+    options: &'a ClientOptions,
+    call: &'a Call,
+    first: usize,
+    attempt: usize,
+    pause: Duration,
+    unreached: Vec<(String, String)>,
+    /// True if an earlier attempt may have happened.
+    may_be_done: bool,
+    /// The error to return when no node is left.
+    last: Option<ClientError>,
+}
+
+impl<'a> RetryState<'a> {
+    /// Starts with the node at index `first`.
+    pub(super) fn new(options: &'a ClientOptions, call: &'a Call, first: usize) -> Self {
+        Self {
+            options,
+            call,
+            first,
+            attempt: 0,
+            pause: options.round_pause,
+            unreached: Vec::new(),
+            may_be_done: false,
+            last: None,
+        }
+    }
+
+    /// Returns the index of the current node.
+    pub(super) fn node(&self) -> usize {
+        let attempt = self.attempt.saturating_sub(1);
+        (self.first + attempt) % self.options.nodes.len()
+    }
+
+    /// Returns the next node, or `None` after the last round. Waits between two rounds.
+    pub(super) async fn next(&mut self) -> Option<&'a NodeAddress> {
+        let nodes = self.options.nodes.len();
+        if self.attempt >= nodes.saturating_mul(self.options.rounds as usize) {
+            return None;
+        }
+        if self.attempt > 0 && self.attempt.is_multiple_of(nodes) {
+            sleep(self.pause).await;
+            self.pause = (self.pause * 2).min(MAX_ROUND_PAUSE);
+            self.unreached.clear();
+        }
+        self.attempt += 1;
+        Some(&self.options.nodes[self.node()])
+    }
+
+    /// Returns true if the item is missing because an earlier attempt probably deleted it.
+    pub(super) fn deleted_before(&self, problem: &Problem) -> bool {
+        self.may_be_done
+            && self.call.method == Method::DELETE
+            && problem.kind == Some(ProblemKind::NotFound)
+    }
+
+    /// Records a failure. Returns an error if the request must not be repeated.
+    pub(super) fn failed(&mut self, failure: Failure) -> Result<(), ClientError> {
+        let node = self.options.nodes[self.node()].to_string();
+        let write = self.call.is_write();
+        let (error, may_be_done, is_retryable) = match failure {
+            Failure::Unreachable(why) => {
+                self.unreached.push((node, why));
+                return Ok(());
+            }
+            Failure::Fatal(error) => return Err(error),
+            Failure::NoResponse(why) => (ClientError::NoResponse { node, why, write }, write, true),
+            Failure::Refused(problem) => {
+                let after = problem.retry_after.unwrap_or_default();
+                self.pause = self.pause.max(after).min(MAX_ROUND_PAUSE);
+                let may_be_done = write && problem.may_have_happened();
+                let is_retryable = problem.is_retryable();
+                (ClientError::Problem(problem), may_be_done, is_retryable)
+            }
+        };
+        self.may_be_done |= may_be_done;
+        if !is_retryable || (may_be_done && !self.call.idempotent) {
+            return Err(error);
+        }
+        // Keep the error that says that the write may have happened.
+        let outweighed = self
+            .last
+            .as_ref()
+            .is_some_and(|last| last.may_have_happened() && !error.may_have_happened());
+        if !outweighed {
+            self.last = Some(error);
+        }
+        Ok(())
+    }
+
+    /// Returns the error after the last round.
+    pub(super) fn into_error(self) -> ClientError {
+        self.last.unwrap_or(ClientError::Unreachable {
+            tried: self.unreached,
+        })
+    }
+}

@@ -1,0 +1,55 @@
+//! Accepts connections.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::{Semaphore, watch},
+    time::sleep,
+};
+use tokio_util::task::TaskTracker;
+
+use super::{handshakes::counted_as, session, shared::Shared};
+use crate::transport::{Listener, Role};
+
+/// Maximum number of accepted connections that are open.
+pub const MAX_LINKS: usize = 1_024;
+
+/// The pause after a failed accept, for example because the process has too many open files.
+const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(100);
+
+/// Accepts connections until the driver stops. `members` holds the addresses at which members listen.
+pub(super) async fn run(
+    shared: Arc<Shared>,
+    mut listener: impl Listener,
+    members: watch::Receiver<Arc<BTreeSet<String>>>,
+    tasks: TaskTracker,
+) {
+    let permits = Arc::new(Semaphore::new(MAX_LINKS));
+    loop {
+        let accepted = tokio::select! {
+            () = shared.stopping.cancelled() => return,
+            accepted = async {
+                let permit = Arc::clone(&permits).acquire_owned().await;
+                (permit, listener.accept().await)
+            } => accepted,
+        };
+        match accepted {
+            (Ok(permit), Ok(connection)) => {
+                let host = counted_as(&connection.remote);
+                let members = Arc::clone(&members.borrow());
+                let is_of_member = members.iter().any(|member| counted_as(member) == host);
+                let waiting = shared.handshakes.enter(&connection.remote, is_of_member);
+                let shared = Arc::clone(&shared);
+                tasks.spawn(async move {
+                    session::run(&shared, connection, Role::Accepted, Some(waiting)).await;
+                    drop(permit);
+                });
+            }
+            (_, Err(error)) => {
+                tracing::debug!(%error, "cannot accept a connection");
+                sleep(PAUSED_AFTER_ERROR).await;
+            }
+            (Err(_closed), Ok(_)) => return,
+        }
+    }
+}

@@ -1,0 +1,356 @@
+//! Turns the lines of a card into fields of a contact and lines that are kept.
+//!
+//! An export reads raw lines again, to find out whether the fields still have the same values.
+
+use std::collections::BTreeSet;
+
+use calcard::vcard::VCardProperty;
+
+use super::{
+    RejectedProperty,
+    fields::{
+        WHOLE_ADDRESS, WHOLE_NAME, basic_day, begins, day_of, fit_name, fit_parts, label, labels,
+        name_parts,
+    },
+    lines::Line,
+    property::Property,
+    text::structured,
+};
+use crate::{
+    address_parts::AddressParts,
+    draft::{ContactDraft, fit_content, fit_group},
+    element::{ElementDraft, Kind},
+    identity::{id_of_uid, parse_uuid},
+    name_parts::{NameParts, NamePartsExt as _},
+    raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RawProperty},
+    rules::{MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, TextRule, contact_key, scalar_rule},
+};
+
+/// The property with the id of a contact, for ids that cannot be derived from a `UID`.
+pub(crate) const OWN_ID: &str = "X-GRAPEVINE-ID";
+/// How many characters of an invalid line an error shows.
+const EXCERPT_CHARS: usize = 32;
+
+/// The field that a property became.
+struct FieldMapping {
+    field: &'static str,
+    /// Whether the field holds all information of the line.
+    complete: bool,
+}
+
+impl FieldMapping {
+    const fn new(field: &'static str, complete: bool) -> Self {
+        Self { field, complete }
+    }
+}
+
+/// The state while a card is read.
+#[derive(Default)]
+pub(crate) struct CardParser {
+    version: String,
+    /// The labels of groups (`item1.X-ABLabel`), an Apple extension.
+    labels: Vec<(String, String)>,
+    pub(crate) uid: Option<String>,
+    /// The id in a card that a node exported.
+    pub(crate) own_id: Option<String>,
+    pub(crate) draft: ContactDraft,
+    /// The index and name of each line that was read, and the field that it became.
+    read: Vec<(usize, String, Option<FieldMapping>)>,
+    /// Fields whose value is joined from several lines.
+    joined: BTreeSet<&'static str>,
+    pub(crate) raw: Vec<RawProperty>,
+    raw_bytes: usize,
+    pub(crate) taken_names: Vec<String>,
+    pub(crate) rejected: Vec<RejectedProperty>,
+}
+
+impl CardParser {
+    pub(crate) fn new(version: String, labels: Vec<(String, String)>) -> Self {
+        Self {
+            version,
+            labels,
+            ..Self::default()
+        }
+    }
+
+    /// Reads the line at `index`, or reports why it is rejected.
+    pub(crate) fn take(&mut self, index: usize, line: &Line, property: Option<&Property>) {
+        let Some(property) = property else {
+            let problem = line.problem.clone();
+            self.rejected.push(RejectedProperty {
+                property: line.text.chars().take(EXCERPT_CHARS).collect(),
+                problem: problem
+                    .unwrap_or_else(|| "the line is not a property: it has no colon".to_owned()),
+            });
+            return;
+        };
+        let name = property.name().as_str().to_ascii_uppercase();
+        if *property.name() == VCardProperty::Version {
+            return; // every raw line has the version
+        }
+        let mapped = self.map(&line.text, property);
+        if mapped.is_some() {
+            self.taken_names.push(name.clone());
+        }
+        self.read.push((index, name, mapped));
+    }
+
+    /// Keeps the lines that have no field, or whose field does not hold all of their information.
+    pub(crate) fn keep_all(&mut self, lines: &[Line]) {
+        for (index, name, mapped) in core::mem::take(&mut self.read) {
+            let is_joined = |mapped: &FieldMapping| self.joined.contains(mapped.field);
+            if mapped
+                .as_ref()
+                .is_none_or(|it| !it.complete || is_joined(it))
+            {
+                self.keep(
+                    index,
+                    name,
+                    &lines[index],
+                    mapped.map(|mapped| mapped.field),
+                );
+            }
+        }
+    }
+
+    /// Writes the property to its field. Returns `None` if it has no field, or if the field has a value
+    /// already.
+    fn map(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+        match property.name() {
+            VCardProperty::Fn if self.draft.name.is_empty() => self.name(line, property),
+            // vCard 3.0 requires an `N`, even for a name without parts.
+            VCardProperty::N
+                if begins(line, WHOLE_NAME) || (property.plain && property.is_empty()) =>
+            {
+                Some(FieldMapping::new("name", true))
+            }
+            VCardProperty::N if self.draft.name_parts.is_none() => self.name_parts(property),
+            VCardProperty::Title => self.scalar("title", line, property),
+            VCardProperty::Note => self.scalar("note", line, property),
+            VCardProperty::Nickname => self.scalar("nickname", line, property),
+            VCardProperty::Org => self.scalar("organization", line, property),
+            VCardProperty::Bday => self.birthday(line, property),
+            VCardProperty::Adr if begins(line, WHOLE_ADDRESS) => self.whole_address(property),
+            VCardProperty::Adr => self.address(property),
+            VCardProperty::Tel => self.element(Kind::Phone, "tel:", line, property),
+            VCardProperty::Email => self.element(Kind::Email, "mailto:", line, property),
+            // Binary data is not a URL.
+            VCardProperty::Url if property.is_binary() => None,
+            VCardProperty::Url => self.element(Kind::Url, "", line, property),
+            VCardProperty::Categories => self.groups(line, property),
+            VCardProperty::Uid if self.uid.is_none() => {
+                let uid = property.first()?;
+                let canonical = parse_uuid(&uid).is_some_and(|id| id == uid);
+                self.uid = Some(uid.clone());
+                parse_uuid(&uid).map(|_| FieldMapping::new("id", canonical && property.plain))
+            }
+            VCardProperty::Other(name) if name.eq_ignore_ascii_case(OWN_ID) => {
+                let id = property.first()?;
+                let complete = property.plain && contact_key(&id).is_ok_and(|key| key == id);
+                self.own_id = complete.then_some(id);
+                complete.then_some(FieldMapping::new("id", complete))
+            }
+            _ => None,
+        }
+    }
+
+    fn name(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+        let text = property.first()?;
+        self.draft.name = fit_name(&text)?;
+        Some(FieldMapping::new(
+            "name",
+            self.draft.name == text && self.has_only_text(line, property),
+        ))
+    }
+
+    fn name_parts(&mut self, property: &Property) -> Option<FieldMapping> {
+        let parts = name_parts(property)?;
+        let complete = property.plain && self.is_written_as(property, &parts.parts());
+        self.draft.name_parts = Some(parts);
+        Some(FieldMapping::new(NameParts::FIELD, complete))
+    }
+
+    /// Whether an export would write these parts exactly as the value of the property.
+    fn is_written_as(&self, property: &Property, parts: &[Option<&str>]) -> bool {
+        let written = structured(parts);
+        let original = property.value.trim_end_matches(';');
+        let escapes = self.version == "2.1" && original.contains('\\');
+        !escapes && original == written.trim_end_matches(';')
+    }
+
+    /// Reads a scalar. If a card has it in several lines, the contact has one text that joins them.
+    fn scalar(
+        &mut self,
+        field: &'static str,
+        line: &str,
+        property: &Property,
+    ) -> Option<FieldMapping> {
+        let texts = property.components();
+        let text = texts.iter().find(|text| !text.is_empty())?;
+        let fitted = scalar_rule(field).fit(text)?;
+        let complete = fitted == *text && texts.len() == 1 && self.has_only_text(line, property);
+        if self.draft.join_scalar(field, fitted)? {
+            self.joined.insert(field);
+        }
+        Some(FieldMapping::new(field, complete))
+    }
+
+    fn birthday(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+        if self.draft.birthday.is_some() {
+            return None;
+        }
+        let day = day_of(line)?;
+        let is_written = |day: &str| line.ends_with(&format!(":{day}"));
+        let complete = property.plain && (is_written(&day) || is_written(&basic_day(&day)));
+        self.draft.birthday = Some(day);
+        Some(FieldMapping::new("birthday", complete))
+    }
+
+    /// Reads an address without parts, as an export wrote it.
+    fn whole_address(&mut self, property: &Property) -> Option<FieldMapping> {
+        let parts = fit_parts::<{ AddressParts::COUNT }>(property, |index, text| {
+            let is_street = index == AddressParts::STREET;
+            is_street.then(|| scalar_rule("address").fit(text))?
+        })?;
+        let [_, _, street, ..] = parts;
+        if self.draft.address.is_some() || street.is_none() {
+            return None;
+        }
+        let complete = self.is_written_as(property, &[None, None, street.as_deref()]);
+        self.draft.address = street;
+        Some(FieldMapping::new("address", complete))
+    }
+
+    fn address(&mut self, property: &Property) -> Option<FieldMapping> {
+        let rule = TextRule::lines(MAX_ADDRESS_PART_CHARS);
+        let parts = fit_parts(property, |_, text| rule.fit(text))?;
+        let parts = AddressParts::from_parts(parts)?;
+        let is_complete_label = self.push(Kind::Address, parts.content(), property)?;
+        let complete = is_complete_label && self.is_written_as(property, &parts.parts());
+        Some(FieldMapping::new(Kind::Address.list(), complete))
+    }
+
+    fn element(
+        &mut self,
+        kind: Kind,
+        scheme: &str,
+        line: &str,
+        property: &Property,
+    ) -> Option<FieldMapping> {
+        let text = property.first()?;
+        let bare = match text.get(..scheme.len()) {
+            Some(start) if start.eq_ignore_ascii_case(scheme) => &text[scheme.len()..],
+            Some(_) | None => text.as_str(),
+        };
+        let content = fit_content(kind, bare)?;
+        let is_complete = content == text && !(self.version == "2.1" && line.contains('\\'));
+        let is_complete_label = self.push(kind, content, property)?;
+        Some(FieldMapping::new(
+            kind.list(),
+            is_complete_label && is_complete,
+        ))
+    }
+
+    /// Adds an element with the label of `property`, and returns whether the label holds all information of the
+    /// parameters. `None` if there are too many elements.
+    fn push(&mut self, kind: Kind, content: String, property: &Property) -> Option<bool> {
+        let elements = self.draft.elements_mut(kind);
+        if elements.len() == MAX_ELEMENTS {
+            return None;
+        }
+        let (label, is_complete) = label(property, &self.labels);
+        elements.push(ElementDraft {
+            label,
+            content,
+            ..ElementDraft::default()
+        });
+        Some(is_complete)
+    }
+
+    fn groups(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+        let components = property.components();
+        let names: Vec<String> = components
+            .iter()
+            .filter_map(|name| fit_group(name))
+            .collect();
+        let groups = &self.draft.groups;
+        let new = names.iter().filter(|name| !groups.contains(*name)).count();
+        if names.is_empty() || groups.len() + new > MAX_ELEMENTS {
+            return None;
+        }
+        let complete = names == components && self.has_only_text(line, property);
+        self.draft.groups.extend(names);
+        Some(FieldMapping::new("groups", complete))
+    }
+
+    /// Whether the line has no information besides the text of the property.
+    fn has_only_text(&self, line: &str, property: &Property) -> bool {
+        // vCard 2.1 has no escaping, so a backslash is an ordinary character there. calcard does not know
+        // this.
+        property.plain && !(self.version == "2.1" && line.contains('\\'))
+    }
+
+    fn keep(&mut self, index: usize, property: String, line: &Line, field: Option<&str>) {
+        let bytes = line.text.len();
+        let problem = if bytes > MAX_RAW_PROPERTY_BYTES {
+            Some(format!(
+                "the property has {bytes} bytes, but at most {MAX_RAW_PROPERTY_BYTES} are kept"
+            ))
+        } else if self.raw_bytes + bytes > MAX_RAW_BYTES {
+            Some(format!(
+                "the card is too large: at most {MAX_RAW_BYTES} bytes are kept"
+            ))
+        } else if self.raw.len() == MAX_RAW_PROPERTIES {
+            Some(format!(
+                "the card has too many properties: at most {MAX_RAW_PROPERTIES} are kept"
+            ))
+        } else {
+            None
+        };
+        if let Some(problem) = problem {
+            self.rejected.push(RejectedProperty { property, problem });
+            return;
+        }
+        self.raw_bytes += bytes;
+        self.raw.push(RawProperty {
+            order: u32::try_from(index).unwrap_or(u32::MAX),
+            property,
+            version: self.version.clone(),
+            line: line.text.clone(),
+            field: field.map(str::to_owned),
+        });
+    }
+}
+
+/// Reads the raw line again, and returns the field that it becomes. `labels` are those of its card.
+pub(crate) fn reread(raw: &RawProperty, labels: &[(String, String)]) -> Option<ContactDraft> {
+    let property = Property::read(&raw.line, &raw.version)?;
+    let mut parser = CardParser::new(raw.version.clone(), labels.to_vec());
+    parser.map(&raw.line, &property)?;
+    Some(parser.draft)
+}
+
+/// Reads several raw lines of one card again, and returns the fields that they become together.
+pub(crate) fn reread_all<'a>(raw: impl Iterator<Item = &'a RawProperty>) -> ContactDraft {
+    let mut parser = CardParser::new(String::new(), Vec::new());
+    for raw in raw {
+        parser.version.clone_from(&raw.version);
+        if let Some(property) = Property::read(&raw.line, &raw.version) {
+            parser.map(&raw.line, &property);
+        }
+    }
+    parser.draft
+}
+
+/// Returns the labels of groups in the raw lines of a card.
+pub(crate) fn raw_labels(raw: &[RawProperty]) -> Vec<(String, String)> {
+    let read = |raw: &RawProperty| Property::read(&raw.line, &raw.version);
+    labels(&raw.iter().map(read).collect::<Vec<_>>())
+}
+
+/// Returns the `UID` in the line `raw`, and the id that is derived from it.
+pub(crate) fn uid_and_id(raw: &RawProperty) -> Option<(String, String)> {
+    let uid = Property::read(&raw.line, &raw.version)?.first()?;
+    let id = id_of_uid(&uid);
+    Some((uid, id))
+}

@@ -1,0 +1,490 @@
+//! The metrics of the store, of sync, of gossip and of the members.
+//!
+//! Invariant: the number of series is bounded. At most [`MAX_NAMED_PEERS`] peers are listed by name.
+
+use std::collections::BTreeMap;
+
+use grapevine_cluster::{
+    ClusterView as _, GossipTotals, Health, MemberStatus, driver::DriverTotals,
+    transport::TrafficTotals,
+};
+use grapevine_store::Store;
+use grapevine_telemetry::metrics::{Exposition, Labels, real};
+
+use super::{census::LastCount, view::View};
+
+/// Maximum number of peers that are listed by name.
+const MAX_NAMED_PEERS: usize = 256;
+
+/// The label for all other peers.
+const OTHERS: &str = "others";
+
+pub(super) async fn export(view: &View, out: &mut Exposition) {
+    export_store(&view.store, out);
+    export_census(&view.count, out);
+    view.expiry.export(out);
+    export_sync(&view.driver.totals(), out);
+    export_members(view, out).await;
+    export_gossip(view.gossip.totals(), out);
+    if let Some(redis) = &view.redis {
+        redis(out);
+    }
+    export_health(&view.health().await, out);
+    let refused = view.refused();
+    out.gauge(
+        "grapevine_peers_refused",
+        "Peers whose handshake was refused in the last minutes",
+        real(refused.len()),
+    );
+    out.flag(
+        "grapevine_clock_off",
+        "1 if the clock of this node is wrong, so that it refuses writes",
+        view.clock_fault().is_some(),
+    );
+    out.flag(
+        "grapevine_caught_up",
+        "1 once this node has caught up with its peers since its start",
+        view.catching_up().is_none(),
+    );
+}
+
+fn export_store(store: &Store, out: &mut Exposition) {
+    let stats = store.stats();
+    out.count(
+        "grapevine_store_steps",
+        "Local writes and writes from peers that the writer has processed",
+        stats.steps,
+    );
+    out.count(
+        "grapevine_store_commits",
+        "Group commits: rows appended to the write-ahead log",
+        stats.commits,
+    );
+    out.count(
+        "grapevine_store_failed_commits",
+        "Group commits that failed",
+        stats.failed_commits,
+    );
+    out.count(
+        "grapevine_store_batches",
+        "Batches written to data.redb",
+        stats.applied_batches,
+    );
+    out.count(
+        "grapevine_store_batch_rows",
+        "Rows written to data.redb",
+        stats.applied_rows,
+    );
+    out.count(
+        "grapevine_store_waits_for_space",
+        "Times that the writer thread waited for a flush",
+        stats.waits_for_space,
+    );
+    out.count(
+        "grapevine_store_recoveries",
+        "Times that the files were opened again after an error",
+        stats.recoveries,
+    );
+    let collected = stats.collected;
+    let kind = |kind: &str, number| (labels("kind", kind), number);
+    out.counts(
+        "grapevine_collection_cells",
+        "Garbage-collected cells: tombstones of fields, removals of entities, values of deleted entities, and requests that counters have forgotten",
+        [
+            kind("tombstones", collected.tombstones),
+            kind("removals", collected.removals),
+            kind("values", collected.values),
+            kind("requests", collected.requests),
+        ],
+    );
+    let histograms = store.histograms();
+    out.histogram(
+        "grapevine_store_commit_duration_seconds",
+        "Duration of a group commit to the write-ahead log, including fsync",
+        &histograms.commit_seconds,
+    );
+    out.histogram(
+        "grapevine_store_commit_steps",
+        "Writes per group commit",
+        &histograms.commit_steps,
+    );
+    out.histogram(
+        "grapevine_store_batch_duration_seconds",
+        "Duration of a batch written to data.redb, including fsync",
+        &histograms.batch_seconds,
+    );
+    let (waiting, limit) = store.queue();
+    let help = "Writes that wait for the writer thread";
+    out.gauge("grapevine_store_queue_steps", help, real(waiting));
+    let help = "The most writes that may wait for the writer thread";
+    out.gauge("grapevine_store_queue_limit_steps", help, real(limit));
+    out.gauge(
+        "grapevine_store_memtable_rows",
+        "Rows in the write-ahead log that are not in data.redb yet",
+        real(store.snapshot().memtable_rows()),
+    );
+    let help = "1 if the store accepts writes";
+    out.flag(
+        "grapevine_store_writable",
+        help,
+        store.write_fault().is_none(),
+    );
+    let (wal, data) = store.file_bytes();
+    let file = |name: &str, bytes| (labels("file", name), real(bytes));
+    out.gauges(
+        "grapevine_store_file_bytes",
+        "Size of the files of the store",
+        [file("wal.log", wal), file("data.redb", data)],
+    );
+}
+
+fn export_census(count: &LastCount, out: &mut Exposition) {
+    let count = count.lock().expect("no holder panics").clone();
+    let Some(count) = count else {
+        return;
+    };
+    let state = |collection: &str, state: &str, number| {
+        let mut labels = labels("collection", collection);
+        labels.push(("state", state.to_owned()));
+        (labels, real(number))
+    };
+    let entities = count.stats.iter().flat_map(|(collection, stats)| {
+        let name = collection.name();
+        [
+            state(name, "visible", stats.visible),
+            state(name, "hidden", stats.hidden),
+        ]
+    });
+    out.gauges(
+        "grapevine_entities",
+        "Entities by collection, visible or hidden; counted in the background",
+        entities,
+    );
+    let bytes = count.stats.iter();
+    out.gauges(
+        "grapevine_entity_bytes",
+        "Bytes of the stored entities by collection; counted in the background",
+        bytes.map(|(collection, stats)| {
+            (labels("collection", collection.name()), real(stats.bytes))
+        }),
+    );
+    out.gauge(
+        "grapevine_conflicting_contacts",
+        "Contacts with conflicts; counted in the background",
+        real(count.conflicting),
+    );
+    out.gauge(
+        "grapevine_count_timestamp_seconds",
+        "Time of the last background count, in seconds since 1970",
+        real(count.unix_ms) / 1_000.0,
+    );
+}
+
+fn export_sync(totals: &DriverTotals, out: &mut Exposition) {
+    let traffic = totals.traffic;
+    for (name, help, value) in [
+        (
+            "grapevine_sync_received_bytes",
+            "Bytes received from peers",
+            traffic.bytes_in,
+        ),
+        (
+            "grapevine_sync_sent_bytes",
+            "Bytes sent to peers",
+            traffic.bytes_out,
+        ),
+        (
+            "grapevine_sync_received_messages",
+            "Messages received from peers",
+            traffic.frames_in,
+        ),
+        (
+            "grapevine_sync_sent_messages",
+            "Messages sent to peers",
+            traffic.frames_out,
+        ),
+        (
+            "grapevine_sync_pushes_dropped",
+            "Pushes that were dropped because a peer's queue was full; the peer pulls them later",
+            traffic.pushes_dropped,
+        ),
+        (
+            "grapevine_sync_fell_behind",
+            "Times that a peer's queue for pushes became full",
+            traffic.fell_behind,
+        ),
+        (
+            "grapevine_sync_replies_dropped",
+            "Replies that were dropped because a peer's queue was full",
+            traffic.replies_dropped,
+        ),
+        (
+            "grapevine_sync_rounds",
+            "Probes: times that a peer was asked for its digest",
+            totals.probes,
+        ),
+        (
+            "grapevine_sync_pages_pulled",
+            "Pages of deltas requested from peers",
+            totals.pulls,
+        ),
+        (
+            "grapevine_sync_pages_served",
+            "Pages of deltas read for peers",
+            totals.pages_served,
+        ),
+        (
+            "grapevine_sync_pages_dropped",
+            "Requested pages that were not sent because a queue was full",
+            totals.pages_dropped,
+        ),
+        (
+            "grapevine_sync_steps_applied",
+            "Writes from peers that the store accepted",
+            totals.steps_applied,
+        ),
+        (
+            "grapevine_sync_steps_failed",
+            "Writes from peers that the store could not accept",
+            totals.steps_failed,
+        ),
+        (
+            "grapevine_sync_handshakes",
+            "Successful handshakes with peers",
+            totals.handshakes,
+        ),
+        (
+            "grapevine_sync_refusals",
+            "Refused handshakes with peers",
+            totals.refusals,
+        ),
+        (
+            "grapevine_sync_disconnects",
+            "Peers that were disconnected because they broke the protocol",
+            totals.disconnects,
+        ),
+        (
+            "grapevine_sync_tasks_dropped",
+            "Tasks for the store that were postponed because the queue was full",
+            totals.tasks_dropped,
+        ),
+        (
+            "grapevine_collection_steps",
+            "Garbage collection steps",
+            totals.collections,
+        ),
+    ] {
+        out.count(name, help, value);
+    }
+}
+
+async fn export_members(view: &View, out: &mut Exposition) {
+    let traffic = view.driver.traffic_by_peer();
+    let bytes = |count: fn(&TrafficTotals) -> u64| {
+        let of_peer = traffic.iter().map(move |(name, totals)| {
+            let name = if name.is_empty() { OTHERS } else { name };
+            (labels("peer", name), count(totals))
+        });
+        of_peer.collect::<Vec<_>>()
+    };
+    let help = "Bytes received from a peer";
+    out.counts(
+        "grapevine_peer_received_bytes",
+        help,
+        bytes(|of| of.bytes_in),
+    );
+    let help = "Bytes sent to a peer";
+    out.counts("grapevine_peer_sent_bytes", help, bytes(|of| of.bytes_out));
+    let waiting = view.driver.peers().await;
+    let waiting = waiting.iter().filter_map(|report| {
+        let name = &report.info.as_ref()?.name;
+        Some((labels("peer", name), real(report.waiting_bytes)))
+    });
+    let help = "Bytes that wait to be sent to a peer";
+    out.gauges(
+        "grapevine_peer_waiting_bytes",
+        help,
+        waiting.take(MAX_NAMED_PEERS),
+    );
+
+    let members = view.members().await;
+    let help = "Nodes on the member list or alive, including this node";
+    out.gauge("grapevine_members", help, real(members.len()));
+    let ourselves = view.store.replica();
+    let others = members
+        .iter()
+        .filter(|member| Some(member.replica) != ourselves);
+    let peers = by_name(others);
+    let each = |value: fn(&MemberStatus) -> Option<f64>| {
+        let values = peers.iter().filter_map(move |(name, member)| {
+            let value = value(member)?;
+            Some((labels("peer", name), value))
+        });
+        values.collect::<Vec<_>>()
+    };
+    out.gauges(
+        "grapevine_peer_alive",
+        "1 if the peer is alive, according to gossip or a link",
+        each(|member| Some(f64::from(u8::from(member.alive)))),
+    );
+    out.gauges(
+        "grapevine_peer_agrees",
+        "1 if the peer holds the same data as this node, according to its last digest",
+        each(|member| Some(f64::from(u8::from(member.agrees)))),
+    );
+    out.gauges(
+        "grapevine_peer_lag_writes",
+        "Writes of this node that the peer lacked when it last reported",
+        each(|member| member.lag.map(real)),
+    );
+    out.gauges(
+        "grapevine_peer_last_heard_seconds",
+        "Time since the last message from the peer",
+        each(|member| member.last_heard.map(|heard| heard.as_secs_f64())),
+    );
+    out.gauges(
+        "grapevine_peer_clock_offset_seconds",
+        "How far the peer's clock is ahead of this node's clock; negative if it is behind",
+        each(|member| member.clock_offset_ms.map(seconds)),
+    );
+}
+
+/// Returns the members by name, at most [`MAX_NAMED_PEERS`]. If several incarnations have one name, the live
+/// one is returned.
+fn by_name<'a>(
+    members: impl Iterator<Item = &'a MemberStatus>,
+) -> BTreeMap<&'a str, &'a MemberStatus> {
+    let mut named: BTreeMap<&str, &MemberStatus> = BTreeMap::new();
+    for member in members {
+        let name = member.name.as_str();
+        if named.len() >= MAX_NAMED_PEERS && !named.contains_key(name) {
+            continue;
+        }
+        let current = named.entry(name).or_insert(member);
+        if member.alive && !current.alive {
+            *current = member;
+        }
+    }
+    named
+}
+
+fn export_gossip(totals: GossipTotals, out: &mut Exposition) {
+    for (name, help, value) in [
+        (
+            "grapevine_gossip_received_messages",
+            "Gossip messages received",
+            totals.received,
+        ),
+        (
+            "grapevine_gossip_sent_messages",
+            "Gossip messages sent",
+            totals.sent,
+        ),
+        (
+            "grapevine_gossip_unreadable_messages",
+            "Received datagrams that are not gossip messages of this cluster",
+            totals.unreadable,
+        ),
+        (
+            "grapevine_gossip_foreign_messages",
+            "Received datagrams that are not sealed with a cluster secret of this node",
+            totals.strangers,
+        ),
+        (
+            "grapevine_gossip_repeated_messages",
+            "Sealed datagrams that were received before",
+            totals.repeated,
+        ),
+        (
+            "grapevine_gossip_unproven_messages",
+            "Sealed datagrams without a valid token for their sender's address",
+            totals.unproven,
+        ),
+        (
+            "grapevine_gossip_carried_messages",
+            "Gossip messages that were sent over TCP because they were too large for a datagram",
+            totals.carried,
+        ),
+        (
+            "grapevine_gossip_unsent_messages",
+            "Gossip messages that the operating system refused to send",
+            totals.unsent,
+        ),
+        (
+            "grapevine_gossip_oversized_messages",
+            "Gossip messages that were too large even for TCP",
+            totals.too_large,
+        ),
+        (
+            "grapevine_gossip_restarts",
+            "Times that gossip failed and was restarted",
+            totals.restarts,
+        ),
+    ] {
+        out.count(name, help, value);
+    }
+}
+
+fn export_health(health: &Health, out: &mut Exposition) {
+    let collection = &health.collection;
+    out.gauge(
+        "grapevine_collection_partitions",
+        "Partitions, of 256, in which something was garbage-collected",
+        real(collection.partitions_collected),
+    );
+    out.gauge(
+        "grapevine_collection_garbage_entities",
+        "Entities with deletions that are garbage-collected as soon as every member has them",
+        real(collection.garbage),
+    );
+    out.gauge(
+        "grapevine_collection_remembered_entities",
+        "Entities with deletions that are kept for clients that were offline",
+        real(collection.remembered),
+    );
+    out.gauge(
+        "grapevine_collection_remembered_bytes",
+        "Approximate size of the deletions that are kept for clients that were offline",
+        real(collection.remembered_bytes),
+    );
+    // If several blockers have the same name and reason, the last one counts, which is the longest.
+    let mut blocked: Vec<_> = collection.blocked_by.iter().collect();
+    blocked.sort_by_key(|blocker| blocker.lasted);
+    let blocked = blocked.into_iter().rev().take(MAX_NAMED_PEERS).rev();
+    let blocked = blocked.map(|blocker| {
+        let mut labels = labels("peer", &blocker.name);
+        labels.push(("why", blocker.why.name().to_owned()));
+        (labels, blocker.lasted.as_secs_f64())
+    });
+    out.gauges(
+        "grapevine_collection_blocked_seconds",
+        "How long a peer has blocked garbage collection, by reason",
+        blocked,
+    );
+    out.gauge(
+        "grapevine_diverging_partitions",
+        "Partitions that differ from a peer's although both have the same writes; repair is in progress",
+        real(health.divergences.len()),
+    );
+    let alarms = health.alarms;
+    let alarm = |kind: &str, number| (labels("kind", kind), number);
+    out.counts(
+        "grapevine_alarms",
+        "Errors that should never happen: damaged rows, differing partitions, and two writes with the same dot",
+        [
+            alarm("damaged", alarms.damaged),
+            alarm("divergences", alarms.divergences),
+            alarm("clashes", alarms.clashes),
+        ],
+    );
+}
+
+fn labels(name: &'static str, value: &str) -> Labels {
+    vec![(name, value.to_owned())]
+}
+
+/// Converts milliseconds to seconds, with their sign.
+fn seconds(ms: i64) -> f64 {
+    let seconds = real(ms.unsigned_abs()) / 1_000.0;
+    if ms < 0 { -seconds } else { seconds }
+}

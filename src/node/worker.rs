@@ -1,0 +1,181 @@
+//! What the background loops of a node share: rounds with pauses between them, and access to the store.
+
+use std::{convert::Infallible, time::Duration};
+
+use grapevine_cluster::ClusterView;
+use grapevine_crdt::{FieldCell, ReplicaId};
+use grapevine_model::{EntityId, short_hash};
+use grapevine_store::{Edit, Store, StoreError, WriteError};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio_util::sync::CancellationToken;
+
+/// A task that runs again and again, with a pause before each round.
+pub(super) trait Worker: Send + Sync + 'static {
+    /// The pause before each round.
+    fn period(&self) -> Duration;
+
+    /// Waits before a round.
+    fn wait_for_work(&self) -> impl Future<Output = ()> + Send {
+        tokio::time::sleep(self.period())
+    }
+
+    /// The log message for a failed round.
+    fn failure(&self) -> &'static str;
+
+    /// Runs one round.
+    fn round(&self) -> impl Future<Output = Result<(), StoreError>> + Send;
+}
+
+/// Returns the live members.
+pub(super) async fn alive(cluster: &dyn ClusterView) -> Vec<ReplicaId> {
+    let members = cluster.members().await;
+    let alive = members.iter().filter(|member| member.alive);
+    alive.map(|member| member.replica).collect()
+}
+
+/// Reads the store on a thread for blocking work.
+pub(super) async fn blocking<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, StoreError> {
+    spawn_blocking(read)
+        .await
+        .unwrap_or(Err(StoreError::Closed))
+}
+
+/// Writes the cells that `decide` returns for an entity.
+pub(super) async fn write(
+    store: &Store,
+    id: EntityId,
+    decide: impl FnOnce(Edit<'_>) -> Vec<FieldCell> + Send + 'static,
+) -> Result<(), StoreError> {
+    let written = store.write(id, |edit| Ok::<_, Infallible>((decide(edit), ())));
+    match written.await {
+        Ok(()) => Ok(()),
+        Err(WriteError::Rejected(never)) => match never {},
+        Err(WriteError::Store(error)) => Err(error),
+    }
+}
+
+/// A background loop.
+pub(super) struct WorkerHandle {
+    stopping: CancellationToken,
+    running: JoinHandle<()>,
+}
+
+impl WorkerHandle {
+    /// Starts to run `worker`.
+    pub(super) fn start(worker: impl Worker) -> Self {
+        let stopping = CancellationToken::new();
+        let token = stopping.clone();
+        let running = tokio::spawn(async move {
+            let work = async {
+                loop {
+                    worker.wait_for_work().await;
+                    if let Err(error) = worker.round().await {
+                        tracing::warn!(%error, "{}", worker.failure());
+                    }
+                }
+            };
+            token.run_until_cancelled(work).await;
+        });
+        Self { stopping, running }
+    }
+
+    /// Stops the loop, even in the middle of a round.
+    pub(super) async fn stop(self) {
+        self.stopping.cancel();
+        let _panicked = self.running.await;
+    }
+}
+
+/// Returns true if `ours` is the node that is responsible for `key`, among the nodes in `alive`. This is
+/// rendezvous hashing: all nodes with the same list choose the same node, and when a node goes, only its keys
+/// move to others.
+pub(super) fn is_chosen(ours: ReplicaId, alive: &[ReplicaId], key: &str) -> bool {
+    let weight = |replica: ReplicaId| {
+        let mut bytes = replica.as_bytes().to_vec();
+        bytes.extend_from_slice(key.as_bytes());
+        (short_hash(&bytes), replica)
+    };
+    alive.iter().all(|other| weight(*other) <= weight(ours))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::sync::Mutex;
+
+    use grapevine_cluster::{ForgetError, Health, MemberStatus, NodeStatus};
+    use grapevine_model::Root;
+
+    use super::*;
+
+    #[test]
+    fn exactly_one_live_member_is_chosen_for_each_contact() {
+        let alive = [1, 2, 3].map(|number| ReplicaId::from_bytes([number; 16]));
+        let mut chosen = [0; 3];
+        for number in 0..300 {
+            let key = format!("contact {number}");
+            let winners: Vec<usize> = (0..3)
+                .filter(|index| is_chosen(alive[*index], &alive, &key))
+                .collect();
+            assert_eq!(winners.len(), 1, "{key}");
+            chosen[winners[0]] += 1;
+        }
+        assert!(chosen.iter().all(|count| *count > 50), "{chosen:?}");
+    }
+
+    /// A cluster with the given live members.
+    #[derive(Default)]
+    pub(crate) struct Alive(Mutex<Vec<ReplicaId>>);
+
+    impl Alive {
+        pub(crate) fn set(&self, alive: Vec<ReplicaId>) {
+            *self.0.lock().expect("no holder of the lock panics") = alive;
+        }
+    }
+
+    #[async_trait::async_trait]
+    impl ClusterView for Alive {
+        fn node(&self) -> NodeStatus {
+            NodeStatus {
+                name: String::new(),
+                cluster: String::new(),
+                replica: None,
+                http: String::new(),
+                peer: String::new(),
+                root: Root(0),
+                uptime: Duration::ZERO,
+            }
+        }
+
+        fn probe_peers(&self) {}
+
+        async fn health(&self) -> Health {
+            Health::default()
+        }
+
+        async fn forget(&self, _replica: ReplicaId) -> Result<(), ForgetError> {
+            Err(ForgetError::Unknown)
+        }
+
+        async fn members(&self) -> Vec<MemberStatus> {
+            let alive = self.0.lock().expect("no holder of the lock panics").clone();
+            let member = |replica| MemberStatus {
+                name: String::new(),
+                replica,
+                http: String::new(),
+                peer: String::new(),
+                alive: true,
+                agrees: true,
+                lag: None,
+                last_heard: None,
+                clock_offset_ms: None,
+            };
+            alive.into_iter().map(member).collect()
+        }
+
+        async fn converged(&self, _wait: Duration) -> Result<(), Vec<MemberStatus>> {
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Commands that have arrived together. They are answered in order, and share one read or one durable commit.
+
+use std::{collections::VecDeque, vec};
+
+use grapevine_model::EntityId;
+use grapevine_service::{
+    Caller, Command, KeyOperation, KeyReply, KeysCommand, Preconditions, Reply as ServiceReply,
+    Service, ServiceError, Session, Write,
+};
+
+use super::reply::{RedisError, Reply};
+
+/// Once the data and the replies of a read have this size, the replies are sent, and other clients get their turn.
+const MAX_READ_BYTES: usize = 1_024 * 1_024;
+
+/// The index of a command in the table of all commands.
+pub(super) type CommandIndex = usize;
+
+/// What a command asks of the service, and how its reply looks.
+pub(super) struct Plan {
+    write: Write,
+    is_read: bool,
+    render: Render,
+}
+
+/// How the result of a command becomes its reply.
+pub(super) enum Render {
+    /// By the results for its keys.
+    Keys(fn(vec::IntoIter<KeyReply>) -> Reply),
+    /// It is this, if the command succeeds.
+    Fixed(Reply),
+}
+
+impl Plan {
+    /// The plan of a command on keys.
+    pub(super) fn from_keys(
+        operations: Vec<(EntityId, KeyOperation)>,
+        render: fn(vec::IntoIter<KeyReply>) -> Reply,
+    ) -> Result<Self, RedisError> {
+        let (id, _) = operations.first().ok_or(RedisError::SYNTAX)?;
+        let (id, command) = (id.clone(), KeysCommand(operations));
+        Ok(Self {
+            is_read: command.is_read(),
+            write: Write {
+                id,
+                command: Command::Keys(command),
+                preconditions: Preconditions::default(),
+            },
+            render: Render::Keys(render),
+        })
+    }
+
+    /// The plan of another write, which has the reply `reply`.
+    pub(super) const fn from_write(write: Write, reply: Reply) -> Self {
+        Self {
+            write,
+            is_read: false,
+            render: Render::Fixed(reply),
+        }
+    }
+}
+
+/// The reply to a command, with the index of the command in the table.
+pub(super) type IndexedReply = (Option<CommandIndex>, Reply);
+
+/// The reply to a command, or how it is made of the result.
+enum Step {
+    Ready(Reply),
+    Waiting(Render),
+}
+
+/// The results of some commands, in order.
+type Results = Vec<Result<ServiceReply, ServiceError>>;
+
+/// Commands that were not answered yet.
+#[derive(Default)]
+pub(super) struct Pipeline {
+    steps: VecDeque<(Option<CommandIndex>, Step)>,
+    /// What the waiting steps ask of the service, in the same order.
+    writes: VecDeque<Result<Write, ServiceError>>,
+    /// Whether any of it changes data.
+    has_changes: bool,
+    /// True if the last read reached [`MAX_READ_BYTES`].
+    has_read_much: bool,
+}
+
+impl Pipeline {
+    pub(super) fn len(&self) -> usize {
+        self.steps.len()
+    }
+
+    /// Adds a command that needs nothing of the service.
+    pub(super) fn push_reply(&mut self, index: Option<CommandIndex>, reply: Reply) {
+        self.steps.push_back((index, Step::Ready(reply)));
+    }
+
+    /// Adds a command.
+    pub(super) fn push(&mut self, index: CommandIndex, plan: Plan) {
+        self.has_changes |= !plan.is_read;
+        self.writes.push_back(Ok(plan.write));
+        self.steps
+            .push_back((Some(index), Step::Waiting(plan.render)));
+    }
+
+    /// Runs as many commands as fit in one read or one commit, and returns their replies. The others stay.
+    pub(super) async fn run_some(
+        &mut self,
+        service: &Service,
+        caller: Result<&Caller, RedisError>,
+    ) -> Vec<IndexedReply> {
+        let mut replies = Vec::with_capacity(self.steps.len());
+        if !self.writes.is_empty() {
+            let results = match caller {
+                Ok(caller) if self.has_changes => self.commit(service, caller).await,
+                Ok(caller) => self.read(service, caller).await,
+                Err(error) => Err(error),
+            };
+            match results {
+                Ok(results) => {
+                    for result in results {
+                        self.complete_next(&mut replies, result.map_err(RedisError::from));
+                    }
+                }
+                Err(error) => self.refuse(&mut replies, &error),
+            }
+        }
+        if self.writes.is_empty() {
+            self.drain_ready(&mut replies);
+            self.has_changes = false;
+        }
+        replies
+    }
+
+    /// Gives other clients their turn after a large read. Send its replies first: until then, no limit counts their memory.
+    pub(super) async fn give_way(&mut self) {
+        if std::mem::take(&mut self.has_read_much) {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Replies to all commands that wait with an error.
+    pub(super) fn refuse(&mut self, replies: &mut Vec<IndexedReply>, error: &RedisError) {
+        self.writes.clear();
+        self.has_changes = false;
+        while !self.steps.is_empty() {
+            self.complete_next(replies, Err(error.clone()));
+        }
+    }
+
+    async fn commit(&mut self, service: &Service, caller: &Caller) -> Result<Results, RedisError> {
+        let writes = std::mem::take(&mut self.writes);
+        let (results, rest) = service.write_some(caller, writes.into()).await?;
+        self.writes = rest.into();
+        Ok(results)
+    }
+
+    async fn read(&mut self, service: &Service, caller: &Caller) -> Result<Results, RedisError> {
+        let reader = service.read(caller, &Session::default()).await?;
+        let (mut results, mut bytes) = (Vec::with_capacity(self.writes.len()), 0);
+        while bytes < MAX_READ_BYTES
+            && let Some(write) = self.writes.pop_front()
+        {
+            results.push(write.and_then(|write| match write.command {
+                Command::Keys(command) => {
+                    let replies = reader.keys(&command, &mut bytes)?;
+                    bytes += replies.iter().map(KeyReply::bytes).sum::<usize>();
+                    Ok(ServiceReply::Keys(replies))
+                }
+                _ => Err(ServiceError::internal("only keys are read")),
+            }));
+        }
+        self.has_read_much = bytes >= MAX_READ_BYTES;
+        Ok(results)
+    }
+
+    /// Replies to the first command that waits, and those before it.
+    fn complete_next(
+        &mut self,
+        replies: &mut Vec<IndexedReply>,
+        result: Result<ServiceReply, RedisError>,
+    ) {
+        self.drain_ready(replies);
+        if let Some((index, Step::Waiting(render))) = self.steps.pop_front() {
+            let reply = match (result, render) {
+                (Err(error), _) => Reply::Error(error),
+                (Ok(ServiceReply::Keys(results)), Render::Keys(render)) => {
+                    render(results.into_iter())
+                }
+                (Ok(_), Render::Fixed(reply)) => reply,
+                (Ok(_), Render::Keys(_)) => Reply::Nothing,
+            };
+            replies.push((index, reply));
+        }
+    }
+
+    /// Replies to the first commands, up to one that waits.
+    fn drain_ready(&mut self, replies: &mut Vec<IndexedReply>) {
+        while matches!(self.steps.front(), Some((_, Step::Ready(_)))) {
+            if let Some((index, Step::Ready(reply))) = self.steps.pop_front() {
+                replies.push((index, reply));
+            }
+        }
+    }
+}

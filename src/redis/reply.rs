@@ -1,0 +1,162 @@
+//! Replies, and how they look in both versions of the protocol.
+
+use std::{borrow::Cow, io::Write as _};
+
+use bytes::Bytes;
+use grapevine_service::ServiceError;
+
+/// The version of the protocol that a client speaks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Protocol {
+    /// RESP2, which every client understands.
+    #[default]
+    Resp2,
+    /// RESP3, which a client asks for with `HELLO 3`.
+    Resp3,
+}
+
+/// An error as Redis writes it: a word in capitals, and a text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct RedisError(Cow<'static, str>);
+
+impl RedisError {
+    pub(super) const SYNTAX: Self = Self::new("ERR syntax error");
+    pub(super) const NO_INTEGER: Self = Self::new("ERR value is not an integer or out of range");
+
+    pub(super) const fn new(text: &'static str) -> Self {
+        Self(Cow::Borrowed(text))
+    }
+}
+
+impl From<String> for RedisError {
+    fn from(text: String) -> Self {
+        Self(Cow::Owned(text))
+    }
+}
+
+impl From<ServiceError> for RedisError {
+    fn from(error: ServiceError) -> Self {
+        if let ServiceError::Internal(_) = error {
+            tracing::error!(%error, "a Redis command failed");
+        }
+        let word = match error {
+            ServiceError::Forbidden(_) => "NOPERM",
+            _ => "ERR",
+        };
+        format!("{word} {error}").into()
+    }
+}
+
+/// The reply to a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reply {
+    /// A short text of the server, such as `OK`.
+    Status(&'static str),
+    Error(RedisError),
+    Integer(i64),
+    /// Bytes, such as a value.
+    Bytes(Bytes),
+    /// A long text for people.
+    Text(String),
+    Nothing,
+    Array(Vec<Self>),
+    Map(Vec<(Self, Self)>),
+    /// Items in no order.
+    Set(Vec<Self>),
+    /// A message that the client did not ask for now.
+    Push(Vec<Self>),
+    /// Several replies, one after another.
+    Several(Vec<Self>),
+}
+
+impl From<Result<Self, RedisError>> for Reply {
+    fn from(result: Result<Self, RedisError>) -> Self {
+        result.unwrap_or_else(Self::Error)
+    }
+}
+
+impl From<&'static str> for Reply {
+    fn from(text: &'static str) -> Self {
+        Self::Bytes(Bytes::from_static(text.as_bytes()))
+    }
+}
+
+impl From<String> for Reply {
+    fn from(text: String) -> Self {
+        Self::Bytes(text.into())
+    }
+}
+
+impl Reply {
+    pub(super) const OK: Self = Self::Status("OK");
+
+    /// A number that counts something.
+    pub(super) fn count(count: impl TryInto<i64>) -> Self {
+        Self::Integer(count.try_into().unwrap_or(i64::MAX))
+    }
+
+    pub(super) const fn is_error(&self) -> bool {
+        matches!(self, Self::Error(_))
+    }
+
+    /// Adds the reply to `out`, as the client understands it.
+    pub(super) fn encode(&self, protocol: Protocol, out: &mut Vec<u8>) {
+        use Protocol::{Resp2, Resp3};
+        match (self, protocol) {
+            (Self::Status(text), _) => line(out, '+', text),
+            (Self::Error(RedisError(text)), _) => {
+                line(out, '-', text.replace(['\r', '\n'], " "));
+            }
+            (Self::Integer(number), _) => line(out, ':', number),
+            (Self::Bytes(bytes), _) => string(out, bytes),
+            (Self::Text(text), Resp2) => string(out, text.as_bytes()),
+            (Self::Text(text), Resp3) => {
+                line(out, '=', text.len() + 4);
+                out.extend_from_slice(b"txt:");
+                out.extend_from_slice(text.as_bytes());
+                out.extend_from_slice(b"\r\n");
+            }
+            (Self::Nothing, Resp2) => out.extend_from_slice(b"$-1\r\n"),
+            (Self::Nothing, Resp3) => out.extend_from_slice(b"_\r\n"),
+            (Self::Set(items), Resp3) => list(out, '~', items, protocol),
+            (Self::Array(items), _) | (Self::Push(items) | Self::Set(items), Resp2) => {
+                list(out, '*', items, protocol);
+            }
+            (Self::Push(items), Resp3) => list(out, '>', items, protocol),
+            (Self::Map(pairs), _) => {
+                match protocol {
+                    Resp2 => line(out, '*', pairs.len() * 2),
+                    Resp3 => line(out, '%', pairs.len()),
+                }
+                for (key, value) in pairs {
+                    key.encode(protocol, out);
+                    value.encode(protocol, out);
+                }
+            }
+            (Self::Several(replies), _) => {
+                for reply in replies {
+                    reply.encode(protocol, out);
+                }
+            }
+        }
+    }
+}
+
+fn list(out: &mut Vec<u8>, kind: char, items: &[Reply], protocol: Protocol) {
+    line(out, kind, items.len());
+    for item in items {
+        item.encode(protocol, out);
+    }
+}
+
+fn string(out: &mut Vec<u8>, bytes: &[u8]) {
+    line(out, '$', bytes.len());
+    // Otherwise the line break would double the buffer of a large value.
+    out.reserve(bytes.len() + 2);
+    out.extend_from_slice(bytes);
+    out.extend_from_slice(b"\r\n");
+}
+
+fn line(out: &mut Vec<u8>, kind: char, content: impl std::fmt::Display) {
+    write!(out, "{kind}{content}\r\n").expect("memory takes every byte");
+}

@@ -1,0 +1,120 @@
+//! Garbage collection: deletes the cells that every member has received and that nobody needs any more, and
+//! raises the GC frontier so that it covers them.
+//!
+//! The entity, the stable vector and our own vector alone determine which cells are deleted. So a replay
+//! deletes the same cells.
+//!
+//! Law: garbage collection does not change the digest.
+
+use std::ops::AddAssign;
+
+use grapevine_crdt::{CausalContext, Cell, FieldCell, Value, VersionVector};
+use grapevine_model::{EntityId, Frontier, PartitionId, PartitionState};
+
+use super::{WriteBatch, merge::raise_frontier, replace::PreviousRows};
+use crate::{Rows, StoreError};
+
+/// The number of garbage-collected cells of each kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GcStats {
+    /// Deleted fields.
+    pub tombstones: u64,
+    /// Removals of whole entities.
+    pub removals: u64,
+    /// Values and counts of removed entities.
+    pub values: u64,
+    /// Records of requests that counters have forgotten.
+    pub requests: u64,
+}
+
+impl GcStats {
+    fn add(&mut self, cell: &Cell) {
+        let number = match cell.value {
+            Value::Tombstone => &mut self.tombstones,
+            Value::Dots(_) => &mut self.removals,
+            Value::Bytes(_) | Value::Part(_) | Value::Counted => &mut self.values,
+            Value::Request(_) => &mut self.requests,
+        };
+        *number += 1;
+    }
+}
+
+impl AddAssign for GcStats {
+    fn add_assign(&mut self, more: Self) {
+        self.tombstones += more.tombstones;
+        self.removals += more.removals;
+        self.values += more.values;
+        self.requests += more.requests;
+    }
+}
+
+impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+    /// Deletes the cells of the entities `ids` that are no longer needed. Returns true if it deleted any.
+    pub(super) fn collect(
+        &mut self,
+        partition: PartitionId,
+        state: &mut PartitionState,
+        stable: &VersionVector,
+        ids: &[EntityId],
+    ) -> Result<bool, StoreError> {
+        let stable = stable.meet(&state.vector);
+        let mut frontier = Frontier::default();
+        let mut collected = GcStats::default();
+        let mut changed = false;
+        for id in ids {
+            if id.partition() != partition {
+                continue;
+            }
+            let stored = match self.load(partition, id) {
+                Ok(stored) => stored,
+                // A damaged row must not block the garbage collection of the others.
+                Err(StoreError::Row { .. }) => continue,
+                Err(error) => return Err(error),
+            };
+            let old = PreviousRows::new(id, &stored, self.schema);
+            let mut entity = stored.entity;
+            if !old.dots.iter().all(|dot| state.vector.covers(*dot)) {
+                continue;
+            }
+            let gone = if id.collection().rules().deletions.are_retained_forever() {
+                entity.collect_requests(&stable)
+            } else {
+                entity.collect(&stable)
+            };
+            if gone.is_empty() {
+                continue;
+            }
+            for gone in &gone {
+                add(&mut frontier, gone);
+                collected.add(&gone.cell);
+            }
+            let digest = state.digest;
+            self.replace(partition, state, id, &old, &entity)?;
+            debug_assert_eq!(state.digest, digest, "what goes is in no digest");
+            changed = true;
+        }
+        raise_frontier(state, &frontier);
+        self.collected += collected;
+        Ok(changed)
+    }
+}
+
+/// Adds a deleted cell to the GC frontier, with all dots that the cell names. A later writer of the entity
+/// must be able to exclude every write that the deleted cell had replaced or hidden.
+fn add(frontier: &mut Frontier, FieldCell { field, cell }: &FieldCell) {
+    let named = match &cell.value {
+        Value::Dots(dots) => Some(dots),
+        Value::Bytes(_)
+        | Value::Tombstone
+        | Value::Counted
+        | Value::Request(_)
+        | Value::Part(_) => None,
+    };
+    let named = named.into_iter().flat_map(CausalContext::iter);
+    for dot in cell.seen.iter().chain(named).chain([cell.dot]) {
+        frontier.vector.advance(dot.replica, dot.seq);
+    }
+    if field.is_timed() {
+        frontier.rank = frontier.rank.max(cell.rank);
+    }
+}

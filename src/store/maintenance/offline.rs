@@ -1,0 +1,232 @@
+//! Operations on a closed store: check it, compact its files, repair its clock.
+//!
+//! They lock the files as a node does. So they fail while a node runs, and no node can start while they run.
+
+use std::{path::Path, sync::Arc};
+
+use grapevine_crdt::{HybridClock, Rank, ReplicaId, Timestamp};
+use grapevine_model::{Claim, Frontier, Issue, Op, PartitionId, Rejoin, Schema};
+use uuid::Uuid;
+
+use super::alarm::Alarm;
+use crate::{
+    Finding, Rows, Snapshot, State, StoreError, StoreOptions, Table, WriteBatch, check_partition,
+    check_search,
+    files::{
+        data::{Data, Mark},
+        disk::FileSystem,
+        memtable::Generation,
+        recovery::{Files, Opener, RecoveredState, STORE_FILES},
+    },
+    layout,
+};
+
+/// The size of both files together, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompactionStats {
+    /// Before the compaction.
+    pub before: u64,
+    /// After the compaction.
+    pub after: u64,
+}
+
+/// The result of a clock repair.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClockRepair {
+    /// The number of entities that were rewritten.
+    pub entities: u64,
+    /// The clock's high-water mark before.
+    pub clock_before: Timestamp,
+    /// The clock's high-water mark after.
+    pub clock_after: Timestamp,
+}
+
+fn open(directory: &Path, schema: &'static Schema) -> Result<(Opener, Files), StoreError> {
+    let (queue, _) = tokio::sync::mpsc::channel(1);
+    let opener = Opener {
+        options: StoreOptions {
+            cache_bytes: 64 * 1024 * 1024,
+            ..StoreOptions::new(directory, schema)
+        },
+        disk: Box::new(FileSystem),
+        alarm: Arc::new(Alarm::new(queue.downgrade())),
+    };
+    let files = opener.open_existing()?;
+    Ok((opener, files))
+}
+
+fn view(data: &Data, state: State, mark: Mark) -> Result<Snapshot, StoreError> {
+    Ok(Snapshot {
+        group: mark.number,
+        changed: mark.number,
+        active: Arc::default(),
+        frozen: None,
+        data: data.view()?,
+        state,
+    })
+}
+
+/// Checks a closed store without changing its data: every row of `data.redb` against the other rows and
+/// against the vectors, digests and counts, and the chain of the write-ahead log. Calls `find` for each
+/// error, and `progress` with the next partition. Returns the number of entities that it read.
+pub fn verify(
+    directory: &Path,
+    find: &mut dyn FnMut(Finding),
+    progress: &mut dyn FnMut(PartitionId),
+    schema: &'static Schema,
+) -> Result<u64, StoreError> {
+    let (_, Files { mut wal, data }) = open(directory, schema)?;
+    let (mark, state) = data.load()?;
+    let mut find_in_files = |what: String| {
+        find(Finding {
+            partition: None,
+            what,
+        });
+    };
+    let chain = wal.replay(&mark, |_, _| Ok(()));
+    if let Err(error) = chain {
+        find_in_files(format!("the write-ahead log is damaged: {error}"));
+    }
+    let snapshot = view(&data, state, mark)?;
+    let mut entities = 0;
+    for partition in PartitionId::all() {
+        progress(partition);
+        entities += check_partition(&snapshot, snapshot.state(), partition, find)?;
+    }
+    // The next start rebuilds an index of another version.
+    if data.has_current_search()? {
+        check_search(&snapshot, find, schema)?;
+    }
+    Ok(entities)
+}
+
+/// Compacts both files of a closed store.
+pub fn compact(directory: &Path, schema: &'static Schema) -> Result<CompactionStats, StoreError> {
+    let size = || -> Result<u64, StoreError> {
+        let mut bytes = 0;
+        for name in STORE_FILES {
+            let file = std::fs::metadata(directory.join(name));
+            let file = file.map_err(|source| StoreError::Directory {
+                directory: directory.to_owned(),
+                source,
+            })?;
+            bytes += file.len();
+        }
+        Ok(bytes)
+    };
+    let (_, mut files) = open(directory, schema)?;
+    let before = size()?;
+    files.data.compact()?;
+    let (mark, _) = files.data.load()?;
+    files.wal.compact(&mark)?;
+    drop(files);
+    Ok(CompactionStats {
+        before,
+        after: size()?,
+    })
+}
+
+/// Repairs the data of a closed store that was written under a wrong clock. Every edit with a time before
+/// `earliest` or after `latest` gets a new dot and a time from `now_unix_ms` on. Edits keep their order. The
+/// clock goes back to the latest time within the bounds.
+///
+/// Copies of these edits on other nodes are not repaired. They come back with their old times.
+pub fn repair_clock(
+    directory: &Path,
+    earliest: Timestamp,
+    latest: Timestamp,
+    now_unix_ms: u64,
+    schema: &'static Schema,
+) -> Result<ClockRepair, StoreError> {
+    let (opener, mut files) = open(directory, schema)?;
+    let RecoveredState { live, base } = opener.recover(&mut files)?;
+    let recovered = live.snapshot();
+    let mut mark = live.mark();
+    let mut state = recovered.state().clone();
+    // Everything goes to `data.redb` first. A later replay would raise the clock again.
+    files.data.apply(&recovered.active, &base, &state, &mark)?;
+    drop((recovered, live));
+    let mut repaired = ClockRepair {
+        clock_before: state.clock(),
+        ..ClockRepair::default()
+    };
+    let sane = latest_within(&files.data, &state, mark, (earliest, latest))?;
+    let before = state.clone();
+    state.rewind_clock(sane);
+    let replica = ReplicaId::from_bytes(*Uuid::now_v7().as_bytes());
+    let mut last = before;
+    for partition in PartitionId::all() {
+        let snapshot = view(&files.data, State::default(), mark)?;
+        let mut write_batch = WriteBatch::new(&snapshot, state.clone(), schema);
+        let mut clock = HybridClock::resume(state.clock());
+        let time = clock.tick(now_unix_ms).map_err(|_| StoreError::Exhausted)?;
+        let issue = Issue {
+            replica,
+            time,
+            outside: Some((earliest, latest)),
+        };
+        let op = Op {
+            partition,
+            entities: Vec::new(),
+            claim: Claim::Rejoin(Box::new(Rejoin::alone(issue))),
+        };
+        write_batch.apply(op, Timestamp::ZERO)?;
+        if write_batch.is_empty() {
+            continue;
+        }
+        let number = mark.number + 1;
+        let (group, changes) = write_batch.finish(number);
+        let chain = files.wal.append(&group, mark.chain, mark.number)?;
+        mark = Mark {
+            number,
+            chain,
+            clock: group.clock,
+        };
+        state = changes.state;
+        repaired.entities += changes
+            .rows
+            .iter()
+            .filter(|((table, _), _)| *table == Table::Entities)
+            .count() as u64;
+        let rows: Arc<Generation> = Arc::default();
+        rows.put(changes.rows, number);
+        drop(snapshot);
+        files.data.apply(&rows, &last, &state, &mark)?;
+        last = state.clone();
+    }
+    mark.clock = state.clock();
+    files
+        .data
+        .apply(&Generation::default(), &last, &state, &mark)?;
+    repaired.clock_after = state.clock();
+    Ok(repaired)
+}
+
+/// Returns the latest time of an edit or of a GC frontier within the bounds.
+fn latest_within(
+    data: &Data,
+    state: &State,
+    mark: Mark,
+    (earliest, latest): (Timestamp, Timestamp),
+) -> Result<Timestamp, StoreError> {
+    let snapshot = view(data, State::default(), mark)?;
+    let mut sane = Timestamp::ZERO;
+    let mut see = |rank: Rank| {
+        let time = rank.time();
+        if time >= earliest && time <= latest {
+            sane = sane.max(time);
+        }
+    };
+    for (_, partition) in state.partitions() {
+        let Frontier { rank, .. } = &*partition.frontier;
+        see(*rank);
+    }
+    snapshot.scan(Table::Entities, &[], false, &[], &mut |_, row| {
+        if let Ok(stored) = layout::decode_entity(row) {
+            let timed = stored.entity.cells().filter(|(field, _)| field.is_timed());
+            timed.for_each(|(_, cell)| see(cell.rank));
+        }
+        std::ops::ControlFlow::Continue(())
+    })?;
+    Ok(sane)
+}

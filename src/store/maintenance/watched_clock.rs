@@ -1,0 +1,54 @@
+//! The clocks of a store, with a [`ClockWatch`] that every caller updates.
+
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Instant,
+};
+
+use grapevine_util::clock::WallClock;
+
+use crate::ClockWatch;
+
+/// The time of day and the monotonic clock.
+pub(crate) struct WatchedClock {
+    clock: Arc<dyn WallClock>,
+    started: Instant,
+    watch: Mutex<ClockWatch>,
+}
+
+impl WatchedClock {
+    pub(crate) fn new(clock: Arc<dyn WallClock>) -> Self {
+        let watched = Self {
+            clock,
+            started: Instant::now(),
+            watch: Mutex::default(),
+        };
+        watched.sample();
+        watched
+    }
+
+    /// Returns the time of day in milliseconds since 1970-01-01T00:00:00Z, and whether it has jumped since
+    /// the last call.
+    pub(crate) fn unix_ms(&self) -> (u64, bool) {
+        let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let unix_ms = self.clock.unix_ms();
+        watch.sample(unix_ms, self.monotonic_ms());
+        (unix_ms, watch.take_leap())
+    }
+
+    /// Compares both clocks.
+    pub(crate) fn sample(&self) {
+        let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        watch.sample(self.clock.unix_ms(), self.monotonic_ms());
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl std::fmt::Debug for WatchedClock {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WatchedClock").finish_non_exhaustive()
+    }
+}

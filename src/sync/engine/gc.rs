@@ -1,0 +1,396 @@
+//! Garbage collection: decides when deleted data can go for good, and which members block that.
+//!
+//! A removal, a tombstone or a hidden entity is collected once no edit can arrive any more whose writer had not seen
+//! it. A *report* is the newest version vector of a partition that a member has sent. Two conditions must hold:
+//!
+//! - The report of *every* member covers the deletion. So whatever a member writes after its report has seen it.
+//! - Our vector includes *every one of these reports in full*. So whatever a member wrote before its report is here.
+//!
+//! "Every member has it" is not enough: a member may have an older edit of a third node that we lack.
+//!
+//! Three more rules make this safe:
+//!
+//! - **The member list must be complete.** Our vector must also include what every member reported of the member list's
+//!   partition. Otherwise a member may receive data from a node that we do not know. The engine reads the member list
+//!   some time after it arrives. So a cycle collects only what this node had when the cycle began, and waits until the
+//!   member list of that moment is read.
+//! - **Evicted members must be kept out.** Collection does not wait for them, so the other members must refuse their
+//!   old data. After an eviction, a report counts only if its sender had known of the eviction for some time. This time
+//!   is the limit for a stalled pull. Within it, data that was on its way has arrived, and the sender's engine has
+//!   learned what its store received.
+//! - **Reports must be complete.** A report does not count if its sender had cells that its vector did not cover.
+//!
+//! The last report of an absent member stays valid, but newer deletions wait for the member. So the status shows it as
+//! blocking. It also shows a connected member that has lacked our writes for a while.
+//!
+//! Invariants: only one partition is collected at a time. Nothing is collected before this node has agreed with a peer
+//! since its start, or has received the whole member list from one. A node without seeds need not wait for that.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_model::{PARTITIONS, PartitionId, PartitionState};
+
+use super::{
+    BlockCause, BlockedBy, Command, EvictedStores, GcProgress, Now, View,
+    core::{Engine, Step},
+    report::Report,
+};
+
+/// A connected member is reported as behind if it lacks writes that this node has had for this long. It can take twice
+/// as long to notice.
+const BEHIND_AFTER_MS: u64 = 20_000;
+
+/// All partitions at one moment.
+type Partitions = Vec<Arc<PartitionState>>;
+
+/// The state of garbage collection.
+#[derive(Debug)]
+pub(super) struct GcState {
+    /// The partition of the member list.
+    member_list: PartitionId,
+    /// The version vector of that partition when the member list was last read.
+    read: VersionVector,
+    /// The version vector of that partition when the newest eviction was first read.
+    evictions: VersionVector,
+    /// For each member that has received these evictions, the time when we learned that.
+    warned: BTreeMap<ReplicaId, u64>,
+    /// The members on the member list. `None` until it is read for the first time.
+    members: Option<Arc<BTreeSet<ReplicaId>>>,
+    /// True if this node has no seeds, so it need not meet a member before it collects.
+    alone: bool,
+    /// True if this node has met a member since its start. See [`Engine::met`].
+    met: bool,
+    /// The partition that is being collected.
+    in_flight: Option<PartitionId>,
+    /// The partitions at the beginning of the current cycle, which may still wait for the member list. The cycle
+    /// collects nothing newer: newer data may come from a member whose entry is not read yet.
+    snapshot: Option<Partitions>,
+    /// Two older copies of the partitions, to find members that are behind. The second is the older one.
+    past_snapshots: [Option<Partitions>; 2],
+    /// The time of the first copy.
+    past_snapshot_ms: u64,
+    /// The index of the partition at which the cycle continues.
+    next: usize,
+    /// When the next cycle begins.
+    due_ms: u64,
+    /// For each partition, what was stable at its last collection, and its `steps` after that. If both are unchanged,
+    /// there is nothing new to collect.
+    done: BTreeMap<PartitionId, (VersionVector, u64)>,
+    /// The members that blocked the last complete cycle, with the reason and the time when they began to block.
+    blocked: BTreeMap<ReplicaId, (BlockCause, u64)>,
+    /// The members that block the current cycle.
+    found: BTreeMap<ReplicaId, BlockCause>,
+}
+
+impl Default for GcState {
+    fn default() -> Self {
+        Self {
+            member_list: PartitionId::member_list(),
+            read: VersionVector::default(),
+            evictions: VersionVector::default(),
+            warned: BTreeMap::new(),
+            members: None,
+            alone: false,
+            met: false,
+            in_flight: None,
+            snapshot: None,
+            past_snapshots: [None, None],
+            past_snapshot_ms: 0,
+            next: 0,
+            due_ms: 0,
+            done: BTreeMap::new(),
+            blocked: BTreeMap::new(),
+            found: BTreeMap::new(),
+        }
+    }
+}
+
+impl GcState {
+    /// Searches all partitions again, because more deletions can be collected than before.
+    pub(super) fn rescan(&mut self) {
+        self.done.clear();
+    }
+
+    /// Returns the members on the member list, as far as they are known.
+    pub(super) fn members(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        self.members
+            .iter()
+            .flat_map(|members| members.iter().copied())
+    }
+
+    /// Keeps a copy of the partitions from time to time.
+    fn remember(&mut self, snapshot: &Partitions, now_ms: u64) {
+        if self.past_snapshots[0].is_none() || now_ms >= self.past_snapshot_ms + BEHIND_AFTER_MS {
+            self.past_snapshots[1] = self.past_snapshots[0].replace(snapshot.clone());
+            self.past_snapshot_ms = now_ms;
+        }
+    }
+}
+
+impl Engine {
+    /// Takes the content of the member list. `read` is the version vector of its partition at the time of reading.
+    /// `alone` is true if this node has no seeds.
+    pub(super) fn member_list(
+        &mut self,
+        members: Arc<BTreeSet<ReplicaId>>,
+        read: VersionVector,
+        alone: bool,
+    ) {
+        self.gc.members = Some(members);
+        self.gc.read = read;
+        self.gc.alone = alone;
+    }
+
+    /// Checks the member list for new evictions. After a new one, a report counts only if its sender knows of it.
+    pub(super) fn note_evictions(
+        &mut self,
+        step: &Step<'_>,
+        evicted: &EvictedStores,
+        read: &VersionVector,
+    ) {
+        if !self.evictions.knows_all(evicted) {
+            self.gc.evictions.clone_from(read);
+            self.gc.warned.clear();
+        }
+        self.note_warned(step.now);
+    }
+
+    /// Records which members have received all evictions that we know.
+    pub(super) fn note_warned(&mut self, now: Now) {
+        let Some(members) = self.gc.members.clone() else {
+            return;
+        };
+        let up = self.peers.all_up();
+        for member in members.iter().chain(&up) {
+            let report = self.peers.report(*member, self.gc.member_list);
+            let reported = report.vector();
+            let knows = reported.is_some_and(|reported| reported.includes(&self.gc.evictions));
+            if !knows {
+                self.gc.warned.remove(member);
+            } else if !self.gc.warned.contains_key(member) {
+                self.gc.warned.insert(*member, now.monotonic_ms);
+            }
+        }
+    }
+
+    /// Returns true if the member had refused data from evicted members for long enough when it sent this report.
+    fn excludes_evicted(&self, member: ReplicaId, report: &Report) -> bool {
+        if self.gc.evictions.is_empty() || !self.config.rules.rejoins_evicted {
+            return true;
+        }
+        let since = self.gc.warned.get(&member);
+        since.is_some_and(|since_ms| {
+            report.reported_ms >= since_ms.saturating_add(self.config.pull_abandoned_after_ms)
+        })
+    }
+
+    /// Records that a partition was received completely. If it is that of the member list, this node has met a member.
+    pub(super) fn met_by(&mut self, partition: PartitionId) {
+        if partition == self.gc.member_list {
+            self.met();
+        }
+    }
+
+    /// Records that this node has met a member: it has agreed with a peer, or received the whole member list. Only then
+    /// may it collect.
+    pub(super) const fn met(&mut self) {
+        if !self.gc.met {
+            self.gc.met = true;
+            // Earlier cycles could collect nothing, so the next one begins at once.
+            self.gc.due_ms = 0;
+        }
+    }
+
+    /// Handles the end of a [`Command::Collect`]. If it failed (`whole` is false), the next cycle tries the partition
+    /// again.
+    pub(super) fn collected(&mut self, step: &mut Step<'_>, partition: PartitionId, whole: bool) {
+        if self.gc.in_flight == Some(partition) {
+            self.gc.in_flight = None;
+            if !whole {
+                self.gc.done.remove(&partition);
+            } else if let Some((_, steps)) = self.gc.done.get_mut(&partition) {
+                *steps = step.view.partition(partition).steps;
+            }
+            self.collect(step);
+        }
+    }
+
+    /// Continues the current cycle, or begins the next one when it is due.
+    pub(super) fn collect(&mut self, step: &mut Step<'_>) {
+        let now_ms = step.now.monotonic_ms;
+        if self.gc.in_flight.is_some() {
+            return;
+        }
+        if self.gc.next == 0 && now_ms < self.gc.due_ms {
+            return;
+        }
+        self.note_warned(step.now);
+        let Some(members) = self.gc.members.clone() else {
+            return;
+        };
+        let may = self.gc.met || self.gc.alone || !self.config.rules.waits_for_absent;
+        let snapshot = self.gc.snapshot.take();
+        let snapshot = snapshot.unwrap_or_else(|| {
+            let partitions = PartitionId::all().map(|partition| step.view.partition(partition));
+            partitions.collect()
+        });
+        let member_list = &snapshot[self.gc.member_list.index()];
+        let is_read = self.gc.read.includes(&member_list.vector);
+        if !is_read && self.config.rules.reads_the_member_list {
+            self.gc.snapshot = Some(snapshot);
+            return;
+        }
+        if self.gc.next == 0 {
+            self.gc.due_ms = now_ms + self.config.collect_period_ms;
+            self.gc.remember(&snapshot, now_ms);
+        }
+        while self.gc.next < PARTITIONS {
+            let number = u8::try_from(self.gc.next).expect("there are 256 partitions");
+            self.gc.next += 1;
+            let partition = PartitionId::new(number);
+            let state = step.view.partition(partition);
+            if state.garbage == 0 && state.remembered == 0 {
+                continue;
+            }
+            let at_start = &snapshot[usize::from(number)];
+            let Some(stable) = self.stable(step.view, &members, partition, &state, at_start) else {
+                continue;
+            };
+            if !may {
+                let ourselves = step.view.replica();
+                let found = &mut self.gc.found;
+                found.extend(ourselves.map(|replica| (replica, BlockCause::Unmet)));
+                continue;
+            }
+            if self.is_busy(partition) {
+                continue;
+            }
+            let done = self.gc.done.get(&partition);
+            if done.is_some_and(|(at, steps)| *at == stable && *steps == state.steps) {
+                continue;
+            }
+            let before = (stable.clone(), state.steps);
+            self.gc.done.insert(partition, before);
+            self.gc.in_flight = Some(partition);
+            self.pulls.forget_interrupted(partition);
+            step.commands.push(Command::Collect { partition, stable });
+            self.gc.snapshot = Some(snapshot);
+            return;
+        }
+        self.gc.next = 0;
+        self.end_cycle(now_ms);
+    }
+
+    fn end_cycle(&mut self, now_ms: u64) {
+        let found = std::mem::take(&mut self.gc.found);
+        let since = |replica: &ReplicaId| {
+            let before = self.gc.blocked.get(replica);
+            let away_ms = self.peers.away_since(*replica).unwrap_or(now_ms);
+            before.map_or(away_ms, |(_, since_ms)| *since_ms)
+        };
+        let blocked = found
+            .into_iter()
+            .map(|(replica, why)| (replica, (why, since(&replica))))
+            .collect();
+        self.gc.blocked = blocked;
+    }
+
+    /// Returns true if older cells from peers may still be on their way to the writer thread. The driver sends a
+    /// collection to the writer on another path, so the collection could overtake these cells.
+    fn is_busy(&self, partition: PartitionId) -> bool {
+        self.pulls.is_pulling(partition)
+            || self.is_rejoining(partition)
+            || self.is_repairing(partition)
+            || self.is_bringing_older(partition)
+    }
+
+    /// Returns the writes that every member has received and that this node had when the cycle began. Returns `None` if
+    /// a member blocks the partition.
+    fn stable(
+        &mut self,
+        view: &dyn View,
+        members: &BTreeSet<ReplicaId>,
+        partition: PartitionId,
+        state: &Arc<PartitionState>,
+        at_start: &Arc<PartitionState>,
+    ) -> Option<VersionVector> {
+        let rules = self.config.rules;
+        let mut stable = at_start.vector.clone();
+        let mut clear = true;
+        // Connected nodes that are not on the member list yet count too.
+        let up = self.peers.all_up();
+        let others: BTreeSet<&ReplicaId> = members.iter().chain(&up).collect();
+        for member in others {
+            if Some(*member) == view.replica() {
+                continue;
+            }
+            let report = self.peers.report(*member, partition);
+            let knows_more = !self.knows_member_list_of(*member);
+            let why = match report.vector() {
+                None if !rules.waits_for_absent => continue,
+                None => Some(BlockCause::Silent),
+                Some(_) if report.unclaimed => Some(BlockCause::Open),
+                Some(_) if rules.covers_reports && knows_more => Some(BlockCause::Ahead),
+                Some(_) if !self.excludes_evicted(*member, report) => Some(BlockCause::Unwarned),
+                Some(vector) if rules.covers_reports && !state.vector.includes(vector) => {
+                    Some(BlockCause::Ahead)
+                }
+                Some(vector) => {
+                    stable = stable.meet(vector);
+                    let lacks = |state: &Arc<PartitionState>| !vector.includes(&state.vector);
+                    let past_snapshots = self.gc.past_snapshots[1].as_ref();
+                    let (lacks, why) = if up.contains(member) {
+                        let past_snapshots = past_snapshots.map(|all| &all[partition.index()]);
+                        (past_snapshots.is_some_and(lacks), BlockCause::Behind)
+                    } else {
+                        (lacks(at_start), BlockCause::Silent)
+                    };
+                    // This does not block the partition: deletions that the report covers can still be collected.
+                    if lacks {
+                        self.gc.found.entry(*member).or_insert(why);
+                    }
+                    None
+                }
+            };
+            if let Some(why) = why {
+                clear = false;
+                let found = self.gc.found.entry(*member).or_insert(why);
+                *found = (*found).min(why);
+            }
+        }
+        clear.then_some(stable)
+    }
+
+    /// Returns true if we have read everything of the member list that this member has reported.
+    fn knows_member_list_of(&self, member: ReplicaId) -> bool {
+        let report = self.peers.report(member, self.gc.member_list);
+        let reported = report.vector();
+        reported.is_some_and(|reported| self.gc.read.includes(reported))
+    }
+
+    /// Returns the progress of garbage collection, and the members that block it.
+    #[must_use]
+    pub fn gc_status(&self, view: &dyn View, now: Now) -> GcProgress {
+        let mut status = GcProgress::default();
+        for partition in PartitionId::all() {
+            let state = view.partition(partition);
+            status.partitions_collected += u64::from(!state.frontier.is_empty());
+            status.garbage += state.garbage;
+            status.remembered += state.remembered;
+            status.remembered_bytes += state.remembered_bytes;
+        }
+        if status.garbage > 0 || status.remembered > 0 {
+            let by = |(replica, (why, since_ms)): (&ReplicaId, &(BlockCause, u64))| BlockedBy {
+                replica: *replica,
+                why: *why,
+                blocked_ms: now.monotonic_ms.saturating_sub(*since_ms),
+            };
+            status.blocked_by = self.gc.blocked.iter().map(by).collect();
+        }
+        status
+    }
+}

@@ -1,0 +1,66 @@
+//! Invariant 3: data and vector change together, in one row of the write-ahead log, and the index, the digest
+//! and the count of unclaimed cells follow from them.
+
+use grapevine_crdt::{ReplicaId, VersionVector};
+use grapevine_model::{Claim, PartitionId};
+use grapevine_store::CommitGroup;
+
+use super::{Observation, to_check};
+use crate::{partition_contents::PartitionContents, world::World};
+
+pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
+    for (number, partition) in to_check(world, observed) {
+        let node = &world.nodes[number];
+        let at = |what: String| format!("node {number}, partition {partition}: {what}");
+        let state = node.state.partition(partition);
+        let contents = PartitionContents::from_rows(&node.rows, partition);
+        contents.check_state(state).map_err(at)?;
+        if let Observation::Published { before, group, .. } = observed {
+            let vector = &before.state.partition(partition).vector;
+            let mut claimed = claim(partition, vector.clone(), group);
+            // The dots of a rejoin depend on the held cells.
+            for replica in issuers(group) {
+                claimed.advance(replica, state.vector.get(replica));
+            }
+            if claimed != state.vector {
+                return Err(at(format!("{:?} instead of {claimed:?}", state.vector)));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn issuers(group: &CommitGroup) -> impl Iterator<Item = ReplicaId> {
+    group.ops.iter().filter_map(|op| match &op.claim {
+        Claim::Rejoin(rejoin) => rejoin.issue.map(|issue| issue.replica),
+        Claim::Nothing
+        | Claim::Advance { .. }
+        | Claim::Absorb { .. }
+        | Claim::Repair
+        | Claim::Recount
+        | Claim::Collect { .. } => None,
+    })
+}
+
+/// Returns the vector after a group, from the claims of the group alone.
+fn claim(partition: PartitionId, mut vector: VersionVector, group: &CommitGroup) -> VersionVector {
+    for op in group.ops.iter().filter(|op| op.partition == partition) {
+        match &op.claim {
+            Claim::Nothing | Claim::Repair | Claim::Recount | Claim::Collect { .. } => {}
+            Claim::Advance { replica, upto, .. } => vector.advance(*replica, *upto),
+            Claim::Absorb {
+                vector: claimed, ..
+            } => vector.join(claimed),
+            Claim::Rejoin(rejoin) => vector.join(&rejoin.vector),
+        }
+    }
+    vector
+}
+
+#[test]
+fn the_check_finds_an_incomplete_commit() {
+    super::fault_test::assert_finds(
+        super::Invariant::Together,
+        crate::fault::Fault::TearsCommits,
+    );
+}
