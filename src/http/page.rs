@@ -150,7 +150,8 @@ fn preloads() -> String {
         .filter(|name| media_type(name) == SCRIPT)
         .filter(|name| !NOT_PRELOADED.iter().any(|prefix| name.starts_with(prefix)))
         .map(|name| format!("<link rel=\"modulepreload\" href=\"{PLACEHOLDER}{name}\" />"))
-        .collect()
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";

@@ -38,11 +38,12 @@ async fn a_deleted_key_is_absent_and_deleting_it_again_succeeds() {
     expect_problem(server.get("/v1/kv/a").await, 404, None).await;
     let root = server.store.snapshot().state().root();
     assert_eq!(server.delete("/v1/kv/a").await.status(), NO_CONTENT);
-    assert_eq!(
+    assert_ne!(
         server.store.snapshot().state().root(),
         root,
-        "nothing was written"
+        "a delete counts against values that have not arrived"
     );
+    expect_problem(server.get("/v1/kv/a").await, 404, None).await;
 }
 
 #[tokio::test]

@@ -1,7 +1,8 @@
 //! The stored bytes of each format. A change here makes every existing data directory unreadable.
 
 use grapevine_crdt::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
+    CausalContext, Cell, Deadline, Dot, Entity, FieldCell, FieldKey, OrMap, Rank, ReplicaId, Seq,
+    Timestamp, Value,
 };
 use grapevine_model::{Claim, EntityCells, Op};
 
@@ -102,5 +103,23 @@ fn the_stored_bytes_of_the_mark_stay_the_same() -> TestResult {
         hex(&grapevine_util::codec::encode_versioned(1, &mark)?),
         "0107fb0201fd0605040302010000"
     );
+    Ok(())
+}
+
+#[test]
+fn the_stored_bytes_of_a_value_a_slot_and_a_lifetime_stay_the_same() -> TestResult {
+    let (mut entity, time) = (Entity::default(), Timestamp::from_u64(9));
+    let cells = OrMap::new(&entity)
+        .write(dot(), time, 0)
+        .set("v", vec![0xEE])
+        .add("n", -2)
+        .finish();
+    entity.merge_under(None, cells);
+    let cells = OrMap::new(&entity)
+        .write(dot(), time, 0)
+        .expire(Deadline::At(7))
+        .finish();
+    entity.merge_under(None, cells);
+    assert_eq!(hex(&layout::encode_entity(0, &entity)?), "GOLD");
     Ok(())
 }

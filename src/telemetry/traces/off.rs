@@ -2,9 +2,9 @@
 
 use std::{convert::Infallible, env};
 
-use axum::http::HeaderMap;
 use grapevine_crdt::Dot;
 use grapevine_model::{Op, PartitionId};
+use http::HeaderMap;
 
 /// Sends no spans.
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use std::{
     time::SystemTime,
 };
 
-use axum::http::HeaderMap;
 use grapevine_crdt::Dot;
 use grapevine_model::{Claim, Op, PartitionId};
+use http::HeaderMap;
 use opentelemetry::{
     Context, KeyValue,
     propagation::TextMapPropagator as _,

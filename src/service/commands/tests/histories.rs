@@ -44,10 +44,9 @@ fn run(node: usize, request: Request) -> Step {
     Step::Run(node, request, [Protocol::Redis, Protocol::Http][node % 2])
 }
 
-/// Runs all histories of `GRAPEVINE_HISTORY_STEPS` steps, on a new key and on one that both have.
+/// Runs all histories of `HISTORY_STEPS` steps, on a new key and on one that both have.
 fn check_short_histories(data_type: DataType) {
-    let length =
-        std::env::var("GRAPEVINE_HISTORY_STEPS").map_or(3, |it| it.parse().expect("a number"));
+    let length = std::env::var("HISTORY_STEPS").map_or(3, |it| it.parse().expect("a number"));
     let requests = requests(data_type);
     let mut alphabet = vec![Step::Pull(0, 1), Step::Pull(1, 0), Step::Wait];
     alphabet.extend(requests.iter().flat_map(|it| [run(0, *it), run(1, *it)]));
