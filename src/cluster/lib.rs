@@ -35,9 +35,9 @@ mod window;
 pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
 pub use gossip::{Gossip, GossipConfig, GossipPeer, GossipTotals};
 pub use member_list::{
-    Eviction, MAX_EVICTIONS, MAX_MEMBERS, Member, MemberList, MemberListError, MemberListSnapshot,
+    Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
-pub use sealed_datagram::{SEALED_EXTRA_BYTES, SealError, is_sealed_datagram};
+pub use sealed_datagram::is_sealed_datagram;
 pub use tcp_fallback::{Carrier, TcpFallback};
 pub use view::{
     Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Health,

@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// Maximum number of members that are read. If there are more, those with the lowest replica ids are read.
-pub const MAX_MEMBERS: usize = 10_000;
+pub(crate) const MAX_MEMBERS: usize = 10_000;
 
 /// Maximum number of evictions that are remembered. If there are more, those of the youngest incarnations are kept. If the
 /// eviction of a node is forgotten before the node returns, it does not have to rejoin.

@@ -23,7 +23,7 @@ use chacha20poly1305::{
 use grapevine_secret::SecretKeys;
 
 /// The number of bytes that sealing adds to a datagram.
-pub const SEALED_EXTRA_BYTES: usize = 1 + NONCE_BYTES + HEADER_BYTES + TAG_BYTES;
+pub(crate) const SEALED_EXTRA_BYTES: usize = 1 + NONCE_BYTES + HEADER_BYTES + TAG_BYTES;
 
 pub(super) const VERSION: u8 = 2;
 
@@ -75,7 +75,7 @@ pub(super) struct SealedDatagram {
 /// A datagram was refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum SealError {
+pub(crate) enum SealError {
     /// It is not sealed, but this node has a cluster secret.
     #[error("it is not sealed, but this node has a cluster secret")]
     Unsealed,

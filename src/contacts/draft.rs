@@ -488,7 +488,7 @@ fn inside(at: &str, field: &str) -> String {
 }
 
 /// Checks `text` as the id of an element. The error says what is wrong with it.
-pub fn check_element_id(text: &str) -> Result<(), String> {
+pub(crate) fn check_element_id(text: &str) -> Result<(), String> {
     let plain = text
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));

@@ -17,7 +17,7 @@ const MAX_INNER_STARTS: usize = 32;
 
 /// The versions of the Unicode tables that folding uses. If they change, all folded text must be folded
 /// again.
-pub const TABLES: [(u8, u8, u8); 2] = [
+pub(crate) const TABLES: [(u8, u8, u8); 2] = [
     unicode_normalization::UNICODE_VERSION,
     char::UNICODE_VERSION,
 ];

@@ -27,12 +27,12 @@ use crate::name_parts::NamePartsExt as _;
 /// Names are sorted by this many bytes of their folded form, then by id.
 pub const MAX_SORT_BYTES: usize = 128;
 /// The index keeps this many bytes of a folded word.
-pub const MAX_WORD_BYTES: usize = 64;
+pub(crate) const MAX_WORD_BYTES: usize = 64;
 /// Maximum number of words of one contact in the index, apart from those of its name.
-pub const MAX_INDEXED_WORDS: usize = 512;
+pub(crate) const MAX_INDEXED_WORDS: usize = 512;
 /// Maximum number of phones, e-mail addresses, groups and merged contacts in the index, for each contact and kind. A
 /// contact only has more if concurrent edits added up.
-pub const MAX_INDEXED_ELEMENTS: usize = 256;
+pub(crate) const MAX_INDEXED_ELEMENTS: usize = 256;
 /// Longer groups, numbers and addresses are not in the index.
 const MAX_PART_BYTES: usize = 512;
 
@@ -324,7 +324,7 @@ fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
 
 /// Returns the index rows of the contact `id`; none if it is hidden.
 #[must_use]
-pub fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
+pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     let Some(terms) = ContactTerms::from_entity(entity) else {
         return group_rows(id, entity);
     };

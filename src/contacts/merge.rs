@@ -21,7 +21,7 @@ use super::{
 use crate::read_contact;
 
 /// The greatest number of merged contacts that one contact remembers.
-pub const MAX_MERGED: usize = 100;
+pub(crate) const MAX_MERGED: usize = 100;
 
 /// The vCard properties that a contact can have only once.
 pub(super) const SINGLE: [&str; 10] = [

@@ -10,9 +10,9 @@ use super::{
 };
 
 /// Maximum number of bytes of a query.
-pub const MAX_QUERY_BYTES: usize = 1_024;
+pub(crate) const MAX_QUERY_BYTES: usize = 1_024;
 /// Maximum number of words of a query.
-pub const MAX_QUERY_WORDS: usize = 16;
+pub(crate) const MAX_QUERY_WORDS: usize = 16;
 
 /// The reason why a query is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

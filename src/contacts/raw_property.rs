@@ -16,9 +16,9 @@ pub(super) const RAW_PREFIX: &str = "vcard/";
 pub const MAX_RAW_PROPERTY_BYTES: usize = 512 * 1_024;
 /// Maximum number of bytes of all raw properties of one card. There is a limit because entities are replicated as a
 /// whole.
-pub const MAX_RAW_BYTES: usize = 2 * 1_024 * 1_024;
+pub(crate) const MAX_RAW_BYTES: usize = 2 * 1_024 * 1_024;
 /// Maximum number of raw properties of one card.
-pub const MAX_RAW_PROPERTIES: usize = 500;
+pub(crate) const MAX_RAW_PROPERTIES: usize = 500;
 
 /// A vCard property as the card had it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

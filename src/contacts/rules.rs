@@ -5,31 +5,31 @@ use time::{Date, macros::format_description};
 pub(super) use grapevine_api::InvalidField;
 
 /// Maximum number of characters of an id that a client chooses.
-pub const MAX_CONTACT_ID_CHARS: usize = 128;
+pub(crate) const MAX_CONTACT_ID_CHARS: usize = 128;
 /// Maximum number of characters of a name.
 pub const MAX_NAME_CHARS: usize = 256;
 /// Maximum number of characters of an organization or a title.
-pub const MAX_LINE_CHARS: usize = 256;
+pub(crate) const MAX_LINE_CHARS: usize = 256;
 /// Maximum number of characters of an address.
 pub const MAX_ADDRESS_CHARS: usize = 1_024;
 /// Maximum number of characters of one part of a postal address.
-pub const MAX_ADDRESS_PART_CHARS: usize = 512;
+pub(crate) const MAX_ADDRESS_PART_CHARS: usize = 512;
 /// Maximum number of characters of a note.
-pub const MAX_NOTE_CHARS: usize = 65_536;
+pub(crate) const MAX_NOTE_CHARS: usize = 65_536;
 /// Maximum number of phones, e-mail, web and postal addresses and groups of a contact, for each kind.
 pub const MAX_ELEMENTS: usize = 100;
 /// Maximum number of characters of a phone number.
-pub const MAX_NUMBER_CHARS: usize = 128;
+pub(crate) const MAX_NUMBER_CHARS: usize = 128;
 /// Maximum number of characters of an e-mail address.
-pub const MAX_EMAIL_CHARS: usize = 320;
+pub(crate) const MAX_EMAIL_CHARS: usize = 320;
 /// Maximum number of characters of a web address.
-pub const MAX_URL_CHARS: usize = 2_048;
+pub(crate) const MAX_URL_CHARS: usize = 2_048;
 /// Maximum number of characters of a label.
-pub const MAX_LABEL_CHARS: usize = 64;
+pub(crate) const MAX_LABEL_CHARS: usize = 64;
 /// Maximum number of characters of the name of a group.
-pub const MAX_GROUP_CHARS: usize = 128;
+pub(crate) const MAX_GROUP_CHARS: usize = 128;
 /// Maximum number of characters of the id of an element, such as a phone.
-pub const MAX_ELEMENT_ID_CHARS: usize = 64;
+pub(crate) const MAX_ELEMENT_ID_CHARS: usize = 64;
 
 /// Paths below `/v1/contacts/` that are not contacts.
 const RESERVED_IDS: [&str; 3] = ["import", "export", "duplicates"];

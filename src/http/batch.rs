@@ -36,7 +36,7 @@ use super::{
 };
 
 /// The maximum number of writes in a batch.
-pub const MAX_WRITES_PER_BATCH: usize = 1_000;
+pub(crate) const MAX_WRITES_PER_BATCH: usize = 1_000;
 
 /// Run many writes in one durable commit
 ///

@@ -32,8 +32,6 @@ mod tokens;
 mod topic_settings;
 mod topics;
 
-pub use batch::MAX_WRITES_PER_BATCH;
-pub use offline::MAX_EDITS_PER_MERGE;
 pub use router::router;
 pub use server::serve;
 pub use state::{HttpLimits, HttpState};

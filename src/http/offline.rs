@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The maximum number of edits in one request.
-pub const MAX_EDITS_PER_MERGE: usize = 1_000;
+pub(crate) const MAX_EDITS_PER_MERGE: usize = 1_000;
 
 /// Merge offline edits
 ///

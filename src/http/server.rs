@@ -135,7 +135,7 @@ async fn connection(
     let handler = move |request| handle_request(Arc::clone(&context), request);
     match accepted.open().await {
         Some(NegotiatedStream::Http2(stream)) => {
-            http2::serve(stream, handler, closing, headers_within).await
+            http2::serve(stream, handler, closing, headers_within).await;
         }
         Some(NegotiatedStream::AsExpected(stream)) => {
             serve_connection(stream, handler, closing, headers_within).await;

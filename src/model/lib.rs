@@ -57,17 +57,14 @@ pub use offline_edit::{
 pub use partition::short_hash;
 pub use partition::{PartitionState, root_term, vector_term};
 pub use positions::checkpoint::{
-    Checkpoint, CheckpointKey, CheckpointRetention, Horizon, REPEAT_DIVISOR, StoredWrites,
-    remove_checkpoint,
+    Checkpoint, CheckpointKey, CheckpointRetention, Horizon, StoredWrites, remove_checkpoint,
 };
-pub use positions::cut::{Cut, MAX_CUT_BYTES};
+pub use positions::cut::Cut;
 pub use positions::entity_version::EntityVersion;
 pub use positions::position::{LogCursor, PageCursor, Position, Since};
 pub use region::Region;
 pub use register::register_cell;
-pub use replication::compact_vector::{
-    CompactVector, HashedVector, InvalidCompactVector, MAX_LIKELY, MAX_RANGES, Table,
-};
+pub use replication::compact_vector::{CompactVector, HashedVector, InvalidCompactVector, Table};
 pub use replication::frontier::Frontier;
 pub use replication::pages::{CellName, EntityState, ListingPage, StatePage};
 pub use replication::rejoin::{Issue, Rejoin};

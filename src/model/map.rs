@@ -32,7 +32,7 @@ pub(super) const HOOKS: Hooks = Hooks {
 };
 
 /// The greatest length of the name of a field, in bytes.
-pub const MAX_FIELD_BYTES: usize = 1_024;
+pub(crate) const MAX_FIELD_BYTES: usize = 1_024;
 /// The maximum number of arrays and objects inside each other in a value. Lists and dumps add levels, and many parsers
 /// stop at 128.
 const MAX_DEPTH: usize = 64;

@@ -139,7 +139,7 @@ pub struct MergeContext<'a> {
 impl EditOutcome {
     /// The result of a removal whose client does not say what it had read.
     #[must_use]
-    pub fn without_version() -> Self {
+    pub(crate) fn without_version() -> Self {
         Self::Rejected("version is missing: send the version that was read".to_owned())
     }
 }

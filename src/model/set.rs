@@ -36,7 +36,7 @@ pub(super) const HOOKS: Hooks = Hooks {
 };
 
 /// The greatest length of the key of a set, in bytes.
-pub const MAX_SET_KEY_BYTES: usize = 512;
+pub(crate) const MAX_SET_KEY_BYTES: usize = 512;
 /// The greatest length of a member, in bytes.
 pub const MAX_MEMBER_BYTES: usize = 65_536;
 

@@ -20,10 +20,7 @@ use grapevine_secret::Keyring;
 use grapevine_service::{Checkpoints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
 use grapevine_sync::engine::EngineConfig;
-use grapevine_util::{
-    clock::{SystemClock, WallClock},
-    warnings::Warnings,
-};
+use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::{
     sync::watch,
     task::{JoinHandle, spawn_blocking},

@@ -12,13 +12,10 @@ use grapevine_cluster::ClusterView;
 use grapevine_config::NodeConfig;
 use grapevine_http as http;
 use grapevine_http::{HttpLimits, HttpState};
-use grapevine_lease::Leasing;
 use grapevine_redis as redis;
 use grapevine_redis::{RedisLimits, RedisState};
-use grapevine_secret::Keyring;
 use grapevine_server::{Tls, TlsError, max_connections};
-use grapevine_service::{Checkpoints, Service, ServiceOptions};
-use grapevine_store::Store;
+use grapevine_service::Service;
 use grapevine_util::clock::{SystemClock, WallClock};
 use tokio::{
     net::TcpListener,

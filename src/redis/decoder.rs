@@ -114,7 +114,7 @@ impl Decoder {
 
     /// Returns the approximate memory of the command that has begun to arrive; 0 if there is none.
     #[must_use]
-    pub fn buffered_bytes(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         let arguments = self.begun.as_ref().map_or(0, |it| it.arguments.len());
         self.buffer.len() + arguments * ARGUMENT_BYTES
     }

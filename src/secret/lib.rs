@@ -17,5 +17,5 @@ mod value;
 
 pub use keyring::{Keyring, KeyringWriter};
 pub use keys::{Key, SecretKeys};
-pub use secrets::{MAX_SECRET_FILE_BYTES, MAX_SECRETS, SecretFileError, Secrets, warn_if_shared};
+pub use secrets::{MAX_SECRETS, SecretFileError, Secrets, warn_if_shared};
 pub use value::{Fingerprint, Secret, SecretError};

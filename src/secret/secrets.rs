@@ -18,7 +18,7 @@ pub const MAX_SECRETS: usize = 2;
 const NONE: &str = "none";
 
 /// The maximum size of a file with secrets.
-pub const MAX_SECRET_FILE_BYTES: u64 = 4_096;
+pub(crate) const MAX_SECRET_FILE_BYTES: u64 = 4_096;
 
 /// The secrets of a node: none, or up to [`MAX_SECRETS`]. The first is used to send; all are accepted. An
 /// entry `None` means that peers without a secret are accepted too.

@@ -148,7 +148,7 @@ impl Tls {
     }
 
     /// Reads the files again every few seconds, for ever.
-    pub async fn reload_when_changed(self: Arc<Self>) {
+    pub(crate) async fn reload_when_changed(self: Arc<Self>) {
         loop {
             sleep(POLL_PERIOD).await;
             let tls = self.clone();

@@ -54,7 +54,7 @@ impl Caller {
     }
 
     /// Refuses a client whose token is limited to a part of the data.
-    pub fn require_everything(&self) -> Result<(), ServiceError> {
+    pub(crate) fn require_everything(&self) -> Result<(), ServiceError> {
         let limit = self.limit();
         limit.map_or(Ok(()), |limit| Err(self.outside(limit, None)))
     }
@@ -69,12 +69,16 @@ impl Caller {
 
     /// Returns true if the token allows access to an entity.
     #[must_use]
-    pub fn may_see(&self, id: &EntityId) -> bool {
+    pub(crate) fn may_see(&self, id: &EntityId) -> bool {
         self.limit().is_none_or(|limit| limit.takes(id))
     }
 
     /// Refuses access to keys of `collection` that begin with `prefix`, unless the token allows all of them.
-    pub fn check_all(&self, collection: Collection, prefix: &str) -> Result<(), ServiceError> {
+    pub(crate) fn check_all(
+        &self,
+        collection: Collection,
+        prefix: &str,
+    ) -> Result<(), ServiceError> {
         match self.limit() {
             Some(limit) if !limit.takes_keys(collection, prefix) => Err(self.outside(limit, None)),
             Some(_) | None => Ok(()),
@@ -82,7 +86,7 @@ impl Caller {
     }
 
     /// Refuses access to `collection` if the token allows nothing in it.
-    pub fn check_collection(&self, collection: Collection) -> Result<(), ServiceError> {
+    pub(crate) fn check_collection(&self, collection: Collection) -> Result<(), ServiceError> {
         match self.limit() {
             Some(limit) if limit.collection != collection => Err(self.outside(limit, None)),
             Some(_) | None => Ok(()),
@@ -96,7 +100,7 @@ impl Caller {
     }
 
     /// Refuses to show the state of the cluster to a token for public web pages.
-    pub fn check_sees_cluster(&self) -> Result<(), ServiceError> {
+    pub(crate) fn check_sees_cluster(&self) -> Result<(), ServiceError> {
         if self.is_public() {
             let detail = "a token with the role add does not show the state of the cluster";
             return Err(self.refuse(None, detail.to_owned()));

@@ -40,9 +40,7 @@ pub use activity::Activity;
 pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard, ServedCard};
 pub use address_book::cards::AddressBook;
 pub use address_book::export::Export;
-pub use address_book::import::{
-    Import, ImportError, ImportFormat, ImportPermit, MAX_CARDS_PER_IMPORT,
-};
+pub use address_book::import::{Import, ImportError, ImportFormat, ImportPermit};
 pub use address_book::lists::ContactsRequest;
 pub use bundles::BundleImport;
 pub use caller::{AccessEnded, Caller};
@@ -63,7 +61,8 @@ pub use live::listener::{Filter, Listener};
 pub use live::positions::Positions;
 pub use live::reading::{ChangesRead, PositionError, read_since};
 pub use maps::no_field;
-pub use page::{MAX_PAGE_LIMIT, MAX_SCANNED_PER_PAGE, PAGE_BYTES, Page, PageBuilder, PageRequest};
+pub use page::{MAX_PAGE_LIMIT, Page, PageRequest};
+pub(crate) use page::{MAX_SCANNED_PER_PAGE, PageBuilder};
 pub use preconditions::{ListedTag, Preconditions, Tag, Tags};
 pub use reader::Reader;
 pub use reader::long_read;

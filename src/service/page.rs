@@ -13,12 +13,12 @@ use super::ServiceError;
 /// The maximum number of items in a page.
 pub const MAX_PAGE_LIMIT: usize = 1_000;
 /// The maximum number of entities that are read for one page, hidden ones included.
-pub const MAX_SCANNED_PER_PAGE: usize = 20_000;
+pub(crate) const MAX_SCANNED_PER_PAGE: usize = 20_000;
 /// The maximum size in bytes of stored values that are read for one page, hidden ones included. The entity that reaches
 /// this limit is the last.
 const MAX_READ_BYTES_PER_PAGE: usize = 64 * 1_024 * 1_024;
 /// The maximum size in bytes of the items of a page. The item that reaches this limit is the last.
-pub const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
+pub(crate) const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
 
 /// A request for one page of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct Page<P = String> {
 
 /// A page that is being filled.
 #[derive(Debug)]
-pub struct PageBuilder {
+pub(crate) struct PageBuilder {
     limit: usize,
     items: Vec<Vec<u8>>,
     bytes: usize,
@@ -56,7 +56,7 @@ pub struct PageBuilder {
 impl PageBuilder {
     /// An empty page for at most `limit` items.
     #[must_use]
-    pub const fn new(limit: usize) -> Self {
+    pub(crate) const fn new(limit: usize) -> Self {
         Self {
             limit,
             items: Vec::new(),
@@ -71,7 +71,7 @@ impl PageBuilder {
 
     /// Adds the item at `cursor` if the page is not full. `render` returns its bytes, or `None` if it is hidden. Breaks
     /// when the page is complete.
-    pub fn take(
+    pub(crate) fn take(
         &mut self,
         cursor: &str,
         render: impl FnOnce() -> Result<Option<Vec<u8>>, ServiceError>,
@@ -102,13 +102,13 @@ impl PageBuilder {
     }
 
     /// Counts the bytes that were read for an item, shown or hidden.
-    pub fn count(&mut self, entity: &Entity) {
+    pub(crate) fn count(&mut self, entity: &Entity) {
         let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
         self.read_bytes += values.map(<[u8]>::len).sum::<usize>();
     }
 
     /// Returns the page.
-    pub fn finish(self) -> Result<Page, ServiceError> {
+    pub(crate) fn finish(self) -> Result<Page, ServiceError> {
         match self.failure {
             Some(error) => Err(error),
             None => Ok(Page {

@@ -105,7 +105,7 @@ impl Preconditions {
 
     /// Checks the preconditions of a write. `current` returns the tag of the stored entity, or `None` if there is none.
     /// It is called only if there are preconditions.
-    pub fn check_write(
+    pub(crate) fn check_write(
         &self,
         current: impl FnOnce() -> Result<Option<Tag>, ServiceError>,
     ) -> Result<(), ServiceError> {

@@ -29,21 +29,22 @@ mod writing;
 
 pub use error::{StoreError, is_no_space};
 pub(crate) use files::disk::create_directory;
-pub use files::recovery::STORE_FILES;
+pub(crate) use files::recovery::STORE_FILES;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{CommitThread, Store, WriteError};
 pub use kernel::{
-    Changes, CommitGroup, Edit, GcStats, HistoryLimits, MAX_ENTITY_BYTES, MAX_MERGED_BYTES,
-    WriteBatch,
+    Changes, CommitGroup, Edit, GcStats, HistoryLimits, MAX_MERGED_BYTES, WriteBatch,
 };
 pub use layout::{entity_hash, read_entity};
-pub use maintenance::check::{Finding, ScrubPage, check_partition, check_search, scrub};
-pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch, LEAPS_COUNTED_FOR_MS, MAX_LEAPS};
+pub(crate) use maintenance::check::check_search;
+pub use maintenance::check::{Finding, ScrubPage, check_partition, scrub};
+pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch, LEAPS_COUNTED_FOR_MS};
 pub use maintenance::offline::{ClockRepair, CompactionStats, compact, repair_clock, verify};
 pub use options::{Identity, StoreOptions};
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
 pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
-pub use reading::delta::{DeltaBudget, read_delta, read_sound_delta};
+pub(crate) use reading::delta::read_sound_delta;
+pub use reading::delta::{DeltaBudget, read_delta};
 pub use reading::groups::{
     EntityRow, Range, group_size, list_groups, list_within, list_within_back, size_of_group,
 };

@@ -48,7 +48,7 @@ impl Pair {
         self.clock.advance(Duration::from_millis(2));
         match command.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["…"] => {
-                self.clock.advance(Duration::from_millis(100_000));
+                self.clock.advance(Duration::from_secs(100));
                 String::new()
             }
             [method, path, ref body @ ..] if path.starts_with('/') => {

@@ -61,7 +61,7 @@ impl Frame {
 
     /// Returns an empty frame, which keeps the connection alive.
     #[must_use]
-    pub const fn keep_alive() -> Self {
+    pub(crate) const fn keep_alive() -> Self {
         Self(Bytes::from_static(&[0; LENGTH_BYTES]))
     }
 

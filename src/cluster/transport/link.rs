@@ -279,7 +279,7 @@ impl LinkReceiver {
     }
 
     /// Ends the link when nothing arrives for `silence`.
-    pub const fn end_after(&mut self, silence: Duration) {
+    pub(crate) const fn end_after(&mut self, silence: Duration) {
         self.silent_after = silence;
     }
 

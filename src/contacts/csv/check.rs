@@ -4,9 +4,9 @@
 use std::io::{self, BufRead};
 
 /// Maximum number of bytes of one row.
-pub const MAX_CSV_ROW_BYTES: usize = 1_024 * 1_024;
+pub(crate) const MAX_CSV_ROW_BYTES: usize = 1_024 * 1_024;
 /// Maximum number of columns of a header.
-pub const MAX_CSV_COLUMNS: usize = 1_024;
+pub(crate) const MAX_CSV_COLUMNS: usize = 1_024;
 
 /// The reason why a file is not valid CSV. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -14,7 +14,9 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use check::{CsvShape, InvalidCsv, MAX_CSV_COLUMNS, MAX_CSV_ROW_BYTES, check_csv};
+#[cfg(test)]
+pub(crate) use check::MAX_CSV_ROW_BYTES;
+pub use check::{CsvShape, InvalidCsv, check_csv};
 pub use columns::{ColumnMap, InvalidMap};
 pub use days::DayOrder;
 pub use export::{csv_header, export_row};

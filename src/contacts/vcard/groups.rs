@@ -19,7 +19,7 @@ use super::{
 use crate::{draft::fit_group, identity::id_of_uid};
 
 /// Maximum number of memberships of all groups in a file.
-pub const MAX_MEMBERSHIPS: usize = 1_000_000;
+pub(crate) const MAX_MEMBERSHIPS: usize = 1_000_000;
 /// Apple's prefix for the names of these properties.
 const APPLE: &str = "X-ADDRESSBOOKSERVER-";
 const MEMBER: &str = "MEMBER";

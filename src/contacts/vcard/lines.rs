@@ -15,7 +15,7 @@ use encoding_rs::Encoding;
 use super::decoder::decoded;
 
 /// Maximum number of bytes of one card.
-pub const MAX_CARD_BYTES: usize = 4 * 1_024 * 1_024;
+pub(crate) const MAX_CARD_BYTES: usize = 4 * 1_024 * 1_024;
 /// The colon after the name and the parameters must be within this many bytes.
 const MAX_HEAD_BYTES: usize = 8 * 1_024;
 

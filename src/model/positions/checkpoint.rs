@@ -279,7 +279,7 @@ pub struct CheckpointRetention {
 
 /// A client with a position of another incarnation may receive some changes twice. They come from a period that is at
 /// most the age of the position, divided by this number.
-pub const REPEAT_DIVISOR: u64 = 100;
+pub(crate) const REPEAT_DIVISOR: u64 = 100;
 
 impl CheckpointRetention {
     /// Returns the time from which positions are valid, in milliseconds since 1970-01-01T00:00:00Z.

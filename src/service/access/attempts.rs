@@ -12,9 +12,9 @@ use std::{
 use grapevine_util::network::customer;
 
 /// How many attempts of an address may fail in a row.
-pub const ATTEMPTS_BURST: u32 = 20;
+pub(crate) const ATTEMPTS_BURST: u32 = 20;
 /// The time after which one failed attempt is forgotten.
-pub const ATTEMPT_PERIOD: Duration = Duration::from_secs(3);
+pub(crate) const ATTEMPT_PERIOD: Duration = Duration::from_secs(3);
 /// The maximum number of remembered addresses. Beyond it, the address that failed longest ago is forgotten.
 pub const MAX_ADDRESSES: usize = 4_096;
 

@@ -75,7 +75,7 @@ impl Grants {
     /// Returns the grants in the store of a running node, whose peers must have a secret of `peers`. If peers
     /// need no secret, the first token is refused.
     #[must_use]
-    pub const fn for_node(store: Store, peers: Keyring) -> Self {
+    pub(crate) const fn for_node(store: Store, peers: Keyring) -> Self {
         Self {
             store,
             peers: Some(peers),

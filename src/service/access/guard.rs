@@ -83,7 +83,7 @@ struct CachedGrant {
 }
 
 /// Decides which requests are let in.
-pub struct Guard {
+pub(crate) struct Guard {
     store: Store,
     partition: PartitionId,
     /// Whether requests need no token until the first one is created.
@@ -101,7 +101,7 @@ impl Guard {
     /// Creates the guard of a node. With `open_until_first_token`, requests need no token until the first one
     /// is created.
     #[must_use]
-    pub fn new(store: Store, open_until_first_token: bool) -> Self {
+    pub(crate) fn new(store: Store, open_until_first_token: bool) -> Self {
         let partition = PartitionId::tokens();
         // Any value except the current stamp, so that the first request reads the store.
         let open_at = AtomicU64::new(!Stamp::new(&store.snapshot(), partition).0);
@@ -119,7 +119,7 @@ impl Guard {
 
     /// Signs tickets with the cluster secrets, so that all nodes accept them.
     #[must_use]
-    pub fn with_secrets(self, keyring: Keyring) -> Self {
+    pub(crate) fn with_secrets(self, keyring: Keyring) -> Self {
         Self {
             tickets: Tickets::new(keyring),
             ..self
@@ -127,7 +127,7 @@ impl Guard {
     }
 
     /// Checks a request from `client` with the token `token`, at the time `now_ms` (milliseconds since 1970).
-    pub fn admit(
+    pub(crate) fn admit(
         &self,
         token: Option<&str>,
         client: IpAddr,
@@ -149,7 +149,7 @@ impl Guard {
 
     /// Returns a ticket for a client, and the time at which it expires (milliseconds since 1970).
     #[must_use]
-    pub fn ticket(&self, principal: &Principal, now_ms: u64) -> (String, u64) {
+    pub(crate) fn ticket(&self, principal: &Principal, now_ms: u64) -> (String, u64) {
         let id = match principal {
             // While access is open, nobody checks tickets.
             Principal::Open | Principal::Owner => GrantId::default(),
@@ -160,7 +160,7 @@ impl Guard {
     }
 
     /// Checks a request from `client` with a ticket, at the time `now_ms` (milliseconds since 1970).
-    pub fn admit_ticket(
+    pub(crate) fn admit_ticket(
         &self,
         ticket: &str,
         client: IpAddr,
@@ -184,7 +184,7 @@ impl Guard {
     /// Returns true if the same request would still be let in at `now_ms`. Event streams and other long responses ask
     /// this again and again.
     #[must_use]
-    pub fn still_admits(&self, principal: &Principal, now_ms: u64) -> bool {
+    pub(crate) fn still_admits(&self, principal: &Principal, now_ms: u64) -> bool {
         match principal {
             Principal::Owner => true,
             Principal::Open => self.open_until_first_token && matches!(self.is_closed(), Ok(false)),

@@ -13,7 +13,9 @@ mod grants;
 mod guard;
 mod tickets;
 
-pub use attempts::{ATTEMPT_PERIOD, ATTEMPTS_BURST, MAX_ADDRESSES};
+#[cfg(test)]
+pub(crate) use attempts::ATTEMPTS_BURST;
+pub use attempts::MAX_ADDRESSES;
 pub use grants::{GrantError, Grants, MAX_GRANTS};
-pub use guard::{Guard, Principal, Refusal};
-pub use tickets::TICKET_VALID_FOR_MS;
+pub(crate) use guard::Guard;
+pub use guard::{Principal, Refusal};

@@ -8,7 +8,7 @@ use grapevine_model::GrantId;
 use grapevine_secret::Keyring;
 
 /// How long a ticket opens streams, in milliseconds.
-pub const TICKET_VALID_FOR_MS: u64 = 60_000;
+pub(crate) const TICKET_VALID_FOR_MS: u64 = 60_000;
 
 const PREFIX: &str = "gvk1.";
 

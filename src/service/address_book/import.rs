@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
-pub const MAX_CARDS_PER_IMPORT: usize = 500_000;
+pub(crate) const MAX_CARDS_PER_IMPORT: usize = 500_000;
 /// The maximum number of imports that run at once.
 pub(crate) const MAX_IMPORTS: usize = 4;
 /// The number of cards in a batch: enough to share a commit, and few enough to let other writes through.

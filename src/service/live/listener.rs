@@ -325,7 +325,7 @@ impl Listener {
             // The next read has the changes that arrived in the meantime.
             Since::Page(_) | Since::Completed { .. } => self.missed = Backlog::Changes(since),
             Since::Position(_) => {
-                self.sent = SendCursor::at(&snapshot, &self.subject, &self.service)
+                self.sent = SendCursor::at(&snapshot, &self.subject, &self.service);
             }
         }
         Ok(Changes::new(items, Some(since.to_text())))

@@ -18,7 +18,7 @@ use super::walk::{after_prefix, walk};
 /// `in_one_file` means that an earlier card of the same file had the same id.
 ///
 /// Cost: for a new contact, one read of a contact and one seek in the index.
-pub fn find_card_owner(
+pub(crate) fn find_card_owner(
     rows: &dyn Rows,
     card: &Card,
     in_one_file: bool,
@@ -52,7 +52,7 @@ pub fn find_card_owner(
 }
 
 /// Returns the id of the contact that a card with this `UID` belongs to, if there is one.
-pub fn contact_with_uid(rows: &dyn Rows, uid: &str) -> Result<Option<String>, StoreError> {
+pub(crate) fn contact_with_uid(rows: &dyn Rows, uid: &str) -> Result<Option<String>, StoreError> {
     Ok(find(rows, &id_of_uid(uid))?.map(|(owner, _)| owner.id))
 }
 

@@ -12,7 +12,7 @@ use super::walk::{
 };
 
 /// Maximum number of contacts that one group lists.
-pub const MAX_DUPLICATES_PER_GROUP: usize = 100;
+pub(crate) const MAX_DUPLICATES_PER_GROUP: usize = 100;
 
 const fn list(reason: Reason) -> IndexList {
     match reason {

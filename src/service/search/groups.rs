@@ -8,13 +8,13 @@ use grapevine_store::{Rows, StoreError};
 use super::walk::{after_prefix, walk};
 
 /// Returns the ids of the contacts in a group.
-pub fn group_members(rows: &dyn Rows, group: &str) -> Result<BTreeSet<String>, StoreError> {
+pub(crate) fn group_members(rows: &dyn Rows, group: &str) -> Result<BTreeSet<String>, StoreError> {
     ids(rows, IndexList::Groups, group)
 }
 
 /// Returns the ids of the cards that address book programs have made for a group. With a `UID` after
 /// `AWAITED`: those that wait for a contact with it.
-pub fn group_cards(rows: &dyn Rows, group: &str) -> Result<BTreeSet<String>, StoreError> {
+pub(crate) fn group_cards(rows: &dyn Rows, group: &str) -> Result<BTreeSet<String>, StoreError> {
     ids(rows, IndexList::GroupCards, group)
 }
 

@@ -15,11 +15,13 @@ mod listing;
 mod walk;
 mod words;
 
-pub use card_owner::{contact_with_uid, find_card_owner};
-pub use duplicates::{DuplicateCursor, MAX_DUPLICATES_PER_GROUP, list_duplicates};
-pub use groups::{group_cards, group_members};
+pub(crate) use card_owner::{contact_with_uid, find_card_owner};
+pub use duplicates::{DuplicateCursor, list_duplicates};
+pub(crate) use groups::{group_cards, group_members};
 pub use listing::list_contacts;
-pub use walk::{MAX_WORK_PER_PAGE, VisitOutcome};
+#[cfg(test)]
+pub(crate) use walk::MAX_WORK_PER_PAGE;
+pub use walk::VisitOutcome;
 pub use words::{SearchCursor, search};
 
 #[cfg(test)]

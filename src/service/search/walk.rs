@@ -9,7 +9,7 @@ use grapevine_store::{Rows, StoreError, Table, read_entity};
 
 /// Maximum work of one page, in units: an index row costs 1, a contact that is read costs `CONTACT_WORK`,
 /// and 1 more for each KiB that it holds.
-pub const MAX_WORK_PER_PAGE: usize = 50_000;
+pub(crate) const MAX_WORK_PER_PAGE: usize = 50_000;
 /// The work of reading a contact.
 pub(super) const CONTACT_WORK: usize = 10;
 

@@ -18,7 +18,7 @@ use crate::StoreError;
 const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
 /// The version of the format. Files of other versions are refused.
-pub const BUNDLE_VERSION: u8 = 6;
+pub(crate) const BUNDLE_VERSION: u8 = 6;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers. One entity must
 /// fit, because it is never split.

@@ -65,7 +65,7 @@ pub fn verify(input: impl Read) -> Result<ImportStats, BundleError> {
 
 /// Checks that `input` is a complete bundle of everything, such as a backup. Returns its header and what it
 /// contains.
-pub fn verify_backup(input: impl Read) -> Result<(BundleHeader, ImportStats), BundleError> {
+pub(crate) fn verify_backup(input: impl Read) -> Result<(BundleHeader, ImportStats), BundleError> {
     walk(input, &mut |_, piece| match piece {
         Piece::Partition(head) if !head.base.is_empty() => Err(BundleError::Partial),
         Piece::Partition(_) | Piece::Page(_) | Piece::Done(_) => Ok(()),

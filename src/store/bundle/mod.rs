@@ -21,7 +21,8 @@ mod restore;
 mod tests;
 
 pub use export::Export;
-pub use format::{BUNDLE_VERSION, BundleError, BundleHeader, MAX_SECTION_BYTES};
+pub use format::{BundleError, BundleHeader, MAX_SECTION_BYTES};
 pub use head::PartitionHead;
-pub use import::{ImportStats, Importer, verify, verify_backup};
+pub(crate) use import::verify_backup;
+pub use import::{ImportStats, Importer, verify};
 pub use restore::{RestoreError, RestoreSummary, restore};

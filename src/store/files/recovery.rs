@@ -23,7 +23,7 @@ pub(crate) const WAL: &str = "wal.log";
 pub(crate) const DATA: &str = "data.redb";
 
 /// The names of the store's files. The write-ahead log comes last, because a store does not open without it.
-pub const STORE_FILES: [&str; 2] = [DATA, WAL];
+pub(crate) const STORE_FILES: [&str; 2] = [DATA, WAL];
 
 /// The write-ahead logs of earlier versions.
 const EARLIER_WALS: [&str; 2] = ["wal.redb", "journal.redb"];

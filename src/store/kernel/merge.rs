@@ -13,7 +13,7 @@ use crate::{
 
 /// The greatest size of an entity's row that a local write may create, in bytes. An entity is never split,
 /// and it must fit into a frame between peers together with the vector of its partition.
-pub const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
+pub(crate) const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
 
 /// The greatest size of an entity's row that cells of a peer may create, in bytes. Eight nodes can edit an
 /// entity at the same time, each up to the limit for a write, and the edits still merge. The result fits into

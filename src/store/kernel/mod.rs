@@ -26,6 +26,7 @@ mod write_batch;
 pub use gc::GcStats;
 pub use group::{Changes, CommitGroup, Edit};
 pub use history::HistoryLimits;
+pub(crate) use merge::MAX_ENTITY_BYTES;
+pub use merge::MAX_MERGED_BYTES;
 pub(super) use merge::ONLY_DELETIONS;
-pub use merge::{MAX_ENTITY_BYTES, MAX_MERGED_BYTES};
 pub use write_batch::WriteBatch;

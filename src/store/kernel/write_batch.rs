@@ -102,14 +102,14 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     /// Says whether the disk has space for new data. If not, operations that add data of users are refused. The
     /// default is true.
     #[must_use]
-    pub fn with_space(mut self, has_space: bool) -> Self {
+    pub(crate) fn with_space(mut self, has_space: bool) -> Self {
         self.has_space = has_space;
         self
     }
 
     /// Turns on the history of entities, with `limits`. The default is no history.
     #[must_use]
-    pub fn with_history(mut self, limits: HistoryLimits) -> Self {
+    pub(crate) fn with_history(mut self, limits: HistoryLimits) -> Self {
         self.history = limits;
         self.began = self.state.clock();
         self
@@ -163,7 +163,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     }
 
     /// Ends the unit. Undoes its operations unless `stays` is true.
-    pub fn end_unit(&mut self, stays: bool) {
+    pub(crate) fn end_unit(&mut self, stays: bool) {
         if let Some(began) = self.unit.take()
             && !stays
         {

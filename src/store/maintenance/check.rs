@@ -152,7 +152,7 @@ fn check_entity<R: Rows + ?Sized>(
 
 /// Checks the search index against all entities. Calls `find` for each entity with missing rows, and once for
 /// rows that belong to no entity.
-pub fn check_search<R: Rows + ?Sized>(
+pub(crate) fn check_search<R: Rows + ?Sized>(
     rows: &R,
     find: &mut dyn FnMut(Finding),
     schema: &Schema,

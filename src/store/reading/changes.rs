@@ -31,7 +31,8 @@ pub struct ChangesCursor {
 
 impl ChangesCursor {
     /// The start of the first page.
-    pub const START: Self = Self {
+    #[cfg(test)]
+    pub(crate) const START: Self = Self {
         partition: PartitionId::new(0),
         after: None,
         has_same_base: true,

@@ -49,7 +49,7 @@ pub fn read_delta<R: Rows + ?Sized>(
 /// recount has already marked them. The peer must not get damaged cells: they could replace sound ones, or
 /// make it refuse the whole partition. After a recount, the digests show that the entities are missing, and
 /// repair fetches them from a peer that has them.
-pub fn read_sound_delta<R: Rows + ?Sized>(
+pub(crate) fn read_sound_delta<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
     state: &PartitionState,

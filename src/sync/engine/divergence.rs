@@ -13,10 +13,10 @@ use grapevine_model::PartitionId;
 use super::{Command, Divergence, Now, core::Step};
 
 /// The wait before the first retry of a repair, in milliseconds. It doubles with each retry.
-pub const MIN_REPAIR_RETRY_MS: u64 = 1_000;
+pub(crate) const MIN_REPAIR_RETRY_MS: u64 = 1_000;
 
 /// The longest wait before a retry of a repair, in milliseconds.
-pub const MAX_REPAIR_RETRY_MS: u64 = 600_000;
+pub(crate) const MAX_REPAIR_RETRY_MS: u64 = 600_000;
 
 #[derive(Debug)]
 #[expect(

@@ -41,17 +41,19 @@ mod vector_encoding;
 mod tests;
 
 pub use self::core::Engine;
-pub use divergence::{MAX_REPAIR_RETRY_MS, MIN_REPAIR_RETRY_MS};
+#[cfg(test)]
+pub(crate) use divergence::MIN_REPAIR_RETRY_MS;
 pub use evictions::{EvictedStores, EvictionId};
 pub use hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
-pub use peer::MAX_PEERS_REMEMBERED;
-pub use probes::RECHECK_PERIOD_MS;
-pub use pull::{MAX_PAGES_APPLYING, MAX_PASSES};
+#[cfg(test)]
+pub(crate) use peer::MAX_PEERS_REMEMBERED;
+#[cfg(test)]
+pub(crate) use probes::RECHECK_PERIOD_MS;
+pub use pull::MAX_PAGES_APPLYING;
 pub use rejoin::{MAX_REJOIN_BYTES, REJOIN_RETRY_MS};
-pub use repair::{MAX_ENTRIES_LISTED, MAX_IDS_FETCHED};
+pub use repair::MAX_ENTRIES_LISTED;
 pub use request::{Comparison, FetchRequest, ListRequest, PullRequest, Request, StateRequest};
 pub use rules::Rules;
 pub use status::{BlockCause, BlockedBy, Divergence, GcProgress, PeerStatus};
 pub use types::{Command, EngineConfig, Event, Now, Ticket, View};
-pub use validate::Violation;
 pub use vector_encoding::{MAX_ATTEMPTS, VectorEncoding};

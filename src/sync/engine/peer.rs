@@ -19,7 +19,7 @@ use super::{
 
 /// How many peers are remembered after they went down. The one that was silent for longest is forgotten
 /// first.
-pub const MAX_PEERS_REMEMBERED: usize = 1_024;
+pub(crate) const MAX_PEERS_REMEMBERED: usize = 1_024;
 
 /// Why a partition has to be pulled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use super::{
 use crate::Message;
 
 /// After a pull, a peer is probed again only if its last probe is at least this old, in milliseconds.
-pub const RECHECK_PERIOD_MS: u64 = 100;
+pub(crate) const RECHECK_PERIOD_MS: u64 = 100;
 
 /// The time of the next random probe.
 #[derive(Debug, Default)]

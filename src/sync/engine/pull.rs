@@ -21,7 +21,7 @@ pub const MAX_PAGES_APPLYING: usize = 2;
 
 /// Maximum number of passes of a pull. A pull that needs more is abandoned, and the next probe starts a new one. Each
 /// pass brings only what is newer than the last pass, and what the peer itself cannot claim yet.
-pub const MAX_PASSES: u32 = 8;
+pub(crate) const MAX_PASSES: u32 = 8;
 
 /// The next action of a pull.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,7 +21,7 @@ use super::{
 use crate::Message;
 
 /// Maximum number of entities in one request.
-pub const MAX_IDS_FETCHED: usize = 1_000;
+pub(crate) const MAX_IDS_FETCHED: usize = 1_000;
 
 /// Maximum number of entries in one page of a listing.
 pub const MAX_ENTRIES_LISTED: usize = 10_000;

@@ -15,7 +15,7 @@ pub(super) const MAX_VECTOR_ENTRIES: usize = 65_536;
 /// Why a message is invalid. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Violation {
+pub(crate) enum Violation {
     /// A `Hello` that is not the first message.
     #[error("it sent a second hello")]
     Hello,
