@@ -3,11 +3,13 @@
 //!
 //! - `visibility`: the time from the acknowledgement of a write until another node returns it.
 //! - `writes`: durable writes per second on one of three nodes, until all three have them.
-//! - `catch-up`: the time and the traffic that a restarted node needs to get the writes that it missed.
-//! - `million`: the start time and the memory of a node with `CONTACTS` contacts (default: 1,000,000).
+//! - `catch-up`: the time and the traffic that a restarted node needs to get the writes that it
+//!   missed.
+//! - `million`: the start time and the memory of a node with `CONTACTS` contacts (default:
+//!   1,000,000).
 //!
-//! The first three run without and with a cluster secret. Each runs once and prints its results. Results vary
-//! between runs, so compare only results of the same run.
+//! The first three run without and with a cluster secret. Each runs once and prints its results.
+//! Results vary between runs, so compare only results of the same run.
 
 use std::{
     error::Error,

@@ -1,7 +1,7 @@
 //! Measures merging, without storage or network: `cargo bench --bench merge`.
 //!
-//! It merges contacts with 10 fields that were edited on two nodes, merges counters with 1 to 1,000 slots,
-//! and computes the delta of an entity for a version vector.
+//! It merges contacts with 10 fields that were edited on two nodes, merges counters with 1 to 1,000
+//! slots, and computes the delta of an entity for a version vector.
 
 use std::hint::black_box;
 

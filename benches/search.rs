@@ -1,6 +1,6 @@
 //! Measures search, lists and duplicates in an address book without concurrent writes.
-//! `SEARCH_BENCH_CONTACTS` sets the number of contacts (default: 20,000). As in real data, a few names are
-//! common and most are rare.
+//! `SEARCH_BENCH_CONTACTS` sets the number of contacts (default: 20,000). As in real data, a few
+//! names are common and most are rare.
 
 use std::{hint::black_box, sync::Arc, time::Instant};
 

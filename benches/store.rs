@@ -1,5 +1,6 @@
-//! Measures durable writes with 1, 16 and 64 writers, reads without concurrent writes, and opening a store
-//! after a clean close and after a crash. `STORE_BENCH_KEYS` sets the number of keys (default: 100,000).
+//! Measures durable writes with 1, 16 and 64 writers, reads without concurrent writes, and opening
+//! a store after a clean close and after a crash. `STORE_BENCH_KEYS` sets the number of keys
+//! (default: 100,000).
 
 use std::{
     sync::{Arc, LazyLock},
@@ -22,8 +23,8 @@ static KEYS: LazyLock<u64> = LazyLock::new(|| {
 });
 
 fn key(number: u64) -> EntityId {
-    // Spreads the numbers over the keys in a fixed order. The factor has no common divisor with a power of
-    // ten.
+    // Spreads the numbers over the keys in a fixed order. The factor has no common divisor with a
+    // power of ten.
     let spread = (number % *KEYS).wrapping_mul(7_368_787) % *KEYS;
     EntityId::new(Collection::Kv, format!("key-{spread:08}")).expect("the key is valid")
 }

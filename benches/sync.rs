@@ -1,8 +1,9 @@
-//! Measures one round of sync between two nodes in memory. Both hold 100,000 entities, and one has newer
-//! versions of `d` of them. Prints the bytes of all messages, as they would be sent over the network.
+//! Measures one round of sync between two nodes in memory. Both hold 100,000 entities, and one has
+//! newer versions of `d` of them. Prints the bytes of all messages, as they would be sent over the
+//! network.
 //!
-//! The time includes both engines, reading pages, merging, and encoding and decoding all messages, but no
-//! disk and no network.
+//! The time includes both engines, reading pages, merging, and encoding and decoding all messages,
+//! but no disk and no network.
 
 use std::{collections::VecDeque, hint::black_box, sync::Arc};
 

@@ -1,8 +1,8 @@
 //! An address book over HTTP, with the Rust client. It shows how a program uses a cluster.
 //!
 //! `cargo run --example contact_book` starts its own node with a temporary directory.
-//! `cargo run --example contact_book -- http://127.0.0.1:7801 http://127.0.0.1:7802` uses running nodes, and
-//! removes its contacts at the end.
+//! `cargo run --example contact_book -- http://127.0.0.1:7801 http://127.0.0.1:7802` uses running
+//! nodes, and removes its contacts at the end.
 
 use std::{env, error::Error, net::SocketAddr};
 
@@ -40,8 +40,8 @@ async fn use_contacts(client: &Client) -> Result<(), Box<dyn Error>> {
     println!("Add three contacts through {}", client.ping().await?);
     let mut ids = Vec::new();
     for contact in sample_contacts() {
-        // If there is no response, the client retries through another node. The contact is still created only
-        // once.
+        // If there is no response, the client retries through another node. The contact is still
+        // created only once.
         let created = contacts.create(&contact).await?;
         println!("  {} is {}", created.name, created.id);
         ids.push(created.id);

@@ -1,11 +1,11 @@
-//! Opens many listeners on a topic of a running node. Prints the memory per listener and the time to deliver
-//! a message.
+//! Opens many listeners on a topic of a running node. Prints the memory per listener and the time
+//! to deliver a message.
 //!
 //! `cargo run --example idle_listeners -- http://127.0.0.1:7802 10000 PID http://127.0.0.1:7801`
 //!
-//! The arguments are the URL of the node, the number of listeners, the process id of the node (to read its
-//! memory on Linux), and the URL of any node of the cluster, which gets the messages. Both processes need as
-//! many open files (`ulimit -n`).
+//! The arguments are the URL of the node, the number of listeners, the process id of the node (to
+//! read its memory on Linux), and the URL of any node of the cluster, which gets the messages. Both
+//! processes need as many open files (`ulimit -n`).
 
 use std::{
     error::Error,
@@ -85,8 +85,8 @@ async fn listen(address: String) -> Outcome<TcpStream> {
     Ok(stream)
 }
 
-/// Posts messages one after another. Returns the sorted times from each request until the last listener has
-/// the message.
+/// Posts messages one after another. Returns the sorted times from each request until the last
+/// listener has the message.
 async fn deliver(listeners: &mut [TcpStream], post_to: &str) -> Outcome<Vec<Duration>> {
     let client = reqwest::Client::new();
     let mut took = Vec::with_capacity(POSTS);

@@ -1,7 +1,7 @@
 //! Two sites edit the same address book while they are disconnected, and then merge.
 //!
-//! The example uses Grapevine as a library: it starts the nodes in this process and writes to their stores
-//! directly.
+//! The example uses Grapevine as a library: it starts the nodes in this process and writes to their
+//! stores directly.
 //!
 //! `cargo run --example offline_merge`
 

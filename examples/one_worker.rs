@@ -1,4 +1,5 @@
-//! Two workers of which one works. It stops, and the other takes over. Then the first wakes up, and cannot change anything.
+//! Two workers of which one works. It stops, and the other takes over. Then the first wakes up, and
+//! cannot change anything.
 //!
 //! `cargo run --example one_worker`
 

@@ -1,4 +1,5 @@
-//! Three nodes form a cluster through a seed node. A value that is written on one node is read on the others.
+//! Three nodes form a cluster through a seed node. A value that is written on one node is read on
+//! the others.
 //!
 //! `cargo run --example seed_join`
 
@@ -42,7 +43,8 @@ async fn start(name: &str, directory: &Path, seeds: Vec<String>) -> Result<Node,
 }
 
 async fn use_cluster(urls: &[String]) -> Result<(), Box<dyn Error>> {
-    // One client per node, to choose the node that answers. A client of all nodes would switch between them.
+    // One client per node, to choose the node that answers. A client of all nodes would switch
+    // between them.
     let clients = urls
         .iter()
         .map(|url| ClientOptions::default().node(url)?.connect())

@@ -1,5 +1,5 @@
-//! Grapevine: a gossip-based, eventually consistent CRDT store that accepts writes while the network
-//! is down.
+//! Grapevine: a gossip-based, eventually consistent CRDT store that accepts writes while the
+//! network is down.
 //!
 //! A program can be a node itself. This one joins a cluster through a seed, writes a contact and a
 //! counter, and watches the changes of all nodes. It opens no HTTP port.

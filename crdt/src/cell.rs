@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CausalContext, Dot, KeyedCount, Part, Timestamp, raw_bytes};
 
-/// The rank of a cell in its field. The field decides what it measures: a hybrid logical time (registers and
-/// attributes), a count (slots, baselines and requests of counters) or a `seq` (removals and clearings).
+/// The rank of a cell in its field. The field decides what it measures: a hybrid logical time
+/// (registers and attributes), a count (slots, baselines and requests of counters) or a `seq`
+/// (removals and clearings).
 ///
 /// ```
 /// use grapevine_crdt::{Rank, Timestamp};
@@ -38,7 +39,8 @@ impl Rank {
         self.0
     }
 
-    /// Returns the rank as a hybrid logical time. Only the ranks of registers and attributes are times.
+    /// Returns the rank as a hybrid logical time. Only the ranks of registers and attributes are
+    /// times.
     #[must_use]
     pub const fn time(self) -> Timestamp {
         Timestamp::from_u64(self.0)
@@ -63,7 +65,8 @@ pub enum Value {
 }
 
 impl Value {
-    /// Returns the approximate size of the data in it, in bytes. It is 0 for all kinds of deletions.
+    /// Returns the approximate size of the data in it, in bytes. It is 0 for all kinds of
+    /// deletions.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
@@ -96,17 +99,17 @@ pub struct Cell {
     pub rank: Rank,
     /// The write that the cell belongs to.
     pub dot: Dot,
-    /// The writes to this field that the writer had seen, everything that those had seen, and the removals of
-    /// the entity that the writer knew. Only attributes have it, and a tombstone that cancels
-    /// one value of a register.
+    /// The writes to this field that the writer had seen, everything that those had seen, and the
+    /// removals of the entity that the writer knew. Only attributes have it, and a tombstone that
+    /// cancels one value of a register.
     pub seen: CausalContext,
     /// The written value.
     pub value: Value,
 }
 
 impl Cell {
-    /// Returns true if this cell wins over `other` where only one can be shown: the greater `(rank, dot)`
-    /// wins.
+    /// Returns true if this cell wins over `other` where only one can be shown: the greater
+    /// `(rank, dot)` wins.
     #[must_use]
     pub fn beats(&self, other: &Self) -> bool {
         (self.rank, self.dot) > (other.rank, other.dot)
@@ -124,9 +127,10 @@ impl Cell {
         )
     }
 
-    /// Returns true for a marker: a tombstone of rank 0, below every edit, that only remembers which
-    /// cells of an attribute were removed. Code that writes cells again under other dots must leave
-    /// markers out or keep them at rank 0. With a real time, a marker would delete the visible value.
+    /// Returns true for a marker: a tombstone of rank 0, below every edit, that only remembers
+    /// which cells of an attribute were removed. Code that writes cells again under other dots must
+    /// leave markers out or keep them at rank 0. With a real time, a marker would delete the
+    /// visible value.
     #[must_use]
     pub fn is_marker(&self) -> bool {
         self.rank == Rank::default() && self.value == Value::Tombstone

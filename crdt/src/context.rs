@@ -1,9 +1,9 @@
 //! A causal context: the dots of one field, or of one entity, that a writer had seen.
 //!
-//! For each replica it keeps only the highest `seq`. That is exact, because the cells of one entity always
-//! travel together: a replica that holds a write to a field has also held the writer's earlier writes to that
-//! field, or what replaced them. Do not read it as a [`VersionVector`](crate::VersionVector): it says nothing
-//! about other entities of the partition.
+//! For each replica it keeps only the highest `seq`. That is exact, because the cells of one entity
+//! always travel together: a replica that holds a write to a field has also held the writer's
+//! earlier writes to that field, or what replaced them. Do not read it as a
+//! [`VersionVector`](crate::VersionVector): it says nothing about other entities of the partition.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Dot, Malformed, ReplicaId, Seq};
 
-/// The dots that a writer had seen of one field, or held of one entity: the highest `seq` for each replica.
-/// No entry is [`Seq::ZERO`].
+/// The dots that a writer had seen of one field, or held of one entity: the highest `seq` for each
+/// replica. No entry is [`Seq::ZERO`].
 ///
 /// ```
 /// use grapevine_crdt::{CausalContext, Dot, ReplicaId, Seq};

@@ -1,9 +1,9 @@
-//! Names of writes: the replica that made the write, and its number among that replica's writes to the
-//! partition.
+//! Names of writes: the replica that made the write, and its number among that replica's writes to
+//! the partition.
 //!
-//! A dot names one immutable write to one entity for ever. For each replica and partition, `seq` starts at 1
-//! and has no gaps. The partition is not part of the type, because a dot is only compared with dots of its
-//! own partition.
+//! A dot names one immutable write to one entity for ever. For each replica and partition, `seq`
+//! starts at 1 and has no gaps. The partition is not part of the type, because a dot is only
+//! compared with dots of its own partition.
 
 use core::fmt;
 
@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw_bytes;
 
-/// One incarnation of a node: the 16 bytes of a UUID v7, created at the first write after each start.
+/// One incarnation of a node: the 16 bytes of a UUID v7, created at the first write after each
+/// start.
 ///
 /// Only the process that created it ever writes under it.
 ///
@@ -75,8 +76,8 @@ impl fmt::Display for Origin {
     }
 }
 
-/// The sequence number of a write: its number among the writes of one replica to one partition. The first is
-/// 1.
+/// The sequence number of a write: its number among the writes of one replica to one partition. The
+/// first is 1.
 ///
 /// ```
 /// use grapevine_crdt::Seq;
@@ -117,7 +118,8 @@ impl Seq {
 
 /// The name of one write in one partition. All cells of one write share it.
 ///
-/// The order (replica first, then `seq`) breaks ties between equal ranks. It says nothing about time.
+/// The order (replica first, then `seq`) breaks ties between equal ranks. It says nothing about
+/// time.
 ///
 /// ```
 /// use grapevine_crdt::{Dot, ReplicaId, Seq};

@@ -1,8 +1,8 @@
 //! An entity is what a key names in a collection. It is a map from fields to cells.
 //!
-//! Entities merge field by field, and fields merge cell by cell. A removal is a field too, with one slot for each
-//! replica. The slot has the dots that the replica held when it removed the entity. So an edit that the remover had not
-//! seen outlives the removal.
+//! Entities merge field by field, and fields merge cell by cell. A removal is a field too, with one
+//! slot for each replica. The slot has the dots that the replica held when it removed the entity.
+//! So an edit that the remover had not seen outlives the removal.
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 
@@ -25,8 +25,8 @@ pub struct FieldCell {
 }
 
 impl FieldCell {
-    /// Checks that an honest writer can have made the cell. A cell that fails came from outside, and must be refused:
-    /// it could merge differently on different replicas.
+    /// Checks that an honest writer can have made the cell. A cell that fails came from outside,
+    /// and must be refused: it could merge differently on different replicas.
     ///
     /// ```
     /// use grapevine_crdt::{Dot, Entity, LwwMap, Malformed, ReplicaId, Seq};
@@ -132,8 +132,9 @@ impl Entity {
         self.fence.as_ref()
     }
 
-    /// Prepares the entity for cells that were written under `fence`. A greater fence than that of the entity removes
-    /// all its cells. Returns false if the fence is lesser: then the cells must not be merged.
+    /// Prepares the entity for cells that were written under `fence`. A greater fence than that of
+    /// the entity removes all its cells. Returns false if the fence is lesser: then the cells must
+    /// not be merged.
     ///
     /// ```
     /// use grapevine_crdt::{Dot, Entity, Fence, LwwMap, ReplicaId, Seq, Timestamp};
@@ -175,7 +176,8 @@ impl Entity {
         self.fields.range(first..)
     }
 
-    /// Returns the attributes whose names begin with `prefix`, sorted by name. The others are not visited.
+    /// Returns the attributes whose names begin with `prefix`, sorted by name. The others are not
+    /// visited.
     pub fn attributes(&self, prefix: &str) -> impl Iterator<Item = (&str, &Field)> + use<'_> {
         let prefix = prefix.to_owned();
         let fields = self.fields_from(FieldKey::Attribute(prefix.clone()));
@@ -205,13 +207,14 @@ impl Entity {
         dots
     }
 
-    /// Merges one cell, which was written under the fence of this entity. For any other cell, use [`Self::merge_under`].
-    /// Returns true if anything changed. A cell that a clearing of the entity covers is ignored. A new clearing deletes the
-    /// cells that it covers.
+    /// Merges one cell, which was written under the fence of this entity. For any other cell, use
+    /// [`Self::merge_under`]. Returns true if anything changed. A cell that a clearing of the
+    /// entity covers is ignored. A new clearing deletes the cells that it covers.
     ///
-    /// Law: the same cells give the same result in any order and grouping, and with any repetition. This also holds for
-    /// clearings, because the dots that a clearing covers are closed: if it covers a cell, it covers everything that
-    /// this cell had seen. If it covers another clearing, it covers everything that the other one covers.
+    /// Law: the same cells give the same result in any order and grouping, and with any repetition.
+    /// This also holds for clearings, because the dots that a clearing covers are closed: if it
+    /// covers a cell, it covers everything that this cell had seen. If it covers another clearing,
+    /// it covers everything that the other one covers.
     pub fn merge_cell(&mut self, FieldCell { field: key, cell }: FieldCell) -> bool {
         if self.is_cleared(cell.dot) {
             return false;
@@ -244,7 +247,8 @@ impl Entity {
             .collect();
     }
 
-    /// Returns true if a clearing covers the write `dot`. The cells of this write must not come back.
+    /// Returns true if a clearing covers the write `dot`. The cells of this write must not come
+    /// back.
     fn is_cleared(&self, dot: Dot) -> bool {
         self.clearings().any(|dots| dots.covers(dot))
     }
@@ -259,8 +263,8 @@ impl Entity {
         })
     }
 
-    /// Merges cells that were written under `fence`, unless it is lesser than that of the entity: see [`Self::meet`].
-    /// Returns true if anything changed.
+    /// Merges cells that were written under `fence`, unless it is lesser than that of the entity:
+    /// see [`Self::meet`]. Returns true if anything changed.
     pub fn merge_under(
         &mut self,
         fence: Option<&Fence>,
@@ -303,9 +307,9 @@ impl Entity {
         removed
     }
 
-    /// Returns the causal context for a new edit of the attribute `key`: what this replica has seen of the field, and
-    /// the dots of the removals that it holds. The removals show whether an edit brought the entity back on purpose, or
-    /// because its writer did not know of the removal.
+    /// Returns the causal context for a new edit of the attribute `key`: what this replica has seen
+    /// of the field, and the dots of the removals that it holds. The removals show whether an edit
+    /// brought the entity back on purpose, or because its writer did not know of the removal.
     #[must_use]
     pub fn seen(&self, key: &FieldKey) -> CausalContext {
         let mut seen = self.field(key).map(Field::seen).unwrap_or_default();
@@ -324,8 +328,8 @@ impl Entity {
             })
     }
 
-    /// Returns the dots that a new removal must cover: those of all cells that are not bookkeeping, and those that
-    /// earlier removals cover. The dots in `seen` are not among them.
+    /// Returns the dots that a new removal must cover: those of all cells that are not bookkeeping,
+    /// and those that earlier removals cover. The dots in `seen` are not among them.
     #[must_use]
     pub fn removal(&self) -> CausalContext {
         let mut dots = self.removed();
@@ -337,9 +341,10 @@ impl Entity {
         dots
     }
 
-    /// Returns true if the entity is visible: it has content that no removal covers. A tombstone is not content,
-    /// because each replica garbage-collects it at a different time. An external count is not content if it only repeats,
-    /// through another replica, what a reset has already removed.
+    /// Returns true if the entity is visible: it has content that no removal covers. A tombstone is
+    /// not content, because each replica garbage-collects it at a different time. An external count
+    /// is not content if it only repeats, through another replica, what a reset has already
+    /// removed.
     #[must_use]
     pub fn is_visible(&self) -> bool {
         let removed = self.removed();
@@ -351,8 +356,9 @@ impl Entity {
         })
     }
 
-    /// Returns true if `cell` is an external count, and a reset covers all of it. After a removal of the entity, a count
-    /// that the remover knew must not bring the entity back when its writer repeats it.
+    /// Returns true if `cell` is an external count, and a reset covers all of it. After a removal
+    /// of the entity, a count that the remover knew must not bring the entity back when its writer
+    /// repeats it.
     fn repeats_what_was_reset(&self, key: &FieldKey, cell: &Cell) -> bool {
         let FieldKey::Tally(writer) = key else {
             return false;
@@ -362,9 +368,9 @@ impl Entity {
         cell.rank <= reset
     }
 
-    /// Returns true if the entity is visible although somebody removed it: an edit that the remover had not seen
-    /// brought all of it back. This stays true until a writer that knows of the removal has written or deleted
-    /// everything that is shown.
+    /// Returns true if the entity is visible although somebody removed it: an edit that the remover
+    /// had not seen brought all of it back. This stays true until a writer that knows of the
+    /// removal has written or deleted everything that is shown.
     #[must_use]
     pub fn is_revived(&self) -> bool {
         let removed = self.removed();
@@ -381,8 +387,8 @@ impl Entity {
         })
     }
 
-    /// Returns true if there is a removal that none of the remaining edits had seen. A removal that covers nothing does
-    /// not count.
+    /// Returns true if there is a removal that none of the remaining edits had seen. A removal that
+    /// covers nothing does not count.
     fn outlives_unaware(&self, removed: &CausalContext) -> bool {
         let outliving: Vec<&Cell> = self
             .cells()
@@ -399,10 +405,11 @@ impl Entity {
                 .any(|(removal, dots)| !dots.is_empty() && is_unknown(removal))
     }
 
-    /// Returns the cells that the digest covers; none if the entity is hidden. Removals, clearings and tombstones are
-    /// left out, because each replica garbage-collects them at a different time. But a tombstone that hides a value is
-    /// included: it is not collected, and a replica without it would show that value. Records of requests are left out if
-    /// they can be forgotten and the value of the counter does not depend on them.
+    /// Returns the cells that the digest covers; none if the entity is hidden. Removals, clearings
+    /// and tombstones are left out, because each replica garbage-collects them at a different time.
+    /// But a tombstone that hides a value is included: it is not collected, and a replica without
+    /// it would show that value. Records of requests are left out if they can be forgotten and the
+    /// value of the counter does not depend on them.
     pub fn digested(&self) -> impl Iterator<Item = (&FieldKey, &Cell)> {
         let visible = self.is_visible();
         let needed = self.needed_records();
@@ -426,8 +433,9 @@ impl Entity {
             })
     }
 
-    /// Returns true if the entity holds something that can be garbage-collected later: a removal, a clearing or a
-    /// tombstone, or all cells of a hidden entity. The last cell of an entity with a fence stays for ever.
+    /// Returns true if the entity holds something that can be garbage-collected later: a removal, a
+    /// clearing or a tombstone, or all cells of a hidden entity. The last cell of an entity with a
+    /// fence stays for ever.
     #[must_use]
     pub fn is_garbage(&self) -> bool {
         if self.fence.is_some() && self.cells().nth(1).is_none() {
@@ -440,8 +448,8 @@ impl Entity {
         passing || (!self.is_empty() && !self.is_visible())
     }
 
-    /// Returns true if an attribute has a value among its conflicts. Tombstones among the conflicts do not count,
-    /// because each replica garbage-collects them at a different time.
+    /// Returns true if an attribute has a value among its conflicts. Tombstones among the conflicts
+    /// do not count, because each replica garbage-collects them at a different time.
     #[must_use]
     pub fn has_conflicts(&self) -> bool {
         self.fields.iter().any(|(key, field)| {
@@ -453,20 +461,21 @@ impl Entity {
         })
     }
 
-    /// Garbage-collects the cells that every member has received and nobody needs, and returns them. `stable` covers
-    /// the writes that every member of the cluster has received.
+    /// Garbage-collects the cells that every member has received and nobody needs, and returns
+    /// them. `stable` covers the writes that every member of the cluster has received.
     ///
-    /// A cell is deleted only if `stable` covers it and everything that it had seen, removed or cleared. These rules
-    /// apply too:
+    /// A cell is deleted only if `stable` covers it and everything that it had seen, removed or
+    /// cleared. These rules apply too:
     ///
-    /// - A hidden entity is deleted as a whole or not at all. If it has a fence, one cell stays, which shows nothing.
-    ///   Otherwise an earlier holder of the lease could write again.
-    /// - In a visible entity, clearings are deleted, and removals that cover none of its values. Another removal must
-    ///   stay: the entity could be hidden again later, but only on the replicas that still hold the removal.
+    /// - A hidden entity is deleted as a whole or not at all. If it has a fence, one cell stays,
+    ///   which shows nothing. Otherwise an earlier holder of the lease could write again.
+    /// - In a visible entity, clearings are deleted, and removals that cover none of its values.
+    ///   Another removal must stay: the entity could be hidden again later, but only on the
+    ///   replicas that still hold the removal.
     /// - Tombstones are deleted only if no removal is left. A tombstone that hides a value stays.
     ///
-    /// Laws: the result of [`Self::digested`] stays the same. The entity stays visible or hidden, as long as it holds
-    /// any cell.
+    /// Laws: the result of [`Self::digested`] stays the same. The entity stays visible or hidden,
+    /// as long as it holds any cell.
     pub fn collect(&mut self, stable: &VersionVector) -> Vec<FieldCell> {
         let mut gone = Vec::new();
         let mut retain = |entity: &mut Self, goes: &dyn Fn(&FieldKey, &Cell) -> bool| {
@@ -515,8 +524,8 @@ impl Entity {
         gone
     }
 
-    /// Returns the name of the last cell of a hidden entity that has no value. There is always one, because something
-    /// hides the values.
+    /// Returns the name of the last cell of a hidden entity that has no value. There is always one,
+    /// because something hides the values.
     fn last_deletion(&self) -> Option<(FieldKey, Dot)> {
         let hiding = self
             .cells()
@@ -527,7 +536,8 @@ impl Entity {
     }
 }
 
-/// Returns true if every member has received the write of `cell` and all writes that the cell names.
+/// Returns true if every member has received the write of `cell` and all writes that the cell
+/// names.
 fn is_stable(cell: &Cell, stable: &VersionVector) -> bool {
     let named: Option<&CausalContext> = match &cell.value {
         Value::Dots(dots) => Some(dots),

@@ -1,11 +1,13 @@
 //! A fence: the lease under which an entity is written.
 //!
-//! The holder of a lease names it, and its fencing token, with each write. An entity shows only what was written under
-//! its greatest fence: a greater one replaces the whole entity, and what comes under a lesser one is ignored. So no clock
-//! and no order of delivery can bring back the write of an earlier holder. This is the lexicographic product of a total
-//! order and the entity, which keeps the laws of merging.
+//! The holder of a lease names it, and its fencing token, with each write. An entity shows only
+//! what was written under its greatest fence: a greater one replaces the whole entity, and what
+//! comes under a lesser one is ignored. So no clock and no order of delivery can bring back the
+//! write of an earlier holder. This is the lexicographic product of a total order and the entity,
+//! which keeps the laws of merging.
 //!
-//! Source: Baquero, Almeida, Cunha, Ferreira, "Composition in State-based Replicated Data Types" (2017).
+//! Source: Baquero, Almeida, Cunha, Ferreira, "Composition in State-based Replicated Data Types"
+//! (2017).
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +16,8 @@ use crate::Malformed;
 /// Maximum number of bytes of the name of a lease.
 pub const MAX_LEASE_BYTES: usize = 256;
 
-/// A fencing token, and the lease that it belongs to. An entity without a fence is below all fences.
+/// A fencing token, and the lease that it belongs to. An entity without a fence is below all
+/// fences.
 ///
 /// ```
 /// use grapevine_crdt::Fence;

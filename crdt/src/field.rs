@@ -18,17 +18,19 @@ use crate::{CausalContext, Cell, Dot, Malformed, ReplicaId, RequestKey, Value};
 pub enum MergeRule {
     /// The greatest `(rank, dot)` stays; `rank` is the hybrid logical time of the edit.
     Latest,
-    /// A cell stays unless another cell had seen it. The cell with the greatest `(rank, dot)` is shown, and the others
-    /// are the conflicts.
+    /// A cell stays unless another cell had seen it. The cell with the greatest `(rank, dot)` is
+    /// shown, and the others are the conflicts.
     LatestWithMemory,
-    /// The greatest `(rank, dot)` stays. Only one replica writes the field. `rank` is a count or a `seq`.
+    /// The greatest `(rank, dot)` stays. Only one replica writes the field. `rank` is a count or a
+    /// `seq`.
     SingleWriterSlot,
     /// The greatest `(rank, dot)` stays. Any replica may write the field. `rank` is a count.
     Maximum,
 }
 
-/// The name of a field within its entity. The variant decides the merge rule, so that two replicas can never merge one
-/// field by different rules. The order of the variants is part of the stored encoding.
+/// The name of a field within its entity. The variant decides the merge rule, so that two replicas
+/// can never merge one field by different rules. The order of the variants is part of the stored
+/// encoding.
 ///
 /// ```
 /// use grapevine_crdt::{FieldKey, ReplicaId};
@@ -59,10 +61,11 @@ pub enum FieldKey {
     Tally(String),
     /// The part of an external count that was reset.
     TallyBaseline(String),
-    /// The time up to which requests are forgotten: see [`KeyedCount::until`](crate::KeyedCount::until).
+    /// The time up to which requests are forgotten: see
+    /// [`KeyedCount::until`](crate::KeyedCount::until).
     ForgottenRequests,
-    /// The dots that were garbage-collected, as far as one replica knew when it wrote to the entity. Their cells must
-    /// not come back.
+    /// The dots that were garbage-collected, as far as one replica knew when it wrote to the
+    /// entity. Their cells must not come back.
     Clearing(ReplicaId),
 }
 
@@ -178,7 +181,8 @@ impl FieldKey {
     }
 }
 
-/// The cells of one field: the winning cell, and the conflicts in descending order of `(rank, dot)`.
+/// The cells of one field: the winning cell, and the conflicts in descending order of
+/// `(rank, dot)`.
 ///
 /// ```
 /// use grapevine_crdt::{
@@ -246,7 +250,8 @@ impl Field {
         &self.winner
     }
 
-    /// Returns the conflicts, greatest first: the cells that lost, and that the winning cell had not seen.
+    /// Returns the conflicts, greatest first: the cells that lost, and that the winning cell had
+    /// not seen.
     #[must_use]
     pub fn conflicts(&self) -> &[Cell] {
         &self.conflicts
@@ -264,7 +269,8 @@ impl Field {
     }
 
     /// Returns what a writer that holds this field has seen of it. An edit records
-    /// [`Entity::seen`](crate::Entity::seen) instead, which also has the removals that the writer knew.
+    /// [`Entity::seen`](crate::Entity::seen) instead, which also has the removals that the writer
+    /// knew.
     #[must_use]
     pub fn seen(&self) -> CausalContext {
         self.seen_except([])
@@ -292,7 +298,8 @@ impl Field {
         seen
     }
 
-    /// Returns the field with only the cells for which `keep` returns true; `None` if there are none.
+    /// Returns the field with only the cells for which `keep` returns true; `None` if there are
+    /// none.
     pub(crate) fn filter(self, mut keep: impl FnMut(&Cell) -> bool) -> Option<Self> {
         let Self {
             winner,
@@ -342,7 +349,8 @@ impl Field {
         true
     }
 
-    /// Removes the winning cell, because `cell` had seen it. Then the greatest of the conflicts and `cell` is shown.
+    /// Removes the winning cell, because `cell` had seen it. Then the greatest of the conflicts and
+    /// `cell` is shown.
     fn replace_winner(&mut self, cell: Cell) {
         let beaten = self
             .conflicts

@@ -1,10 +1,11 @@
 //! A hybrid logical clock: 48 bits of milliseconds and 16 bits of counter in one integer.
 //!
-//! The clock stays close to the wall clock. It rises with every [`HybridClock::tick`], even when the wall
-//! clock stops or jumps back, and it never falls behind a time that it has observed. `now` is an argument.
+//! The clock stays close to the wall clock. It rises with every [`HybridClock::tick`], even when
+//! the wall clock stops or jumps back, and it never falls behind a time that it has observed. `now`
+//! is an argument.
 //!
-//! Source: Kulkarni, Demirbas, Madappa, Avva, Leone, "Logical Physical Clocks and Consistent Snapshots in
-//! Globally Distributed Databases" (2014).
+//! Source: Kulkarni, Demirbas, Madappa, Avva, Leone, "Logical Physical Clocks and Consistent
+//! Snapshots in Globally Distributed Databases" (2014).
 
 use serde::{Deserialize, Serialize};
 
@@ -30,8 +31,8 @@ impl Timestamp {
     /// The last time that fits: in the year 10889.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// Returns the first time of the millisecond `unix_ms` (milliseconds since 1970-01-01T00:00:00Z). A value
-    /// of more than 48 bits becomes the last millisecond that fits.
+    /// Returns the first time of the millisecond `unix_ms` (milliseconds since
+    /// 1970-01-01T00:00:00Z). A value of more than 48 bits becomes the last millisecond that fits.
     #[must_use]
     pub const fn from_unix_ms(unix_ms: u64) -> Self {
         let limit = u64::MAX >> COUNTER_BITS;

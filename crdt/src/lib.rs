@@ -1,21 +1,22 @@
 //! The CRDTs of Grapevine: pure code without I/O, async, a clock or randomness.
 //!
-//! A [`Dot`] names a write. A write consists of [`Cell`]s, the smallest things that merge. Cells are in the
-//! [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules ([`MergeRule`]). Three
-//! typed views give an entity its meaning: [`LwwMap`] (contacts), [`OrMap`] (key-values, maps) and [`PnCounter`] (counters; a
-//! G-counter is one that is never decremented). A [`VersionVector`] says which writes a replica has received.
-//! [`Entity::delta`] returns exactly the cells that another replica lacks. A [`Fence`] binds an entity to a lease.
+//! A [`Dot`] names a write. A write consists of [`Cell`]s, the smallest things that merge. Cells
+//! are in the [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules
+//! ([`MergeRule`]). Three typed views give an entity its meaning: [`LwwMap`] (contacts), [`OrMap`]
+//! (key-values, maps) and [`PnCounter`] (counters; a G-counter is one that is never decremented). A
+//! [`VersionVector`] says which writes a replica has received. [`Entity::delta`] returns exactly
+//! the cells that another replica lacks. A [`Fence`] binds an entity to a lease.
 //!
 //! Laws, each tested as a property:
 //! - Merging is commutative, associative and idempotent, in whatever order the cells arrive.
 //! - Merging the delta against a version vector gives the same result as merging the whole state.
 //! - A cell is merged as a whole or not at all.
 //!
-//! The caller passes in the time: [`HybridClock::tick`] takes `now`. This crate must not know about storage,
-//! the network, the collections or the encoding.
+//! The caller passes in the time: [`HybridClock::tick`] takes `now`. This crate must not know about
+//! storage, the network, the collections or the encoding.
 //!
-//! Sources: Shapiro et al., "Conflict-free Replicated Data Types" (2011); Almeida, Shoker, Baquero, "Delta
-//! State Replicated Data Types" (2018); Kulkarni et al., "Logical Physical Clocks" (2014).
+//! Sources: Shapiro et al., "Conflict-free Replicated Data Types" (2011); Almeida, Shoker, Baquero,
+//! "Delta State Replicated Data Types" (2018); Kulkarni et al., "Logical Physical Clocks" (2014).
 
 mod cell;
 mod context;

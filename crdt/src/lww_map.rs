@@ -1,8 +1,8 @@
-//! The LWW map: named fields that show the latest edit, keep concurrent edits as conflicts, and are removed
-//! causally.
+//! The LWW map: named fields that show the latest edit, keep concurrent edits as conflicts, and are
+//! removed causally.
 //!
-//! It is a view of an [`Entity`]. Every edit returns the cells of one write, so that the caller stores and
-//! sends exactly what it merged.
+//! It is a view of an [`Entity`]. Every edit returns the cells of one write, so that the caller
+//! stores and sends exactly what it merged.
 
 use crate::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, Rank, Timestamp, Value,
@@ -42,7 +42,8 @@ impl<'a> LwwMap<'a> {
         Self { entity }
     }
 
-    /// Returns the value of `name`, or `None` if it was never set, was deleted, or the map is removed.
+    /// Returns the value of `name`, or `None` if it was never set, was deleted, or the map is
+    /// removed.
     #[must_use]
     pub fn get(self, name: &str) -> Option<&'a [u8]> {
         if !self.entity.is_visible() {
@@ -51,8 +52,8 @@ impl<'a> LwwMap<'a> {
         self.field(name).and_then(|field| field.winner().bytes())
     }
 
-    /// Returns the values of `name` that lost a merge and that the winner's writer had not seen, greatest
-    /// rank first.
+    /// Returns the values of `name` that lost a merge and that the winner's writer had not seen,
+    /// greatest rank first.
     #[must_use]
     pub fn conflicts(self, name: &str) -> &'a [Cell] {
         self.field(name).map(Field::conflicts).unwrap_or_default()
@@ -79,9 +80,9 @@ impl<'a> LwwMap<'a> {
         vec![self.edit(name, Value::Tombstone, dot, time)]
     }
 
-    /// Returns the cells of the write `dot` that removes the whole map as it is seen here. The map must be visible. A
-    /// replica that has garbage-collected a removed map no longer knows its own earlier removal. A second removal would
-    /// replace the earlier one, and cover less.
+    /// Returns the cells of the write `dot` that removes the whole map as it is seen here. The map
+    /// must be visible. A replica that has garbage-collected a removed map no longer knows its own
+    /// earlier removal. A second removal would replace the earlier one, and cover less.
     #[must_use]
     pub fn remove(self, dot: Dot) -> Vec<FieldCell> {
         vec![FieldCell {
@@ -95,13 +96,13 @@ impl<'a> LwwMap<'a> {
         }]
     }
 
-    /// Returns the cells that prevent everything that `collected` covers from coming back. They belong to the write
-    /// `dot`, with its other cells. Returns none if nothing was collected, or if the map is visible, because then its
-    /// edits say what they have seen.
+    /// Returns the cells that prevent everything that `collected` covers from coming back. They
+    /// belong to the write `dot`, with its other cells. Returns none if nothing was collected, or
+    /// if the map is visible, because then its edits say what they have seen.
     ///
-    /// A replica that has collected a removed map knows none of its fields. Another replica that has not
-    /// collected it still holds them, and would show them beside the new fields. A removal that arrives after
-    /// the collection changes nothing, because it has no fields to hide.
+    /// A replica that has collected a removed map knows none of its fields. Another replica that
+    /// has not collected it still holds them, and would show them beside the new fields. A removal
+    /// that arrives after the collection changes nothing, because it has no fields to hide.
     #[must_use]
     pub fn clear(self, collected: &VersionVector, dot: Dot) -> Vec<FieldCell> {
         if self.entity.is_visible() || collected.is_empty() {
@@ -110,12 +111,12 @@ impl<'a> LwwMap<'a> {
         vec![self.clearing(collected, dot)]
     }
 
-    /// Returns the cell of the write `dot` that prevents everything that `collected` covers from coming back.
-    /// `collected` must be closed: if it covers a cell, it covers everything that this cell had seen, removed or
-    /// cleared.
+    /// Returns the cell of the write `dot` that prevents everything that `collected` covers from
+    /// coming back. `collected` must be closed: if it covers a cell, it covers everything that this
+    /// cell had seen, removed or cleared.
     ///
-    /// The new cell replaces the earlier clearing of the same replica. So it also covers what the earlier
-    /// clearings cover, for replicas that never received them.
+    /// The new cell replaces the earlier clearing of the same replica. So it also covers what the
+    /// earlier clearings cover, for replicas that never received them.
     #[must_use]
     pub fn clearing(self, collected: &VersionVector, dot: Dot) -> FieldCell {
         let mut dots: CausalContext = collected
@@ -170,7 +171,8 @@ mod tests {
         }
     }
 
-    /// A later clearing replaces the earlier one of its replica, so it must also cover what that one covered.
+    /// A later clearing replaces the earlier one of its replica, so it must also cover what that
+    /// one covered.
     #[test]
     fn a_later_clearing_also_covers_what_an_earlier_one_covered() {
         let at = Timestamp::from_unix_ms;

@@ -1,9 +1,9 @@
 //! Errors in bytes or cells that come from peers and disks.
 //!
 //! Malformed input must not cause a panic. The decoders of [`VersionVector`](crate::VersionVector),
-//! [`CausalContext`](crate::CausalContext) and [`Field`](crate::Field) refuse what would break an invariant
-//! of the type. [`FieldCell::check`](crate::FieldCell::check) finds cells that no honest writer makes. This
-//! module knows no encoding.
+//! [`CausalContext`](crate::CausalContext) and [`Field`](crate::Field) refuse what would break an
+//! invariant of the type. [`FieldCell::check`](crate::FieldCell::check) finds cells that no honest
+//! writer makes. This module knows no encoding.
 
 use core::fmt;
 

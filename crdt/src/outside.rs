@@ -1,22 +1,23 @@
-//! Offline edits. A client, which is not a replica, makes the edit. The edit has its own time, and a causal context
-//! that names what the client had seen. The replica that receives the edit creates the dot.
+//! Offline edits. A client, which is not a replica, makes the edit. The edit has its own time, and
+//! a causal context that names what the client had seen. The replica that receives the edit creates
+//! the dot.
 //!
-//! Law: the edit merges as if a replica had written it at that time. Its rank is above the GC frontier and
-//! above every cell of its field that the writer had seen, but not above the latest time allowed. The edit
-//! does not claim to have seen a cell that the writer had not seen. So an attribute shows one of the two and
-//! keeps the other as a conflict. A register keeps no conflicts, so an edit of a register that would lose is
-//! not written.
+//! Law: the edit merges as if a replica had written it at that time. Its rank is above the GC
+//! frontier and above every cell of its field that the writer had seen, but not above the latest
+//! time allowed. The edit does not claim to have seen a cell that the writer had not seen. So an
+//! attribute shows one of the two and keeps the other as a conflict. A register keeps no conflicts,
+//! so an edit of a register that would lose is not written.
 //!
-//! The edit's *mark*, a hash of its name, is in the counter bits of its rank where there is room. With the
-//! mark, a replica recognizes an edit that arrives twice, although two clocks never agree on its time to the
-//! millisecond.
+//! The edit's *mark*, a hash of its name, is in the counter bits of its rank where there is room.
+//! With the mark, a replica recognizes an edit that arrives twice, although two clocks never agree
+//! on its time to the millisecond.
 
 use crate::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, MergeRule, Rank, Timestamp, Value,
 };
 
-/// The greatest difference between the times that two replicas give to one edit. It covers clock skew and
-/// network delay.
+/// The greatest difference between the times that two replicas give to one edit. It covers clock
+/// skew and network delay.
 const SAME_EDIT_WITHIN_MS: u64 = 5 * 60 * 1_000;
 
 /// An offline edit, and the entity that it changes.
@@ -62,13 +63,13 @@ pub struct OutsideEdit<'a> {
 pub enum Verdict<'a> {
     /// The edit is written as this cell, and it is shown.
     Written(FieldCell),
-    /// The edit is written as the first cell, but the second, which the writer had not seen, is shown. The
-    /// two are a conflict.
+    /// The edit is written as the first cell, but the second, which the writer had not seen, is
+    /// shown. The two are a conflict.
     Beaten(FieldCell, &'a Cell),
     /// The edit is already stored, or the field already has the same value.
     Unchanged,
-    /// Nothing is written: this cell, which the writer had not seen, is later, and a register keeps no
-    /// conflicts.
+    /// Nothing is written: this cell, which the writer had not seen, is later, and a register keeps
+    /// no conflicts.
     Lost(&'a Cell),
 }
 
@@ -88,8 +89,8 @@ impl<'a> OutsideEdit<'a> {
         let latest = self.latest.as_u64();
         let marked = |ms: u64| Timestamp::from_unix_ms(ms).as_u64() | u64::from(self.mark);
         let edit_time = marked(self.edit_time.unix_ms());
-        // The rank is later than the edit's time if the writer had seen something later, and earlier if that
-        // time is in the future.
+        // The rank is later than the edit's time if the writer had seen something later, and
+        // earlier if that time is in the future.
         let least_ms = Timestamp::from_u64(least).unix_ms();
         let first = if edit_time > latest {
             marked(self.latest.unix_ms().saturating_sub(1))
@@ -102,8 +103,8 @@ impl<'a> OutsideEdit<'a> {
         Rank::new(rank.unwrap_or_else(|| edit_time.max(least).min(latest)))
     }
 
-    /// Decides how the write `dot` sets `field`, a register or an attribute, to `value`. A tombstone deletes
-    /// the field.
+    /// Decides how the write `dot` sets `field`, a register or an attribute, to `value`. A
+    /// tombstone deletes the field.
     #[must_use]
     pub fn decide(&self, field: FieldKey, value: Value, dot: Dot) -> Verdict<'a> {
         let rank = self.rank(&field);
@@ -135,9 +136,9 @@ impl<'a> OutsideEdit<'a> {
         }
     }
 
-    /// Removes the entity as the writer had seen it, by the write `dot`. Returns `None` if the writer had
-    /// seen nothing of it. If no cell that the writer had seen is left, others have edited every field since,
-    /// and the entity stays visible.
+    /// Removes the entity as the writer had seen it, by the write `dot`. Returns `None` if the
+    /// writer had seen nothing of it. If no cell that the writer had seen is left, others have
+    /// edited every field since, and the entity stays visible.
     #[must_use]
     pub fn remove(&self, dot: Dot) -> Option<FieldCell> {
         let cells = self.entity.cells().filter(|(key, cell)| {
@@ -149,8 +150,8 @@ impl<'a> OutsideEdit<'a> {
             dots.clone_from(self.seen);
         }
         let is_none = dots.is_empty();
-        // The new removal replaces the earlier one of this replica, so it must cover everything that the
-        // earlier one covered.
+        // The new removal replaces the earlier one of this replica, so it must cover everything
+        // that the earlier one covered.
         dots.merge(&self.entity.removed());
         (!is_none).then(|| FieldCell {
             field: FieldKey::Removal(dot.replica),
@@ -174,7 +175,8 @@ impl<'a> OutsideEdit<'a> {
     fn is_this(&self, cell: &Cell, value: &Value) -> bool {
         let counter = cell.rank.get() & u64::from(u16::MAX);
         let ms = cell.rank.time().unix_ms();
-        // An edit can be ranked later than its own time, because of a cell that its writer had seen.
+        // An edit can be ranked later than its own time, because of a cell that its writer had
+        // seen.
         cell.value == *value
             && counter == u64::from(self.mark)
             && ms.saturating_add(SAME_EDIT_WITHIN_MS) >= self.edit_time.unix_ms()

@@ -5,34 +5,39 @@
 //! - Each replica has one slot for its increments and one for its decrements.
 //! - Each external writer has a slot with its absolute count.
 //!
-//! Each slot has a baseline, which says how much of the slot was reset. Any replica may raise it. So a reset removes
-//! the counts that its writer had seen, and keeps the others. Slots and baselines are never deleted.
+//! Each slot has a baseline, which says how much of the slot was reset. Any replica may raise it.
+//! So a reset removes the counts that its writer had seen, and keeps the others. Slots and
+//! baselines are never deleted.
 //!
-//! A request with a key counts once, even if it is repeated or reaches several replicas: see [`KeyedCount`].
+//! A request with a key counts once, even if it is repeated or reaches several replicas: see
+//! [`KeyedCount`].
 
 use crate::{
     CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, KeyedCount, Rank, RequestKey,
     Timestamp, Value, field::CounterPart,
 };
 
-/// The greatest distance from 0 to which a write can move a counter, in either direction. Concurrent counts may add up
-/// to more. Then the counter shows the full sum, and can only be moved back.
+/// The greatest distance from 0 to which a write can move a counter, in either direction.
+/// Concurrent counts may add up to more. Then the counter shows the full sum, and can only be moved
+/// back.
 pub const MAX_COUNT: u64 = u64::MAX;
-/// The greatest number of requests with keys that a replica accepts for one counter, while they can be repeated and
-/// nobody has removed the counter. Keys that stay for ever have as many slots again, and take no others. A writer
-/// can use at most as many slots as are still free, so a single writer gets half of them. Requests that other replicas
-/// accept during a network partition are added to these.
+/// The greatest number of requests with keys that a replica accepts for one counter, while they can
+/// be repeated and nobody has removed the counter. Keys that stay for ever have as many slots
+/// again, and take no others. A writer can use at most as many slots as are still free, so a single
+/// writer gets half of them. Requests that other replicas accept during a network partition are
+/// added to these.
 pub const MAX_REQUESTS: usize = 2_048;
-/// Like [`MAX_REQUESTS`], for all requests that a counter records. Records that can go stay for as long as a member of
-/// the cluster is absent.
+/// Like [`MAX_REQUESTS`], for all requests that a counter records. Records that can go stay for as
+/// long as a member of the cluster is absent.
 const MAX_RECORDS: usize = 2 * MAX_REQUESTS;
 /// The number of records with which a counter begins to forget requests.
 const MANY_RECORDS: usize = MAX_REQUESTS / 4;
-/// The least time between two moments at which a counter forgets requests, in milliseconds. All members of the cluster
-/// must receive the first before the second replaces it. Otherwise no record would ever go.
+/// The least time between two moments at which a counter forgets requests, in milliseconds. All
+/// members of the cluster must receive the first before the second replaces it. Otherwise no record
+/// would ever go.
 const FORGET_EVERY_MS: u64 = 5 * 60 * 1_000;
-/// The greatest number of external writers that a replica accepts for one counter. Writers that other replicas accept
-/// at the same time are added to these.
+/// The greatest number of external writers that a replica accepts for one counter. Writers that
+/// other replicas accept at the same time are added to these.
 pub const MAX_TALLIES: usize = 1_024;
 /// The greatest length of the name of an external writer, in bytes.
 pub const MAX_WRITER_BYTES: usize = 128;
@@ -142,9 +147,9 @@ impl<'a> PnCounter<'a> {
         Self { entity }
     }
 
-    /// Returns the sum of `max(slot - baseline, 0)` over the slots that count up, minus the same sum over those that
-    /// count down, without what several replicas counted for the same request. It cannot overflow, because a sum of 2^63
-    /// slots of 64 bits fits.
+    /// Returns the sum of `max(slot - baseline, 0)` over the slots that count up, minus the same
+    /// sum over those that count down, without what several replicas counted for the same request.
+    /// It cannot overflow, because a sum of 2^63 slots of 64 bits fits.
     #[must_use]
     pub fn value(self) -> i128 {
         let slots: i128 = self
@@ -207,8 +212,8 @@ impl<'a> PnCounter<'a> {
         }
     }
 
-    /// Returns the cells of the write `dot` that counts `request`; none if it was counted already. `now` is the time of
-    /// the write.
+    /// Returns the cells of the write `dot` that counts `request`; none if it was counted already.
+    /// `now` is the time of the write.
     pub fn count_once(
         self,
         request: RequestKey,
@@ -253,8 +258,9 @@ impl<'a> PnCounter<'a> {
         Ok([counted, accepted].into_iter().chain(forgetting).collect())
     }
 
-    /// Returns the cell of the write `dot` that forgets all requests that could be repeated until `now`. Returns `None` if
-    /// there are none, or if the last time was less than five minutes before.
+    /// Returns the cell of the write `dot` that forgets all requests that could be repeated until
+    /// `now`. Returns `None` if there are none, or if the last time was less than five minutes
+    /// before.
     #[must_use]
     pub fn forget_requests(self, dot: Dot, now: Timestamp) -> Option<FieldCell> {
         let last = self.forgotten();
@@ -271,10 +277,12 @@ impl<'a> PnCounter<'a> {
         Some(forgotten.winner().rank.time())
     }
 
-    /// Returns the cell of the write `dot` that raises the external count of `writer` to `count`. Returns `None` if the
-    /// stored count is already as high, because a late request says nothing new.
+    /// Returns the cell of the write `dot` that raises the external count of `writer` to `count`.
+    /// Returns `None` if the stored count is already as high, because a late request says nothing
+    /// new.
     ///
-    /// `writer` must have at most [`MAX_WRITER_BYTES`] bytes. Replicas refuse cells with longer names.
+    /// `writer` must have at most [`MAX_WRITER_BYTES`] bytes. Replicas refuse cells with longer
+    /// names.
     pub fn raise_tally(
         self,
         writer: &str,

@@ -1,19 +1,22 @@
 //! Requests with a key, which change a counter once.
 //!
-//! The replica that accepts a request counts it in its own slot, like any other count. It also records the request in a
-//! field of its own, so that every replica recognizes a retry. The record has the sum of the slot after the count.
+//! The replica that accepts a request counts it in its own slot, like any other count. It also
+//! records the request in a field of its own, so that every replica recognizes a retry. The record
+//! has the sum of the slot after the count.
 //!
-//! Replicas that do not know of each other can accept the same request. Then each of their slots has the amount, and
-//! each replica has a record. The value of the counter includes only one of these counts. If a reset removed one of
-//! them, the value includes none.
+//! Replicas that do not know of each other can accept the same request. Then each of their slots
+//! has the amount, and each replica has a record. The value of the counter includes only one of
+//! these counts. If a reset removed one of them, the value includes none.
 //!
 //! # How a request is forgotten
 //!
-//! A request says until when it can be repeated. A counter with many records stores a time, and from then on every
-//! replica refuses unknown requests that could be repeated only until that time. Once all replicas have received this
-//! time, no further record of such a request can appear. Its record is then garbage-collected.
+//! A request says until when it can be repeated. A counter with many records stores a time, and
+//! from then on every replica refuses unknown requests that could be repeated only until that time.
+//! Once all replicas have received this time, no further record of such a request can appear. Its
+//! record is then garbage-collected.
 //!
-//! If a request has several records, the value depends on them. They stay until the counter is removed.
+//! If a request has several records, the value depends on them. They stay until the counter is
+//! removed.
 
 use core::fmt;
 use std::collections::BTreeSet;
@@ -27,10 +30,11 @@ use crate::{
 /// The number of bytes that name the request. The other bytes name its writer.
 const NAME_BYTES: usize = 14;
 
-/// A request as a counter remembers it: a digest of its idempotency key, and a short digest of the writer that sent it.
+/// A request as a counter remembers it: a digest of its idempotency key, and a short digest of the
+/// writer that sent it.
 ///
-/// The writer is stored so that one writer cannot use up the slots of all others. It is not part of the name: a retry
-/// under another access token is the same request.
+/// The writer is stored so that one writer cannot use up the slots of all others. It is not part of
+/// the name: a retry under another access token is the same request.
 ///
 /// ```
 /// use grapevine_crdt::RequestKey;
@@ -88,7 +92,8 @@ pub struct KeyedCount {
     pub direction: Direction,
     /// The amount.
     pub by: u64,
-    /// Until this time, replicas recognize a retry. [`Timestamp::MAX`] if they must always recognize it.
+    /// Until this time, replicas recognize a retry. [`Timestamp::MAX`] if they must always
+    /// recognize it.
     pub until: Timestamp,
 }
 
@@ -147,7 +152,8 @@ impl Entity {
         by_several.map(<[_]>::to_vec).collect()
     }
 
-    /// Returns what the slots of a counter have too much, because several replicas counted the same request.
+    /// Returns what the slots of a counter have too much, because several replicas counted the same
+    /// request.
     pub(crate) fn counted_again(&self) -> i128 {
         let too_much = self.counted_by_several().into_iter().map(|records| {
             let left = records.iter().filter(|record| !self.is_reset(record));
@@ -171,8 +177,8 @@ impl Entity {
         baseline.is_some_and(|baseline| baseline.winner().rank >= record.cell.rank)
     }
 
-    /// Returns the records on which the value of a counter depends: those of requests with several records, unless the
-    /// removal of the counter covers them all.
+    /// Returns the records on which the value of a counter depends: those of requests with several
+    /// records, unless the removal of the counter covers them all.
     pub(crate) fn needed_records(&self) -> BTreeSet<&FieldKey> {
         let by_several = self.counted_by_several();
         if by_several.is_empty() {
@@ -186,8 +192,8 @@ impl Entity {
         needed.flatten().map(|record| record.field).collect()
     }
 
-    /// Returns the fields of the records that can be garbage-collected once every replica has received them and the
-    /// time up to which requests are forgotten.
+    /// Returns the fields of the records that can be garbage-collected once every replica has
+    /// received them and the time up to which requests are forgotten.
     fn forgotten_records(&self) -> BTreeSet<FieldKey> {
         let Some(forgotten) = self.field(&FieldKey::ForgottenRequests) else {
             return BTreeSet::new();
@@ -209,10 +215,11 @@ impl Entity {
         !self.forgotten_records().is_empty()
     }
 
-    /// Garbage-collects the records of the requests that a counter has forgotten, and returns them. `stable` covers the
-    /// writes that every member of the cluster has received.
+    /// Garbage-collects the records of the requests that a counter has forgotten, and returns them.
+    /// `stable` covers the writes that every member of the cluster has received.
     ///
-    /// Laws: the value of the counter, its visibility and the result of [`Self::digested`] stay the same.
+    /// Laws: the value of the counter, its visibility and the result of [`Self::digested`] stay the
+    /// same.
     pub fn collect_requests(&mut self, stable: &VersionVector) -> Vec<FieldCell> {
         let forgotten = self.field(&FieldKey::ForgottenRequests);
         if !forgotten.is_some_and(|forgotten| stable.covers(forgotten.winner().dot)) {

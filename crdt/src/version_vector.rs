@@ -1,13 +1,14 @@
 //! The version vector: which writes to one partition a replica has received.
 //!
-//! Law (incorporation): if a vector covers a dot, then for every cell of that write the holder has the cell,
-//! or a cell that replaces it, or the cell was garbage-collected. So a vector only advances together with the
-//! data.
+//! Law (incorporation): if a vector covers a dot, then for every cell of that write the holder has
+//! the cell, or a cell that replaces it, or the cell was garbage-collected. So a vector only
+//! advances together with the data.
 //!
-//! Most entries belong to past incarnations and never change again. So a vector has two levels: a *settled*
-//! block, sorted and shared by all clones, and the *recent* entries on top of it. The cost of cloning a
-//! vector or raising an entry depends on the number of recent entries only, not on the number of
-//! incarnations. The level of an entry makes no difference to comparing, iterating, encoding or printing.
+//! Most entries belong to past incarnations and never change again. So a vector has two levels: a
+//! *settled* block, sorted and shared by all clones, and the *recent* entries on top of it. The
+//! cost of cloning a vector or raising an entry depends on the number of recent entries only, not
+//! on the number of incarnations. The level of an entry makes no difference to comparing,
+//! iterating, encoding or printing.
 
 use core::fmt;
 use std::{
@@ -29,7 +30,8 @@ use crate::{Dot, Malformed, ReplicaId, Seq};
 /// The greatest number of recent entries. With more, all entries are settled.
 const MAX_RECENT: usize = 64;
 
-/// The greatest number of entries to reserve memory for while decoding, whatever length the input claims.
+/// The greatest number of entries to reserve memory for while decoding, whatever length the input
+/// claims.
 const MAX_RESERVED: usize = 4_096;
 
 /// For each replica, the highest `seq` below which nothing is missing. No entry is [`Seq::ZERO`].
@@ -49,16 +51,16 @@ const MAX_RESERVED: usize = 4_096;
 pub struct VersionVector {
     /// Sorted by replica, without duplicates and without [`Seq::ZERO`].
     settled: Arc<[(ReplicaId, Seq)]>,
-    /// Each entry is above the settled entry of its replica. So equal vectors with the same settled block
-    /// have equal recent entries. There are at most [`MAX_RECENT`].
+    /// Each entry is above the settled entry of its replica. So equal vectors with the same settled
+    /// block have equal recent entries. There are at most [`MAX_RECENT`].
     recent: BTreeMap<ReplicaId, Seq>,
     /// The number of replicas in both levels.
     len: usize,
 }
 
 impl VersionVector {
-    /// Returns the highest `seq` of `replica` below which nothing is missing, or [`Seq::ZERO`] for an unknown
-    /// replica.
+    /// Returns the highest `seq` of `replica` below which nothing is missing, or [`Seq::ZERO`] for
+    /// an unknown replica.
     #[must_use]
     pub fn get(&self, replica: ReplicaId) -> Seq {
         match self.recent.get(&replica) {
@@ -124,8 +126,8 @@ impl VersionVector {
             .fold(0, u64::saturating_add)
     }
 
-    /// Returns the entries that are above those of `other`, sorted by replica. If the two share a settled
-    /// block, only the recent entries are compared.
+    /// Returns the entries that are above those of `other`, sorted by replica. If the two share a
+    /// settled block, only the recent entries are compared.
     pub fn raised_above<'a>(
         &'a self,
         other: &'a Self,
@@ -161,8 +163,8 @@ impl VersionVector {
         }
     }
 
-    /// Creates a vector in which all entries are settled. Fails unless the entries are sorted by replica,
-    /// without duplicates and without [`Seq::ZERO`].
+    /// Creates a vector in which all entries are settled. Fails unless the entries are sorted by
+    /// replica, without duplicates and without [`Seq::ZERO`].
     pub fn from_settled(entries: Vec<(ReplicaId, Seq)>) -> Result<Self, Malformed> {
         if entries.iter().any(|(_, seq)| *seq == Seq::ZERO) {
             return Err(Malformed::ZeroSeq);
@@ -177,8 +179,8 @@ impl VersionVector {
         })
     }
 
-    /// Returns the settled entries as a vector that shares their memory. A store that keeps the two levels
-    /// apart has to write the settled level again only if [`Self::shares_settled`] is false.
+    /// Returns the settled entries as a vector that shares their memory. A store that keeps the two
+    /// levels apart has to write the settled level again only if [`Self::shares_settled`] is false.
     #[must_use]
     pub fn settled(&self) -> Self {
         Self {
@@ -188,16 +190,16 @@ impl VersionVector {
         }
     }
 
-    /// Returns true if both vectors use the same settled block in memory. Vectors with different blocks can
-    /// still be equal.
+    /// Returns true if both vectors use the same settled block in memory. Vectors with different
+    /// blocks can still be equal.
     #[must_use]
     pub fn shares_settled(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.settled, &other.settled)
     }
 
-    /// Switches to the settled block of `other`, if at most 64 entries differ from it and none is lower. Both
-    /// vectors then share the memory, and comparing them reads the recent entries only. This is meant for
-    /// vectors that are kept side by side and hardly differ.
+    /// Switches to the settled block of `other`, if at most 64 entries differ from it and none is
+    /// lower. Both vectors then share the memory, and comparing them reads the recent entries only.
+    /// This is meant for vectors that are kept side by side and hardly differ.
     pub fn share_settled(&mut self, other: &Self) {
         let base = other.settled();
         if self.shares_settled(&base) || !self.includes(&base) {
@@ -216,8 +218,8 @@ impl VersionVector {
         self.recent.clear();
     }
 
-    /// Returns a copy in which these entries replace those of their replicas: raised, lowered, or deleted by
-    /// [`Seq::ZERO`]. The settled block stays shared if no entry falls below it.
+    /// Returns a copy in which these entries replace those of their replicas: raised, lowered, or
+    /// deleted by [`Seq::ZERO`]. The settled block stays shared if no entry falls below it.
     #[must_use]
     pub fn with(&self, entries: impl IntoIterator<Item = (ReplicaId, Seq)>) -> Self {
         let mut changed = self.clone();
@@ -378,8 +380,8 @@ impl<'de> Visitor<'de> for EntriesVisitor {
         f.write_str("a map from replica ids to sequence numbers")
     }
 
-    /// Sorted entries become the settled block directly. Unsorted or repeated entries are read as an ordinary
-    /// map.
+    /// Sorted entries become the settled block directly. Unsorted or repeated entries are read as
+    /// an ordinary map.
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<VersionVector, A::Error> {
         let reserved = map.size_hint().unwrap_or_default().min(MAX_RESERVED);
         let mut entries: Vec<(ReplicaId, Seq)> = Vec::with_capacity(reserved);

@@ -1,8 +1,8 @@
-//! The stored encoding must not change by accident: these tests compare the bincode 2.0.1 bytes of every
-//! public type.
+//! The stored encoding must not change by accident: these tests compare the bincode 2.0.1 bytes of
+//! every public type.
 //!
-//! A change of these bytes needs a new format byte and a migration. The order of the variants of [`Value`]
-//! and [`FieldKey`] and of the fields of every struct is part of the encoding.
+//! A change of these bytes needs a new format byte and a migration. The order of the variants of
+//! [`Value`] and [`FieldKey`] and of the fields of every struct is part of the encoding.
 
 use core::fmt::{Debug, Write};
 
@@ -13,8 +13,8 @@ use grapevine_crdt::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Checks that `value` encodes to `golden` (hexadecimal, blanks ignored) and that `golden` decodes to
-/// `value`.
+/// Checks that `value` encodes to `golden` (hexadecimal, blanks ignored) and that `golden` decodes
+/// to `value`.
 #[track_caller]
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T, golden: &str) {
     let golden = golden.replace(' ', "");

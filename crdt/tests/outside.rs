@@ -1,5 +1,5 @@
-//! The rank of an offline edit must be above everything that its writer had seen, and not above the latest
-//! time allowed. An edit that arrives twice takes effect once.
+//! The rank of an offline edit must be above everything that its writer had seen, and not above the
+//! latest time allowed. An edit that arrives twice takes effect once.
 
 use grapevine_crdt::{
     CausalContext, Dot, Entity, FieldKey, LwwMap, OutsideEdit, Rank, ReplicaId, Seq, Timestamp,
@@ -21,8 +21,8 @@ fn bytes(text: &str) -> Value {
     Value::Bytes(text.as_bytes().to_vec())
 }
 
-/// Builds an entity from edits of one field by several replicas. An edit has seen all earlier ones or, if
-/// `alone`, none.
+/// Builds an entity from edits of one field by several replicas. An edit has seen all earlier ones
+/// or, if `alone`, none.
 fn entity(writes: &[(u8, u64, bool)]) -> Entity {
     let mut entity = Entity::default();
     let mut seqs = [0; 4];

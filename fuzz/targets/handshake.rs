@@ -1,5 +1,5 @@
-//! The handshake of a connection and the bytes after it: accepted and dialled connections, with and without a
-//! cluster secret.
+//! The handshake of a connection and the bytes after it: accepted and dialled connections, with and
+//! without a cluster secret.
 
 use grapevine_cluster::transport::{Connection, Role, admit};
 use grapevine_secret::{Keyring, Secret, Secrets};

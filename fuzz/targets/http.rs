@@ -1,5 +1,5 @@
-//! An HTTP request: path, parameters, headers (tags, idempotency keys, content types), cursors, and every
-//! kind of body.
+//! An HTTP request: path, parameters, headers (tags, idempotency keys, content types), cursors, and
+//! every kind of body.
 //!
 //! The input has the form `METHOD target`, header lines, an empty line, and the body.
 

@@ -1,5 +1,5 @@
-//! Functions that process untrusted bytes, one for each kind of input. The fuzz targets run them, and so does
-//! the test of the seeds (`tests/contract/corpus.rs`).
+//! Functions that process untrusted bytes, one for each kind of input. The fuzz targets run them,
+//! and so does the test of the seeds (`tests/contract/corpus.rs`).
 //!
 //! Each function accepts any bytes and must not panic. For valid input, it also checks the result.
 

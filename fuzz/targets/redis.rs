@@ -1,4 +1,5 @@
-//! The bytes of a Redis client. The commands must be the same however the bytes are cut into pieces.
+//! The bytes of a Redis client. The commands must be the same however the bytes are cut into
+//! pieces.
 
 use grapevine_redis::{CommandLimits, Decoder, ProtocolError};
 

@@ -22,9 +22,9 @@ pub struct WriteBody {
     /// The collection.
     #[schema(pattern = "^(contacts|counters|kv|maps|sets|topics)$")]
     pub collection: String,
-    /// The operation. Contacts: `create`, `put`, `patch`, `delete`. Counters: `increment`, `decrement`,
-    /// `reset`, `delete`. Kv: `put`, `increment`, `decrement`, `delete`. Maps: `put`, `patch`, `increment`, `decrement`,
-    /// `delete`. Sets: `add`, `remove`. Topics: `post`.
+    /// The operation. Contacts: `create`, `put`, `patch`, `delete`. Counters: `increment`,
+    /// `decrement`, `reset`, `delete`. Kv: `put`, `increment`, `decrement`, `delete`. Maps: `put`,
+    /// `patch`, `increment`, `decrement`, `delete`. Sets: `add`, `remove`. Topics: `post`.
     pub op: String,
     /// The key of the entity. Not allowed with `create`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -64,7 +64,8 @@ pub struct Member {
     pub alive: bool,
     /// Whether it holds the same data as the node that answers, by digest.
     pub agrees: bool,
-    /// How many writes of the answering node this member lacked when it last reported; null if it has not reported yet.
+    /// How many writes of the answering node this member lacked when it last reported; null if it
+    /// has not reported yet.
     #[schema(required)]
     pub lag: Option<u64>,
     /// The time since its last message, in milliseconds.
@@ -110,7 +111,8 @@ pub struct GarbageCollection {
     pub partitions_collected: u64,
     /// The number of entities with tombstones that can be collected once every member has them.
     pub garbage: u64,
-    /// The number of entities with tombstones that are kept because clients may still have to read them.
+    /// The number of entities with tombstones that are kept because clients may still have to read
+    /// them.
     pub remembered: u64,
     /// The approximate size of these tombstones.
     pub remembered_bytes: u64,
@@ -173,8 +175,8 @@ pub struct Left {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LogLevel {
-    /// A level such as `info`, or levels by module such as `info,grapevine=debug`. Null restores the level with which
-    /// the node started.
+    /// A level such as `info`, or levels by module such as `info,grapevine=debug`. Null restores
+    /// the level with which the node started.
     // With this function, serde requires the field.
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]

@@ -1,7 +1,7 @@
 //! Contacts, their conflicts and their history.
 //!
-//! Where they differ, responses and requests have separate types. A node refuses unknown fields in a request. A client
-//! ignores unknown fields in a response, because a newer node may send more.
+//! Where they differ, responses and requests have separate types. A node refuses unknown fields in
+//! a request. A client ignores unknown fields in a response, because a newer node may send more.
 
 use serde::{Deserialize, Deserializer, Serialize, de::IgnoredAny};
 use serde_json::Value;
@@ -47,8 +47,9 @@ entry! {
         /// The number as it was written.
         #[schema(min_length = 1, max_length = 128, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]+$")]
         number: String,
-        /// The number in international form (E.164: a plus sign and up to 15 digits, without an extension). Null if the
-        /// node that stored the number could not parse it. Ignored in requests.
+        /// The number in international form (E.164: a plus sign and up to 15 digits, without an
+        /// extension). Null if the node that stored the number could not parse it. Ignored in
+        /// requests.
         e164: Option<String>,
     }
 }
@@ -208,27 +209,30 @@ pub struct Contact {
     pub created_at: String,
     /// The time of the last edit (RFC 3339).
     pub updated_at: String,
-    /// Whether the contact was deleted and came back, because somebody edited it without having seen the deletion.
+    /// Whether the contact was deleted and came back, because somebody edited it without having
+    /// seen the deletion.
     pub revived: bool,
-    /// The number of conflicts. A conflict is a value that lost a merge, that the writer of the shown value had not
-    /// seen, and that differs from the shown value. `GET /v1/contacts/{id}/conflicts` lists them.
+    /// The number of conflicts. A conflict is a value that lost a merge, that the writer of the
+    /// shown value had not seen, and that differs from the shown value.
+    /// `GET /v1/contacts/{id}/conflicts` lists them.
     pub conflicts: usize,
-    /// The names of the vCard properties that are kept for export: those of a photo that was set, and those of an
-    /// imported card that have no field here, in the order of the card.
+    /// The names of the vCard properties that are kept for export: those of a photo that was set,
+    /// and those of an imported card that have no field here, in the order of the card.
     pub vcard: Vec<String>,
     /// The version of the contact that was read. An offline edit sends it back.
     pub version: String,
 }
 
-/// A contact in a request. Read-only fields are ignored, so a contact that was read can be sent back. If there is an
-/// `id`, it must be the one in the path.
+/// A contact in a request. Read-only fields are ignored, so a contact that was read can be sent
+/// back. If there is an `id`, it must be the one in the path.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ContactBody {
     /// The id, which never changes.
     #[schema(read_only)]
     pub id: Option<String>,
-    /// The full name; not blank. It may be missing if `name_parts` is given: then it is built from the parts.
+    /// The full name; not blank. It may be missing if `name_parts` is given: then it is built from
+    /// the parts.
     #[schema(max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$")]
     pub name: Option<String>,
     /// The parts of the name. When nodes merge edits, all parts count as one value.

@@ -16,8 +16,8 @@ pub struct Counter {
 }
 
 impl Counter {
-    /// Returns the counter for changes, batches and dumps. A value that does not fit in 64 bits is a string of digits there,
-    /// because [`Value`] has no larger integers.
+    /// Returns the counter for changes, batches and dumps. A value that does not fit in 64 bits is
+    /// a string of digits there, because [`Value`] has no larger integers.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let number = Number::from_i128(self.value);

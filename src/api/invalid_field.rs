@@ -6,7 +6,8 @@
 pub struct InvalidField {
     /// The path of the field, such as `phones[2].number`; `body` for the whole text.
     pub field: String,
-    /// What is wrong, as a text that continues the name of the field: `must be a string, not integer 1`.
+    /// What is wrong, as a text that continues the name of the field:
+    /// `must be a string, not integer 1`.
     pub detail: String,
 }
 
@@ -44,7 +45,8 @@ impl From<serde_path_to_error::Error<serde_json::Error>> for InvalidField {
             );
         }
         let (wrong, expected) = text.split_once(", expected ").unwrap_or((text, ""));
-        // Serde also accepts a list for a struct. If the list is too short, the error is `invalid length`.
+        // Serde also accepts a list for a struct. If the list is too short, the error is
+        // `invalid length`.
         let found = if wrong.starts_with("invalid length") {
             "a list"
         } else {

@@ -29,7 +29,8 @@ pub struct Lease {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AcquireBody {
-    /// The name of the new holder: 1 to 256 bytes without control characters, such as a host and a process id.
+    /// The name of the new holder: 1 to 256 bytes without control characters, such as a host and a
+    /// process id.
     #[schema(
         min_length = 1,
         max_length = 64,

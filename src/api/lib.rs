@@ -1,7 +1,7 @@
 //! The shapes of the API: one type for each request and response.
 //!
-//! The server, the client and the API description all use them. They only hold data: the service decides what the
-//! fields mean.
+//! The server, the client and the API description all use them. They only hold data: the service
+//! decides what the fields mean.
 
 mod batch;
 mod bundles;

@@ -13,7 +13,8 @@ pub struct Change {
     pub key: String,
     /// True if the entity was deleted. In `sets`, true if the member in `value` was removed.
     pub deleted: bool,
-    /// The current value. It is missing if the entity is deleted, or if the value is too large for an event.
+    /// The current value. It is missing if the entity is deleted, or if the value is too large for
+    /// an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub value: Option<Value>,

@@ -11,8 +11,8 @@ pub struct MergeBody {
     /// The time of the client's clock: RFC 3339, or milliseconds since 1970.
     #[schema(example = "2025-06-01T12:00:00Z")]
     pub now: Value,
-    /// At most 1,000 edits. Each has an `id`, `at`, `collection` and `op`, and the fields of that operation.
-    /// `version` is the version that the client had read.
+    /// At most 1,000 edits. Each has an `id`, `at`, `collection` and `op`, and the fields of that
+    /// operation. `version` is the version that the client had read.
     #[schema(max_items = 1000)]
     pub edits: Vec<Value>,
 }
@@ -45,12 +45,13 @@ pub struct MergeResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub version: Option<String>,
-    /// The later edits that won against this one. For a contact, this edit is then kept as a conflict.
+    /// The later edits that won against this one. For a contact, this edit is then kept as a
+    /// conflict.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub later: Option<Vec<Later>>,
-    /// True if later edits won, but `later` is left out because the results before this one already have 8 MiB of later
-    /// edits. Read the entity to see its value.
+    /// True if later edits won, but `later` is left out because the results before this one already
+    /// have 8 MiB of later edits. Read the entity to see its value.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub leaves_out_later: Option<bool>,

@@ -2,8 +2,8 @@
 
 use hyper::StatusCode;
 
-/// Defines the kinds. Each has a status, the last part of its `type`, its `title`, and whether a write may have
-/// happened.
+/// Defines the kinds. Each has a status, the last part of its `type`, its `title`, and whether a
+/// write may have happened.
 macro_rules! problem_kinds {
     ($($(#[$about:meta])+ $kind:ident: $status:ident, $slug:literal, $title:literal, $maybe:literal;)+) => {
         /// The kind of a problem. `docs/api.md` describes each kind.
@@ -45,7 +45,8 @@ macro_rules! problem_kinds {
 }
 
 problem_kinds! {
-    /// The request cannot be read: it is not JSON or not UTF-8, or has an unknown parameter or a broken cursor.
+    /// The request cannot be read: it is not JSON or not UTF-8, or has an unknown parameter or a
+    /// broken cursor.
     MalformedRequest: BAD_REQUEST, "malformed-request", "The request is malformed", false;
     /// The request can be read, but a value is out of range or a field is unknown.
     InvalidField: UNPROCESSABLE_ENTITY, "invalid-field", "A field is invalid", false;

@@ -41,7 +41,8 @@ pub struct TokenInfo {
     /// The only collection that the token allows.
     #[schema(required)]
     pub collection: Option<String>,
-    /// The token allows only keys that begin with this text. For one topic, it is the name and a slash.
+    /// The token allows only keys that begin with this text. For one topic, it is the name and a
+    /// slash.
     #[schema(required)]
     pub prefix: Option<String>,
     /// The token allows only this key.

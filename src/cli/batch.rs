@@ -18,9 +18,9 @@ use super::{
 
 /// Send many writes from a file, up to 1,000 in one durable commit
 ///
-/// The file holds JSON: one write after another, a list of writes, or {"writes": [...]}. docs/api.md
-/// describes a write. Each write succeeds or fails on its own. Exit code 1 means that some failed; the output
-/// names them.
+/// The file holds JSON: one write after another, a list of writes, or {"writes": [...]}.
+/// docs/api.md describes a write. Each write succeeds or fails on its own. Exit code 1 means that
+/// some failed; the output names them.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  grapevine batch writes.json\n  \
         echo '{\"collection\": \"counters\", \"op\": \"increment\", \"key\": \"visits\"}' | grapevine batch -")]

@@ -24,9 +24,10 @@ use super::{
 
 /// Move data between nodes that have no network connection
 ///
-/// First, run `bundle token` on the node that needs data. Then run `bundle export --since` with that token on
-/// the node that has the data. Carry the file to the first node, and run `bundle import` there. You can
-/// import a file twice, and files in any order. A damaged file is refused.
+/// First, run `bundle token` on the node that needs data. Then run `bundle export --since` with
+/// that token on the node that has the data. Carry the file to the first node, and run
+/// `bundle import` there. You can import a file twice, and files in any order. A damaged file is
+/// refused.
 #[derive(Debug, Args)]
 pub(super) struct Bundle {
     #[command(subcommand)]
@@ -83,7 +84,8 @@ struct Token {
 struct Export {
     #[command(flatten)]
     node: Node,
-    /// Token from `bundle token` or from the last import on the other node [default: export everything]
+    /// Token from `bundle token` or from the last import on the other node [default: export
+    /// everything]
     #[arg(long, value_name = "TOKEN")]
     since: Option<String>,
     /// File to write

@@ -9,7 +9,8 @@ use time::{Duration, OffsetDateTime};
 
 use super::terminal::new_file::NewFile;
 
-/// How long a certificate is valid. Some systems refuse certificates that are valid for more than 825 days.
+/// How long a certificate is valid. Some systems refuse certificates that are valid for more than
+/// 825 days.
 const VALID_FOR: Duration = Duration::days(365);
 
 /// Create a certificate, to try HTTPS
@@ -23,7 +24,8 @@ pub(super) struct Cert {
 enum Action {
     /// Create a self-signed certificate and its private key, valid for one year
     ///
-    /// Nodes use both files (`--tls-cert`, `--tls-key`). Clients need the certificate alone (`--ca`).
+    /// Nodes use both files (`--tls-cert`, `--tls-key`). Clients need the certificate alone
+    /// (`--ca`).
     #[command(
         after_help = "Examples:\n  grapevine cert new\n  grapevine cert new --host ship.example --host 192.0.2.7"
     )]

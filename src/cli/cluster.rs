@@ -51,8 +51,8 @@ enum Action {
     },
     /// Make a node leave the cluster for good, after the live members have all of its data
     ///
-    /// After that, the node refuses writes and answers reads until you stop it. Exit code 1 means that the
-    /// node could not leave. It is then a normal member, as before.
+    /// After that, the node refuses writes and answers reads until you stop it. Exit code 1 means
+    /// that the node could not leave. It is then a normal member, as before.
     #[command(after_help = "Example:\n  grapevine cluster leave --node http://ship:7801 --for 60")]
     Leave {
         /// Time limit for the members to get the data, in seconds
@@ -77,7 +77,8 @@ enum VotersAction {
     Show,
     /// Name one, three or five members as the voters, once for the whole cluster
     ///
-    /// To replace a voter that is lost, repeat the command with another member in its place. Replace one at a time.
+    /// To replace a voter that is lost, repeat the command with another member in its place.
+    /// Replace one at a time.
     #[command(
         after_help = "Examples:\n  grapevine cluster voters set ann bob eve\n  \
             grapevine cluster voters set ann joe kim --anew"
@@ -233,8 +234,8 @@ impl Wait {
     }
 }
 
-/// Returns the replica id of a member. `member` is its name or its replica id. If several members have the
-/// name, returns those that are not alive.
+/// Returns the replica id of a member. `member` is its name or its replica id. If several members
+/// have the name, returns those that are not alive.
 async fn replicas(client: &Client, member: &str) -> anyhow::Result<Vec<String>> {
     if let Ok(replica) = Uuid::parse_str(member) {
         return Ok(vec![replica.to_string()]);

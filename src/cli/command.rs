@@ -41,7 +41,8 @@ const ALIASES: &[(&str, &[&str])] = &[
     ("forget", &["delete", "rm", "del", "remove", "evict"]),
 ];
 
-/// A replicated store for contacts, counters, key-values, maps and sets that accepts writes without a network.
+/// A replicated store for contacts, counters, key-values, maps and sets that accepts writes without
+/// a network.
 #[derive(Debug, Parser)]
 #[command(
     name = "grapevine",

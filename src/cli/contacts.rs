@@ -54,7 +54,8 @@ enum Action {
         #[command(flatten)]
         limit: ListLimit,
     },
-    /// Search contacts by the beginnings of words and numbers, ignoring case and accents; best matches first
+    /// Search contacts by the beginnings of words and numbers, ignoring case and accents; best
+    /// matches first
     #[command(
         after_help = "Examples:\n  grapevine contacts search nguyen\n  grapevine contacts search ada 44 20"
     )]
@@ -111,7 +112,8 @@ enum Action {
     #[command(after_help = "Examples:\n  grapevine contacts import friends.vcf\n  \
             grapevine contacts import kontakte.csv --map \"Nom=name;Tel=phone:home\"")]
     Import(Import),
-    /// Export the address book to a file or to standard output, with all properties of imported vCards
+    /// Export the address book to a file or to standard output, with all properties of imported
+    /// vCards
     #[command(
         after_help = "Examples:\n  grapevine contacts export friends.vcf --group friends\n  \
             grapevine contacts export --format vcard4 | gzip > all.vcf.gz"

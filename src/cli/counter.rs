@@ -66,8 +66,8 @@ struct Count {
     /// Amount
     #[arg(default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     by: u64,
-    /// Idempotency key: the same request with the same key counts only once. Without a key, the command does
-    /// not retry, and exit code 4 means that the result is unknown
+    /// Idempotency key: the same request with the same key counts only once. Without a key, the
+    /// command does not retry, and exit code 4 means that the result is unknown
     #[arg(long)]
     key: Option<String>,
 }

@@ -25,7 +25,8 @@ use super::{
     terminal::{new_file::NewFile, stop::Stop},
 };
 
-/// How long the command waits for the nodes to find each other. Usually they need less than a second.
+/// How long the command waits for the nodes to find each other. Usually they need less than a
+/// second.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
 
 /// How often the command checks whether the nodes have found each other.
@@ -33,8 +34,9 @@ const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Run a small cluster in one process, to try things out
 ///
-/// The nodes listen on loopback, and each has its own data directory. They share a cluster secret, which is
-/// created in the file `secret` next to their data. Ctrl-C stops them; the next run uses the same data.
+/// The nodes listen on loopback, and each has its own data directory. They share a cluster secret,
+/// which is created in the file `secret` next to their data. Ctrl-C stops them; the next run uses
+/// the same data.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine dev --nodes 3")]
 pub(super) struct Dev {
@@ -50,7 +52,8 @@ pub(super) struct Dev {
     /// Peer port of the first node; the other nodes use the next ports. 0 chooses free ports
     #[arg(long, default_value_t = 7901, value_name = "PORT")]
     peer_port: u16,
-    /// Port of the first node for Redis clients; the other nodes use the next ports. 0 chooses free ports
+    /// Port of the first node for Redis clients; the other nodes use the next ports. 0 chooses free
+    /// ports
     #[arg(long, default_value_t = 7701, value_name = "PORT")]
     redis_port: u16,
     #[command(flatten)]
@@ -125,7 +128,8 @@ fn name(index: u16) -> String {
     format!("node-{}", index + 1)
 }
 
-/// Reads the cluster secret from the file `secret` in `directory`. Creates the file if it does not exist.
+/// Reads the cluster secret from the file `secret` in `directory`. Creates the file if it does not
+/// exist.
 fn shared_secret(directory: &Path) -> anyhow::Result<Secrets> {
     let path = directory.join("secret");
     if !path.exists() {
@@ -144,8 +148,8 @@ struct DevNode {
     node: Node,
 }
 
-/// Returns the address of node `index`. `first` is the port of the first node, and `key` is the setting that
-/// gave it.
+/// Returns the address of node `index`. `first` is the port of the first node, and `key` is the
+/// setting that gave it.
 fn address(
     key: &'static str,
     first: u16,
@@ -193,8 +197,8 @@ fn check_addresses(config: &NodeConfig) -> anyhow::Result<()> {
     .check()
 }
 
-/// Starts the first node, then the others with the first as seed. If one fails to start, stops the ones
-/// before it.
+/// Starts the first node, then the others with the first as seed. If one fails to start, stops the
+/// ones before it.
 async fn start(configs: Vec<NodeConfig>) -> anyhow::Result<Vec<DevNode>> {
     use_small_pages();
     let mut nodes: Vec<DevNode> = Vec::new();
@@ -214,7 +218,8 @@ async fn start(configs: Vec<NodeConfig>) -> anyhow::Result<Vec<DevNode>> {
     Ok(nodes)
 }
 
-/// Waits until all nodes see each other and hold the same data, so that the first command of the user works.
+/// Waits until all nodes see each other and hold the same data, so that the first command of the
+/// user works.
 async fn joined(nodes: &[DevNode]) {
     for running in nodes {
         let cluster = running.node.cluster();
@@ -259,7 +264,8 @@ async fn close(nodes: Vec<DevNode>) {
     closing.join_all().await;
 }
 
-/// Returns the text for the user: a table of the nodes, the address of the page, and commands to try.
+/// Returns the text for the user: a table of the nodes, the address of the page, and commands to
+/// try.
 fn welcome(nodes: &[DevNode]) -> String {
     let mut table = Table::new();
     table.load_style(presets::UTF8_FULL_CONDENSED).set_header([

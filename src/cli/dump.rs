@@ -1,8 +1,8 @@
 //! `grapevine dump`: writes the data of a cluster as lines of JSON, for people and other programs.
 //!
-//! It reads through one node, page by page, like any client. Writes during the dump may or may not be in it.
-//! Use `backup` to restore a node; use a dump to inspect data, to move it to other programs, or to archive it
-//! in a simple format.
+//! It reads through one node, page by page, like any client. Writes during the dump may or may not
+//! be in it. Use `backup` to restore a node; use a dump to inspect data, to move it to other
+//! programs, or to archive it in a simple format.
 
 pub(crate) mod lines;
 pub(crate) mod load;
@@ -39,9 +39,9 @@ const MEMBERS_BYTES_PER_LINE: usize = 1_024 * 1_024;
 
 /// Write contacts, counters, key-values, maps, sets and topics as lines of JSON
 ///
-/// The first line has the version of the format, the last line has the number of items. A dump does not
-/// contain deleted items, conflicts, photos, or who counted what. To copy a node completely, use `backup`. To
-/// read a dump, use `load`.
+/// The first line has the version of the format, the last line has the number of items. A dump does
+/// not contain deleted items, conflicts, photos, or who counted what. To copy a node completely,
+/// use `backup`. To read a dump, use `load`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  grapevine dump -o everything.jsonl\n  grapevine dump --node http://ship:7801 | jq .contact.name"

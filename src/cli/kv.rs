@@ -23,7 +23,8 @@ use super::{
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
-/// Maximum number of bytes that are read from a file or standard input. The limit of a node is lower.
+/// Maximum number of bytes that are read from a file or standard input. The limit of a node is
+/// lower.
 const MAX_READ_BYTES: u64 = 64 * 1_024 * 1_024;
 
 /// Read and write key-values
@@ -47,8 +48,8 @@ enum Action {
     },
     /// Store a value under a key
     ///
-    /// `--if-absent` is not a lock: if the network between two nodes is down, a client of each node can store its own
-    /// value. For locks, use `grapevine lock`.
+    /// `--if-absent` is not a lock: if the network between two nodes is down, a client of each node
+    /// can store its own value. For locks, use `grapevine lock`.
     #[command(after_help = "Examples:\n  grapevine kv put greetings/en hello\n  \
             grapevine kv put logo --file logo.png --content-type image/png\n  \
             date | grapevine kv put now --ttl 60")]
@@ -212,7 +213,8 @@ impl Put {
     }
 }
 
-/// Reads a value from standard input. An empty input is probably a mistake, such as a failed command in the pipe.
+/// Reads a value from standard input. An empty input is probably a mistake, such as a failed
+/// command in the pipe.
 async fn piped_value() -> anyhow::Result<Vec<u8>> {
     if io::stdin().is_terminal() {
         bail!("there is no value; write it after the key, or name a file with --file");

@@ -1,12 +1,12 @@
 //! The command line: one file a command.
 //!
-//! Exit codes: 0 success, or stopped by Ctrl-C or SIGTERM; 1 failed to start, failed while running, or a node
-//! answered with an error; 2 wrong command line or setting, and nothing was opened; 3 no node could be
-//! reached; 4 the result of a write is unknown.
+//! Exit codes: 0 success, or stopped by Ctrl-C or SIGTERM; 1 failed to start, failed while running,
+//! or a node answered with an error; 2 wrong command line or setting, and nothing was opened; 3 no
+//! node could be reached; 4 the result of a write is unknown.
 //!
-//! Results go to standard output, everything else goes to standard error. An error is one line with its
-//! causes. This crate does not know how a node works: it starts and stops nodes, and talks to running nodes
-//! through the client.
+//! Results go to standard output, everything else goes to standard error. An error is one line with
+//! its causes. This crate does not know how a node works: it starts and stops nodes, and talks to
+//! running nodes through the client.
 
 mod batch;
 mod bundle;

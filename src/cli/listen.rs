@@ -1,7 +1,7 @@
 //! Checks that the listen addresses are free, and names the flag that changes them if not.
 //!
-//! The node itself binds the addresses later. This check runs before any file is opened, so that the most
-//! common mistake, a second start on the same ports, gets a clear error message.
+//! The node itself binds the addresses later. This check runs before any file is opened, so that
+//! the most common mistake, a second start on the same ports, gets a clear error message.
 
 use std::{
     io,

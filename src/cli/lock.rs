@@ -21,9 +21,10 @@ use super::{
 
 /// Run a command while holding a lease, so that only one machine runs it at a time
 ///
-/// Waits until no other holder has the lease, and renews the lease while the command runs. When the command ends, the
-/// next holder starts at once. If the lease is lost, the command gets SIGTERM, and SIGKILL before another holder can
-/// start. The command gets its fencing token in `GRAPEVINE_FENCING_TOKEN`. Exits with the exit code of the command.
+/// Waits until no other holder has the lease, and renews the lease while the command runs. When the
+/// command ends, the next holder starts at once. If the lease is lost, the command gets SIGTERM,
+/// and SIGKILL before another holder can start. The command gets its fencing token in
+/// `GRAPEVINE_FENCING_TOKEN`. Exits with the exit code of the command.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  grapevine lock nightly-report -- ./report.sh\n  \
@@ -115,7 +116,8 @@ impl Lock {
     }
 }
 
-/// Waits for the end of the command. Ends it if the lease is lost, or if this process is asked to stop.
+/// Waits for the end of the command. Ends it if the lease is lost, or if this process is asked to
+/// stop.
 async fn watch(
     mut child: Child,
     group: bool,
@@ -154,7 +156,8 @@ async fn until(at: Option<Instant>) {
     }
 }
 
-/// Asks the process `id` to end, or kills it. With `group`, all processes that it has started get the signal too.
+/// Asks the process `id` to end, or kills it. With `group`, all processes that it has started get
+/// the signal too.
 #[cfg(unix)]
 fn end(id: u32, group: bool, kill: bool) {
     use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -179,7 +182,8 @@ fn end(id: u32, _group: bool, _kill: bool) {
         .status();
 }
 
-/// Returns the exit code of the command as a shell does: 128 and the number of the signal if one ended it.
+/// Returns the exit code of the command as a shell does: 128 and the number of the signal if one
+/// ended it.
 fn exit_code(status: ExitStatus) -> ExitCode {
     #[cfg(unix)]
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);

@@ -82,7 +82,8 @@ enum Action {
         #[command(flatten)]
         limit: ListLimit,
     },
-    /// List the values that lost against a later change of the same field; to settle one, set the field again
+    /// List the values that lost against a later change of the same field; to settle one, set the
+    /// field again
     #[command(after_help = "Example:\n  grapevine map conflicts settings/ada")]
     Conflicts {
         /// Key

@@ -26,7 +26,8 @@ pub(super) const SHARED: &str = "Connection and output";
 /// The flags that all client commands share.
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
-    /// URL of a node, or several URLs separated by commas; if a node does not answer, the next one is asked
+    /// URL of a node, or several URLs separated by commas; if a node does not answer, the next one
+    /// is asked
     #[arg(
         long,
         global = true,
@@ -53,8 +54,8 @@ pub(super) struct NodeArgs {
     access: AccessArgs,
 }
 
-/// The access token and the trusted certificates. There is no flag for the token itself, because every user
-/// of the machine can read command lines.
+/// The access token and the trusted certificates. There is no flag for the token itself, because
+/// every user of the machine can read command lines.
 #[derive(Debug, Args)]
 pub(super) struct AccessArgs {
     /// File with the access token [default: the token in the variable `GRAPEVINE_TOKEN`]
@@ -66,7 +67,8 @@ pub(super) struct AccessArgs {
         help_heading = SHARED
     )]
     token_file: Option<PathBuf>,
-    /// PEM file with the certificate authorities to trust for `https` nodes [default: those of the system]
+    /// PEM file with the certificate authorities to trust for `https` nodes [default: those of the
+    /// system]
     #[arg(
         long,
         global = true,

@@ -26,8 +26,8 @@ enum Action {
 
 /// Create a cluster secret
 ///
-/// Copy the file to every node, and name it with `--cluster-secret-file`. Anyone who has the secret can join
-/// the cluster.
+/// Copy the file to every node, and name it with `--cluster-secret-file`. Anyone who has the secret
+/// can join the cluster.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine secret new --out secret")]
 struct New {

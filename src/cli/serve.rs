@@ -13,12 +13,13 @@ use super::{flags::SettingFlags, listen::ListenAddress, terminal::stop::Stop};
 
 /// Run one node of a cluster
 ///
-/// A setting can come from its flag, its environment variable or the settings file; the first of these wins.
-/// When the node is ready, it prints one line of JSON with its addresses:
-/// {"ready":true,"name":...,"http":...,"peer":...}, and "redis" if the node serves Redis clients. Ctrl-C or SIGTERM stops it.
+/// A setting can come from its flag, its environment variable or the settings file; the first of
+/// these wins. When the node is ready, it prints one line of JSON with its addresses:
+/// {"ready":true,"name":...,"http":...,"peer":...}, and "redis" if the node serves Redis clients.
+/// Ctrl-C or SIGTERM stops it.
 ///
-/// A node that does not listen on loopback refuses clients without an access token. Create the first token
-/// before the first start, with `grapevine token bootstrap --data DIR`.
+/// A node that does not listen on loopback refuses clients without an access token. Create the
+/// first token before the first start, with `grapevine token bootstrap --data DIR`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  grapevine serve --name ship --data ship",
@@ -72,8 +73,8 @@ impl Serve {
     }
 }
 
-/// Keeps this process from getting memory in pages of 2 MiB, most of which it would not use. An empty node takes a third less
-/// memory without them.
+/// Keeps this process from getting memory in pages of 2 MiB, most of which it would not use. An
+/// empty node takes a third less memory without them.
 pub(super) fn use_small_pages() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {

@@ -56,7 +56,8 @@ enum Action {
         /// Key
         key: String,
     },
-    /// Remove members of a set, and print how many were in it; without members, remove the whole set
+    /// Remove members of a set, and print how many were in it; without members, remove the whole
+    /// set
     #[command(
         after_help = "Examples:\n  grapevine set delete online ada\n  grapevine set delete online"
     )]

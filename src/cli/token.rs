@@ -43,8 +43,8 @@ pub(super) struct Token {
 enum Action {
     /// Create the first token of a cluster, with the role admin, and print it once
     ///
-    /// Without `--data`, it asks a running node that listens on loopback. With `--data`, it writes to the data
-    /// directory of a node that is not running.
+    /// Without `--data`, it asks a running node that listens on loopback. With `--data`, it writes
+    /// to the data directory of a node that is not running.
     #[command(
         after_help = "Examples:\n  grapevine token bootstrap --out admin.token\n  grapevine token bootstrap --data /var/lib/grapevine --out admin.token"
     )]
@@ -109,7 +109,8 @@ struct New {
     /// Limit the token to one collection: contacts, counters, kv, maps, sets or topics
     #[arg(long, value_name = "COLLECTION")]
     collection: Option<String>,
-    /// Limit the token to keys that start with this text. Keys of messages start with the topic and a slash
+    /// Limit the token to keys that start with this text. Keys of messages start with the topic and
+    /// a slash
     #[arg(long, value_name = "TEXT", requires = "collection")]
     prefix: Option<String>,
     /// Limit the token to this key of the collection, such as one counter or one topic
@@ -274,8 +275,8 @@ impl Out {
     }
 }
 
-/// Writes a new token to the file or to standard output. With a file, standard output gets the id of the
-/// token.
+/// Writes a new token to the file or to standard output. With a file, standard output gets the id
+/// of the token.
 fn output_token(
     output: &mut Output,
     target: Option<NewFile>,

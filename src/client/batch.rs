@@ -12,8 +12,8 @@ pub use grapevine_api::WriteResult;
 pub const MAX_BATCH: usize = 1_000;
 
 impl Client {
-    /// Sends up to [`MAX_BATCH`] writes in one durable commit, with an idempotency key. `docs/api.md`
-    /// describes the format of a write. Returns the results in the same order.
+    /// Sends up to [`MAX_BATCH`] writes in one durable commit, with an idempotency key.
+    /// `docs/api.md` describes the format of a write. Returns the results in the same order.
     pub async fn batch(&self, writes: &[Value]) -> Result<Vec<WriteResult>, ClientError> {
         let call = Call::new(Method::POST, "/v1/batch".to_owned())
             .with_idempotency_key(&Uuid::now_v7().to_string())?

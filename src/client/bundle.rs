@@ -32,8 +32,8 @@ impl Bundles<'_> {
         Ok(token)
     }
 
-    /// Writes the data of the node to `file`, or only the data that is newer than the token `since`. Calls
-    /// `progress` with the number of bytes so far. Does not check the data.
+    /// Writes the data of the node to `file`, or only the data that is newer than the token
+    /// `since`. Calls `progress` with the number of bytes so far. Does not check the data.
     pub async fn export(
         &self,
         since: Option<&str>,
@@ -47,7 +47,8 @@ impl Bundles<'_> {
         self.save(call, file, progress).await
     }
 
-    /// Writes a consistent backup of all data of the node to `file`. Otherwise like [`Self::export`].
+    /// Writes a consistent backup of all data of the node to `file`. Otherwise like
+    /// [`Self::export`].
     pub async fn backup(
         &self,
         file: &mut File,
@@ -67,7 +68,8 @@ impl Bundles<'_> {
         file.sync_all().await.map_err(target_error)
     }
 
-    /// Imports a file into the node and returns its response. Importing the same file again changes nothing.
+    /// Imports a file into the node and returns its response. Importing the same file again changes
+    /// nothing.
     pub async fn import(&self, file: &Path) -> Result<BundleImported, ClientError> {
         let mut call = Call::new(Method::POST, "/v1/bundle".to_owned())
             .repeatable()

@@ -46,7 +46,8 @@ pub(super) struct Call {
     pub(super) path: String,
     pub(super) payload: Payload,
     pub(super) headers: HeaderMap,
-    /// True if sending the request twice, also to two nodes, has the same effect as sending it once.
+    /// True if sending the request twice, also to two nodes, has the same effect as sending it
+    /// once.
     pub(super) idempotent: bool,
     /// Replaces the default timeout of the client.
     pub(super) timeout: Option<Duration>,
@@ -124,8 +125,8 @@ impl Call {
         Ok(self.header(IDEMPOTENCY_KEY, key)?.repeatable())
     }
 
-    /// Adds a condition. The write is then not idempotent: if it happened and its response was lost, its
-    /// condition no longer holds.
+    /// Adds a condition. The write is then not idempotent: if it happened and its response was
+    /// lost, its condition no longer holds.
     pub(super) fn with_condition(self, condition: &Condition) -> Result<Self, ClientError> {
         let mut call = match condition {
             Condition::None => return Ok(self),

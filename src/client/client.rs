@@ -36,7 +36,8 @@ use super::{
     trust,
 };
 
-/// Maximum number of bytes of a response that is held in memory. The largest is a page of a list: 8 MiB and one entity.
+/// Maximum number of bytes of a response that is held in memory. The largest is a page of a list: 8
+/// MiB and one entity.
 const MAX_RESPONSE_BYTES: usize = 32 * 1_024 * 1_024;
 /// The timeout to connect to a node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -98,7 +99,8 @@ impl Client {
         Ok(Self(Arc::new(inner), None))
     }
 
-    /// Returns a client with the same nodes and connections, and a new session that continues from `token`.
+    /// Returns a client with the same nodes and connections, and a new session that continues from
+    /// `token`.
     ///
     /// With `None`, the new client waits for no earlier write. Use it when the node with the last
     /// writes is gone. If that node returns, its writes merge as concurrent ones.
@@ -113,9 +115,9 @@ impl Client {
         Self(Arc::new(inner), self.1.clone())
     }
 
-    /// Returns a client of the same session that writes key-values and maps under the lease `name`, with the fencing
-    /// token `token`. From its first write on, a key belongs to the lease: nobody else can write to it, and a write of an
-    /// earlier holder never replaces that of a later one.
+    /// Returns a client of the same session that writes key-values and maps under the lease `name`,
+    /// with the fencing token `token`. From its first write on, a key belongs to the lease: nobody
+    /// else can write to it, and a write of an earlier holder never replaces that of a later one.
     #[must_use]
     pub fn under_lease(&self, name: &str, token: u64) -> Self {
         let name = HeaderValue::try_from(escaped(name)).expect("escaped text is ASCII");
@@ -123,8 +125,8 @@ impl Client {
         Self(self.0.clone(), Some(Arc::new(HeldLease { name, token })))
     }
 
-    /// Returns the session token, or `None` before the first write. Another client can continue the session
-    /// with it.
+    /// Returns the session token, or `None` before the first write. Another client can continue the
+    /// session with it.
     #[must_use]
     pub fn token(&self) -> Option<String> {
         self.0.session.token()
@@ -185,8 +187,8 @@ impl Client {
         Err(retry.into_error())
     }
 
-    /// Like [`Self::send`], but returns as soon as the response begins, with the address of the node. The
-    /// length of the response is not limited.
+    /// Like [`Self::send`], but returns as soon as the response begins, with the address of the
+    /// node. The length of the response is not limited.
     pub(super) async fn stream(
         &self,
         call: &Call,
@@ -220,7 +222,8 @@ impl Client {
         Err(retry.into_error())
     }
 
-    /// Writes a response of any length to `target`. Calls `progress` with the number of bytes so far.
+    /// Writes a response of any length to `target`. Calls `progress` with the number of bytes so
+    /// far.
     pub(super) async fn download(
         &self,
         call: &Call,

@@ -33,8 +33,8 @@ impl Cluster<'_> {
         self.0.send(Call::get("/v1/cluster")).await?.json()
     }
 
-    /// Waits until all live members have the same data as the node that answers, for at most `wait` (up to 60
-    /// s). Returns the names of the members that do not.
+    /// Waits until all live members have the same data as the node that answers, for at most `wait`
+    /// (up to 60 s). Returns the names of the members that do not.
     pub async fn converged(&self, wait: Duration) -> Result<Vec<String>, ClientError> {
         let mut call = Call::get("/v1/cluster/convergence")
             .parameter("wait", &format!("{}ms", wait.as_millis()));
@@ -55,9 +55,9 @@ impl Cluster<'_> {
         }
     }
 
-    /// Makes the node that answers leave the cluster for good, after the live members have all of its data.
-    /// They have at most `wait` (up to 60 s) for it. Use a client with a single node, so that it is clear
-    /// which node leaves.
+    /// Makes the node that answers leave the cluster for good, after the live members have all of
+    /// its data. They have at most `wait` (up to 60 s) for it. Use a client with a single node, so
+    /// that it is clear which node leaves.
     pub async fn leave(&self, wait: Duration) -> Result<(), ClientError> {
         let path = "/v1/cluster/leave".to_owned();
         let mut call =
@@ -66,7 +66,8 @@ impl Cluster<'_> {
         self.0.send(call).await.map(drop)
     }
 
-    /// Removes the member with the replica id `replica` from the member list, because it will not come back.
+    /// Removes the member with the replica id `replica` from the member list, because it will not
+    /// come back.
     pub async fn forget(&self, replica: &str) -> Result<(), ClientError> {
         let path = format!("/v1/cluster/members/{}", escaped(replica));
         self.0.send(Call::new(Method::DELETE, path)).await.map(drop)

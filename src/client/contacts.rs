@@ -124,8 +124,8 @@ impl Contacts<'_> {
         self.find(None, None)
     }
 
-    /// Lists the contacts, or only those in `group`. `by` is `name`, `family` or `given`; `locale` is the
-    /// language for sorting, such as `sv` or `vi-VN`.
+    /// Lists the contacts, or only those in `group`. `by` is `name`, `family` or `given`; `locale`
+    /// is the language for sorting, such as `sv` or `vi-VN`.
     #[must_use]
     pub fn sorted(
         &self,
@@ -140,8 +140,8 @@ impl Contacts<'_> {
         List::new(self.0, call)
     }
 
-    /// Searches for contacts in which every word of `query` is the beginning of a word or number, best
-    /// matches first. `group` limits the search to one group.
+    /// Searches for contacts in which every word of `query` is the beginning of a word or number,
+    /// best matches first. `group` limits the search to one group.
     #[must_use]
     pub fn find(&self, query: Option<&str>, group: Option<&str>) -> List<Contact> {
         let call = Call::get("/v1/contacts")
@@ -150,8 +150,8 @@ impl Contacts<'_> {
         List::new(self.0, call)
     }
 
-    /// Exports all contacts, or only those in `group`, to `target`. Calls `progress` with the number of bytes
-    /// so far. After an error, `target` holds an incomplete export.
+    /// Exports all contacts, or only those in `group`, to `target`. Calls `progress` with the
+    /// number of bytes so far. After an error, `target` holds an incomplete export.
     pub async fn export(
         &self,
         format: ExportFormat,
@@ -178,8 +178,8 @@ impl Contacts<'_> {
         self.0.send(call).await?.json()
     }
 
-    /// Imports a file, and calls `report` with the result of each card or row as soon as it is known.
-    /// Importing the same file again changes nothing, also after an error in the middle.
+    /// Imports a file, and calls `report` with the result of each card or row as soon as it is
+    /// known. Importing the same file again changes nothing, also after an error in the middle.
     pub async fn import_file(
         &self,
         file: ContactsFile,
@@ -188,7 +188,8 @@ impl Contacts<'_> {
         file.import(self.0, report).await
     }
 
-    /// Imports the cards of a small file (see `docs/api.md`). Importing the same cards again changes nothing.
+    /// Imports the cards of a small file (see `docs/api.md`). Importing the same cards again
+    /// changes nothing.
     pub async fn import(
         &self,
         content_type: &str,
@@ -207,8 +208,9 @@ impl Contacts<'_> {
         List::single_page(self.0, Call::get(format!("{}/history", path(id))))
     }
 
-    /// Undoes the last change that the node that answers remembers. Returns `None` if this removes the
-    /// contact. The client does not retry this request, because a second undo would undo the first.
+    /// Undoes the last change that the node that answers remembers. Returns `None` if this removes
+    /// the contact. The client does not retry this request, because a second undo would undo the
+    /// first.
     pub async fn undo(
         &self,
         id: &str,

@@ -29,8 +29,8 @@ impl Counters<'_> {
         self.0.send(Call::get(path(name, ""))).await?.tagged()
     }
 
-    /// Increments a counter by `by`. The client does not retry this request: if there is no response, the
-    /// result is unknown. To retry safely, use [`Self::increment_once`].
+    /// Increments a counter by `by`. The client does not retry this request: if there is no
+    /// response, the result is unknown. To retry safely, use [`Self::increment_once`].
     pub async fn increment(&self, name: &str, by: u64) -> Result<Counter, ClientError> {
         self.count(name, "increment", by, None).await
     }
@@ -40,9 +40,9 @@ impl Counters<'_> {
         self.count(name, "decrement", by, None).await
     }
 
-    /// Increments a counter by `by`, exactly once for each `key`, so that the request can be retried safely.
-    /// A counter remembers its keys for ever, and a node accepts at most 1,024 keys for one counter. For
-    /// more, use [`Self::tally`].
+    /// Increments a counter by `by`, exactly once for each `key`, so that the request can be
+    /// retried safely. A counter remembers its keys for ever, and a node accepts at most 1,024 keys
+    /// for one counter. For more, use [`Self::tally`].
     pub async fn increment_once(
         &self,
         name: &str,
@@ -83,8 +83,8 @@ impl Counters<'_> {
         List::new(self.0, call)
     }
 
-    /// Reports that the total count of `writer` is `value`. A count never decreases, so it is safe to report
-    /// it again.
+    /// Reports that the total count of `writer` is `value`. A count never decreases, so it is safe
+    /// to report it again.
     pub async fn tally(&self, name: &str, writer: &str, value: u64) -> Result<Tally, ClientError> {
         let path = path(name, &format!("/tallies/{}", escaped(writer)));
         let call = Call::new(Method::PUT, path).json(&json!({ "value": value }))?;

@@ -31,7 +31,8 @@ impl Everything<'_> {
         self.list("/v1/contacts")
     }
 
-    /// Lists all keys, without their values: `{"key", "content_type", "size", "updated_at", "expires_at"?}`.
+    /// Lists all keys, without their values:
+    /// `{"key", "content_type", "size", "updated_at", "expires_at"?}`.
     #[must_use]
     pub fn keys(&self) -> List<Value> {
         self.list("/v1/kv")
@@ -55,7 +56,8 @@ impl Everything<'_> {
         self.list(&format!("/v1/topics/{}/messages", escaped(topic)))
     }
 
-    /// Creates or replaces the contact `id`. `contact` has the same format as in [`Self::contacts`].
+    /// Creates or replaces the contact `id`. `contact` has the same format as in
+    /// [`Self::contacts`].
     pub async fn put_contact(&self, id: &str, contact: &Value) -> Result<(), ClientError> {
         let path = format!("/v1/contacts/{}", escaped(id));
         self.write(Call::new(Method::PUT, path).json(contact)?)
@@ -77,7 +79,8 @@ impl Everything<'_> {
             .await
     }
 
-    /// Sets how many messages of a topic are kept, and for how long. `null` means the setting of the node.
+    /// Sets how many messages of a topic are kept, and for how long. `null` means the setting of
+    /// the node.
     pub async fn put_topic(
         &self,
         topic: &str,

@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 
 use super::problem::{Problem, ProblemKind};
 
-/// An error of the client. [`ClientError::may_have_happened`] says whether a write may have happened.
+/// An error of the client. [`ClientError::may_have_happened`] says whether a write may have
+/// happened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
@@ -25,8 +26,8 @@ pub enum ClientError {
     /// The request is not valid. Nothing was sent.
     #[error("the request is not valid: {0}")]
     Request(String),
-    /// The body of the request cannot be read. A part of it may have been sent; nodes reject an incomplete
-    /// body.
+    /// The body of the request cannot be read. A part of it may have been sent; nodes reject an
+    /// incomplete body.
     #[error("cannot read {what}")]
     Source {
         /// The name of the file.
@@ -46,7 +47,8 @@ pub enum ClientError {
         /// The nodes that were tried, each with the reason.
         tried: Vec<(String, String)>,
     },
-    /// A node was reached but did not answer. If the request was a write, it may or may not have happened.
+    /// A node was reached but did not answer. If the request was a write, it may or may not have
+    /// happened.
     #[error(
         "{node} did not answer: {why}{}",
         if *write { "; it is unknown whether the write happened" } else { "" }
@@ -59,11 +61,12 @@ pub enum ClientError {
         /// True if the request was a write.
         write: bool,
     },
-    /// A node answered with an error. [`Problem::may_have_happened`] says whether a write may have happened.
+    /// A node answered with an error. [`Problem::may_have_happened`] says whether a write may have
+    /// happened.
     #[error("{0}")]
     Problem(Box<Problem>),
-    /// The response has an unknown format: the server is not a Grapevine node, or has another version. A write
-    /// may have happened.
+    /// The response has an unknown format: the server is not a Grapevine node, or has another
+    /// version. A write may have happened.
     #[error("unexpected answer from {node}: {why}")]
     Unexpected {
         /// The address of the server.
@@ -96,8 +99,8 @@ impl ClientError {
             .is_some_and(|problem| problem.kind == Some(kind))
     }
 
-    /// Returns true if the same request may succeed later: no node answered, or a node is temporarily unable
-    /// to.
+    /// Returns true if the same request may succeed later: no node answered, or a node is
+    /// temporarily unable to.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {

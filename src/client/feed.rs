@@ -31,8 +31,8 @@ struct Event {
     id: Option<String>,
 }
 
-/// An endless feed of events. If a node fails, the feed continues with another one. It misses no event, but
-/// it may return an event twice.
+/// An endless feed of events. If a node fails, the feed continues with another one. It misses no
+/// event, but it may return an event twice.
 #[derive(Debug)]
 pub struct Feed {
     client: Client,
@@ -65,8 +65,8 @@ impl Feed {
         self.last_id.is_some()
     }
 
-    /// Starts again with the first request. Use it when a node answers that it no longer has the events since
-    /// the last position.
+    /// Starts again with the first request. Use it when a node answers that it no longer has the
+    /// events since the last position.
     pub fn restart(&mut self) {
         self.last_id = None;
     }

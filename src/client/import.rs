@@ -29,8 +29,8 @@ pub struct ContactsFile {
 }
 
 impl ContactsFile {
-    /// The file at `path`, which is streamed. `content_type` is `text/vcard` or `text/csv`, with a charset if
-    /// it is not UTF-8.
+    /// The file at `path`, which is streamed. `content_type` is `text/vcard` or `text/csv`, with a
+    /// charset if it is not UTF-8.
     pub fn at(path: impl Into<PathBuf>, content_type: impl Into<String>) -> Self {
         Self {
             content_type: content_type.into(),
@@ -55,8 +55,8 @@ impl ContactsFile {
         self
     }
 
-    /// Sends the file, and calls `report` with the result of each card as soon as it is known. Importing the
-    /// same file again changes nothing, also after an error in the middle.
+    /// Sends the file, and calls `report` with the result of each card as soon as it is known.
+    /// Importing the same file again changes nothing, also after an error in the middle.
     pub(super) async fn import(
         self,
         client: &Client,

@@ -80,7 +80,8 @@ impl KeyValues<'_> {
             .await
     }
 
-    /// Stores `bytes` under `key` if the condition holds on the node that answers. Returns the new tag.
+    /// Stores `bytes` under `key` if the condition holds on the node that answers. Returns the new
+    /// tag.
     pub async fn put_if(
         &self,
         key: &str,
@@ -94,7 +95,8 @@ impl KeyValues<'_> {
         Ok(self.0.send(call).await?.text_header(&header::ETAG))
     }
 
-    /// Like [`Self::put_if`], with a time to live: the value expires on every node after `ttl_s` seconds.
+    /// Like [`Self::put_if`], with a time to live: the value expires on every node after `ttl_s`
+    /// seconds.
     pub async fn put_for(
         &self,
         key: &str,
@@ -110,8 +112,8 @@ impl KeyValues<'_> {
         Ok(self.0.send(call).await?.text_header(&header::ETAG))
     }
 
-    /// Adds `by`, which may be negative, to the number under `key`. A missing key stands at 0. The client does not retry
-    /// this request: if there is no response, the result is unknown.
+    /// Adds `by`, which may be negative, to the number under `key`. A missing key stands at 0. The
+    /// client does not retry this request: if there is no response, the result is unknown.
     pub async fn add(&self, key: &str, by: i64) -> Result<Number, ClientError> {
         let call = Call::new(Method::POST, path(key)).json(&AddBody { by })?;
         self.0.send(call).await?.json()

@@ -43,10 +43,12 @@ impl Client {
 }
 
 impl Leases<'_> {
-    /// Acquires a lease for `ttl`, in whole seconds. Waits at most for `wait` (up to 60 s) while another holder has it.
-    /// If that one keeps it, the error has the kind [`ProblemKind::LeaseNotHeld`].
+    /// Acquires a lease for `ttl`, in whole seconds. Waits at most for `wait` (up to 60 s) while
+    /// another holder has it. If that one keeps it, the error has the kind
+    /// [`ProblemKind::LeaseNotHeld`].
     ///
-    /// The time of the lease began at an unknown moment while the request was running. To know it, renew the lease.
+    /// The time of the lease began at an unknown moment while the request was running. To know it,
+    /// renew the lease.
     pub async fn acquire(
         &self,
         name: &str,
@@ -66,7 +68,8 @@ impl Leases<'_> {
         self.0.send(call).await?.json()
     }
 
-    /// Renews a lease. It lasts its full time again, from the moment at which this function was called.
+    /// Renews a lease. It lasts its full time again, from the moment at which this function was
+    /// called.
     pub async fn renew(&self, name: &str, token: u64) -> Result<Lease, ClientError> {
         self.renew_within(name, token, None).await
     }
@@ -105,15 +108,17 @@ impl Leases<'_> {
         List::new(self.0, Call::get("/v1/leases").parameter("prefix", prefix))
     }
 
-    /// Follows the holders of a lease. The feed returns a [`LeaseState`] at once, and after each change.
+    /// Follows the holders of a lease. The feed returns a [`LeaseState`] at once, and after each
+    /// change.
     #[must_use]
     pub fn follow(&self, name: &str) -> Feed {
         let call = Call::get(path(name, "/stream"));
         Feed::new(self.0, call.clone(), call)
     }
 
-    /// Waits until `holder` is elected: until it holds the lease `name`. From then on the lease is renewed in the
-    /// background, until [`Leadership::lost`] returns or the [`Leadership`] is dropped.
+    /// Waits until `holder` is elected: until it holds the lease `name`. From then on the lease is
+    /// renewed in the background, until [`Leadership::lost`] returns or the [`Leadership`] is
+    /// dropped.
     ///
     /// ```no_run
     /// # async fn example(client: grapevine_client::Client) -> Result<(), grapevine_client::ClientError> {
@@ -159,8 +164,8 @@ impl Leases<'_> {
         self.0.send(Call::get("/v1/cluster/voters")).await?.json()
     }
 
-    /// Makes the members with these names the voters. With `anew`, the voters before them are lost for good, and all
-    /// leases end.
+    /// Makes the members with these names the voters. With `anew`, the voters before them are lost
+    /// for good, and all leases end.
     pub async fn set_voters(&self, names: &[String], anew: bool) -> Result<Voters, ClientError> {
         let body = VotersBody {
             voters: names.to_vec(),
@@ -208,21 +213,23 @@ impl Leadership {
         self.lease.token
     }
 
-    /// Returns a client that writes key-values and maps as the holder of the lease: see [`Client::under_lease`].
+    /// Returns a client that writes key-values and maps as the holder of the lease: see
+    /// [`Client::under_lease`].
     #[must_use]
     pub const fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Returns when the lease ends if no further renewal succeeds. From then on, another holder may have it.
+    /// Returns when the lease ends if no further renewal succeeds. From then on, another holder may
+    /// have it.
     #[must_use]
     pub fn ends_at(&self) -> Instant {
         let renewed = *self.renewed.borrow();
         renewed.map_or_else(Instant::now, |renewed| renewed + seconds(&self.lease))
     }
 
-    /// Waits until the holder has to stop: a third of the time of the lease is left and no renewal succeeds, or another
-    /// holder has the lease.
+    /// Waits until the holder has to stop: a third of the time of the lease is left and no renewal
+    /// succeeds, or another holder has the lease.
     pub async fn lost(&self) {
         let mut renewed = self.renewed.clone();
         loop {

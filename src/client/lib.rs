@@ -1,9 +1,10 @@
 //! A typed HTTP client for a Grapevine cluster. It can use any of the nodes.
 //!
-//! If a node is down, the client asks the next one. It retries only requests that are safe to repeat: reads,
-//! idempotent writes, and POSTs with an idempotency key, which it creates itself. For all other writes, the
-//! error says whether the write may have happened. The client sends a session token, so that it reads its own
-//! writes from every node, and its writes to a key keep their order.
+//! If a node is down, the client asks the next one. It retries only requests that are safe to
+//! repeat: reads, idempotent writes, and POSTs with an idempotency key, which it creates itself.
+//! For all other writes, the error says whether the write may have happened. The client sends a
+//! session token, so that it reads its own writes from every node, and its writes to a key keep
+//! their order.
 //!
 //! If the only node with the last writes is gone, requests fail with [`ProblemKind::Behind`] and
 //! write nothing. To continue without those writes, call [`Client::new_session`] with `None`.

@@ -37,7 +37,8 @@ impl Maps<'_> {
         }
     }
 
-    /// Replaces all fields of a map, or creates it. It expires after `ttl_s` seconds, if that is given.
+    /// Replaces all fields of a map, or creates it. It expires after `ttl_s` seconds, if that is
+    /// given.
     pub async fn put(
         &self,
         key: &str,
@@ -62,8 +63,8 @@ impl Maps<'_> {
         self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
-    /// Adds `by`, which may be negative, to the number in a field. A missing field stands at 0. The client does not retry
-    /// this request: if there is no response, the result is unknown.
+    /// Adds `by`, which may be negative, to the number in a field. A missing field stands at 0. The
+    /// client does not retry this request: if there is no response, the result is unknown.
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber, ClientError> {
         let path = path(key, &format!("/fields/{}/increment", escaped(field)));
         let call = Call::new(Method::POST, path).json(&AddBody { by })?;

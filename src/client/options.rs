@@ -30,7 +30,8 @@ pub struct ClientOptions {
     pub(super) rounds: u32,
     pub(super) round_pause: Duration,
     pub(super) session: bool,
-    /// The `Authorization` header. It is marked as sensitive, so that debug output does not show it.
+    /// The `Authorization` header. It is marked as sensitive, so that debug output does not show
+    /// it.
     pub(super) authorization: Option<HeaderValue>,
     pub(super) authorities: Option<Vec<u8>>,
 }
@@ -62,8 +63,8 @@ impl ClientOptions {
         Ok(self)
     }
 
-    /// Sets the timeout for a complete response of one node. Default: 35 s, a little more than the limit of
-    /// the nodes.
+    /// Sets the timeout for a complete response of one node. Default: 35 s, a little more than the
+    /// limit of the nodes.
     #[must_use]
     pub fn response_timeout(mut self, timeout: Duration) -> Self {
         self.response_timeout = timeout;
@@ -84,7 +85,8 @@ impl ClientOptions {
         self
     }
 
-    /// Sends this access token with every request. With plain `http`, anyone on the network path can read it.
+    /// Sends this access token with every request. With plain `http`, anyone on the network path
+    /// can read it.
     pub fn access_token(mut self, token: &str) -> Result<Self, ClientError> {
         let value = HeaderValue::try_from(format!("Bearer {}", token.trim()));
         let mut value = value.map_err(|_| {
@@ -102,8 +104,8 @@ impl ClientOptions {
         self.nodes.iter()
     }
 
-    /// Trusts only these certificate authorities (PEM) for `https` nodes. Default: those that the system
-    /// trusts.
+    /// Trusts only these certificate authorities (PEM) for `https` nodes. Default: those that the
+    /// system trusts.
     #[must_use]
     pub fn authorities(mut self, pem: Vec<u8>) -> Self {
         self.authorities = Some(pem);

@@ -1,9 +1,9 @@
 //! Decides which node gets a request next, and when to stop.
 //!
-//! The decision depends on whether a request may have happened. If it certainly did not (no connection, or
-//! the node says so), the next node gets it. If it may have happened, it is repeated only if it is
-//! idempotent; otherwise the error says that the result is unknown. The number of rounds over all nodes is
-//! limited, with pauses between them.
+//! The decision depends on whether a request may have happened. If it certainly did not (no
+//! connection, or the node says so), the next node gets it. If it may have happened, it is repeated
+//! only if it is idempotent; otherwise the error says that the result is unknown. The number of
+//! rounds over all nodes is limited, with pauses between them.
 
 use std::time::Duration;
 

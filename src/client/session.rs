@@ -33,9 +33,9 @@ impl Session {
         }
     }
 
-    /// Stores the token of a response. It includes the token of the request, so it replaces that one. If
-    /// another response has changed the token in the meantime, the two are merged. If the result is too large,
-    /// the token of this response is kept.
+    /// Stores the token of a response. It includes the token of the request, so it replaces that
+    /// one. If another response has changed the token in the meantime, the two are merged. If the
+    /// result is too large, the token of this response is kept.
     pub(super) fn take(&self, sent: Option<&HeaderValue>, headers: &HeaderMap) {
         let Some(received) = headers.get(HEADER) else {
             return;

@@ -11,7 +11,8 @@ use super::{
 };
 pub use grapevine_api::{SetChange, SetEntry};
 
-/// The operations on sets. A member is a string, or an object such as `{"$base64": "AP8="}` for other bytes.
+/// The operations on sets. A member is a string, or an object such as `{"$base64": "AP8="}` for
+/// other bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Sets<'a>(pub(super) &'a Client);
 

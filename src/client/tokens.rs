@@ -23,8 +23,8 @@ impl Client {
 }
 
 impl Tokens<'_> {
-    /// Creates a token. The client does not retry this request. If the response is lost, find and revoke the new token
-    /// in the list.
+    /// Creates a token. The client does not retry this request. If the response is lost, find and
+    /// revoke the new token in the list.
     pub async fn create(&self, draft: &TokenDraft) -> Result<NewToken, ClientError> {
         let call = Call::new(Method::POST, "/v1/tokens".to_owned()).json(draft)?;
         self.0.send(call).await?.json()

@@ -78,8 +78,8 @@ impl Topics<'_> {
         List::new(self.0, call.optional("since", since))
     }
 
-    /// Follows a topic. Returns the messages since a time (RFC 3339), if it is given, and then each new
-    /// message.
+    /// Follows a topic. Returns the messages since a time (RFC 3339), if it is given, and then each
+    /// new message.
     #[must_use]
     pub fn follow(&self, topic: &str, since: Option<&str>) -> Feed {
         let again = Call::get(path(topic, "stream"));

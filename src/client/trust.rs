@@ -1,8 +1,8 @@
-//! The certificate authorities that the client trusts for TLS: those in the options, or else those of the
-//! system.
+//! The certificate authorities that the client trusts for TLS: those in the options, or else those
+//! of the system.
 //!
-//! The authorities of the system are read only if there is an `https` node. The program has no built-in list,
-//! because such a list gets out of date. Nothing is loaded over a network.
+//! The authorities of the system are read only if there is an `https` node. The program has no
+//! built-in list, because such a list gets out of date. Nothing is loaded over a network.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use rustls::{
 
 use super::error::ClientError;
 
-/// Returns the TLS configuration. It trusts the `authorities` (PEM) if there are any, or else, if `needed`,
-/// those of the system.
+/// Returns the TLS configuration. It trusts the `authorities` (PEM) if there are any, or else, if
+/// `needed`, those of the system.
 pub(super) fn tls(authorities: Option<&[u8]>, needed: bool) -> Result<ClientConfig, ClientError> {
     let mut roots = RootCertStore::empty();
     match authorities {

@@ -9,9 +9,11 @@ pub const MAX_DATAGRAM_BYTES: usize = 65_507;
 
 const VERSION: u8 = 1;
 
-/// Maximum number of compressed blocks in a message. chitchat unpacks any number of them, each to as much as 64 KiB.
+/// Maximum number of compressed blocks in a message. chitchat unpacks any number of them, each to
+/// as much as 64 KiB.
 const MAX_BLOCKS: usize = 128;
-/// Every compressed block has these bytes: the part of the magic number that all versions of zstd share.
+/// Every compressed block has these bytes: the part of the magic number that all versions of zstd
+/// share.
 const ZSTD_MAGIC: [u8; 3] = [0xb5, 0x2f, 0xfd];
 
 /// A datagram could not be decoded. No state changed.
@@ -109,7 +111,8 @@ mod tests {
         #[test]
         fn garbage_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0_u8..4) {
             let _any = decode(&bytes);
-            // These bytes begin like a valid message: our version, then chitchat's magic number and version.
+            // These bytes begin like a valid message: our version, then chitchat's magic number and
+            // version.
             let mut likely = vec![VERSION, 0x53, 0xb0, 0, kind];
             likely.append(&mut bytes);
             let _any = decode(&likely);

@@ -41,7 +41,8 @@ const SAMPLED_INTERVALS: usize = 100;
 /// The pause before chitchat is restarted after a failure.
 const RESTARTED_AFTER: Duration = Duration::from_secs(1);
 
-/// The low bits of a generation hold the wall clock. The high bits count how often the store was opened.
+/// The low bits of a generation hold the wall clock. The high bits count how often the store was
+/// opened.
 const CLOCK_BITS: u32 = 44;
 
 const NAME: &str = "name";
@@ -95,12 +96,13 @@ pub struct GossipTotals {
     pub sent: u64,
     /// Datagrams received that are not valid messages.
     pub unreadable: u64,
-    /// Datagrams that no key of this node decrypts, unsealed datagrams if this node has a cluster secret, and
-    /// sealed ones if it has none.
+    /// Datagrams that no key of this node decrypts, unsealed datagrams if this node has a cluster
+    /// secret, and sealed ones if it has none.
     pub strangers: u64,
     /// Sealed datagrams that were received before.
     pub repeated: u64,
-    /// Sealed datagrams without a valid token for the sender's address. They are answered with a token.
+    /// Sealed datagrams without a valid token for the sender's address. They are answered with a
+    /// token.
     pub unproven: u64,
     /// Messages that were too large for a datagram and were sent by the TCP fallback.
     pub carried: u64,
@@ -131,8 +133,9 @@ struct Shared {
 }
 
 impl Gossip {
-    /// Starts gossip over `socket`, sealed with the keys of `keyring`. A message that is too large for a
-    /// datagram is sent by `tcp_fallback`, or dropped if there is none. Does not wait for seeds.
+    /// Starts gossip over `socket`, sealed with the keys of `keyring`. A message that is too large
+    /// for a datagram is sent by `tcp_fallback`, or dropped if there is none. Does not wait for
+    /// seeds.
     #[must_use]
     pub fn start(
         config: GossipConfig,
@@ -187,8 +190,8 @@ impl Gossip {
         self.shared.update().await;
     }
 
-    /// Returns the other nodes that have published their state. If a node has several generations, the latest
-    /// live one counts, or else the latest one.
+    /// Returns the other nodes that have published their state. If a node has several generations,
+    /// the latest live one counts, or else the latest one.
     pub async fn peers(&self) -> Vec<GossipPeer> {
         let Some(chitchat) = self.shared.current() else {
             return Vec::new();
@@ -284,7 +287,8 @@ impl Shared {
     }
 }
 
-/// Restarts chitchat when it fails. A message that makes it panic thus interrupts gossip for one second only.
+/// Restarts chitchat when it fails. A message that makes it panic thus interrupts gossip for one
+/// second only.
 async fn supervise(
     shared: Arc<Shared>,
     transport: BoundSocket,
@@ -316,8 +320,8 @@ async fn supervise(
     }
 }
 
-/// Gossips with the seeds given by host name that are not known to be alive. chitchat itself contacts those
-/// given by IP address.
+/// Gossips with the seeds given by host name that are not known to be alive. chitchat itself
+/// contacts those given by IP address.
 async fn greet(handle: &ChitchatHandle, seeds: &Seeds, config: &GossipConfig) {
     let mut ticks = interval(config.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -350,16 +354,16 @@ fn peer(state: &NodeState, alive: bool) -> Option<GossipPeer> {
     })
 }
 
-/// Returns the generation of a start. Later starts have higher generations. The boot count alone is not
-/// enough: a data directory that was restored from a backup counts from a lower number, and other nodes would
-/// mix up the state of the dead generation with that of the running one.
+/// Returns the generation of a start. Later starts have higher generations. The boot count alone is
+/// not enough: a data directory that was restored from a backup counts from a lower number, and
+/// other nodes would mix up the state of the dead generation with that of the running one.
 fn generation(boots: u64, unix_ms: u64) -> u64 {
     let clock = unix_ms & ((1 << CLOCK_BITS) - 1);
     (boots << CLOCK_BITS) | clock
 }
 
-/// Returns eight bytes of the BLAKE3 hash of the name, in hexadecimal. Every datagram carries the ids of all
-/// nodes, so ids must be short, and their length must not depend on the names.
+/// Returns eight bytes of the BLAKE3 hash of the name, in hexadecimal. Every datagram carries the
+/// ids of all nodes, so ids must be short, and their length must not depend on the names.
 fn node_id(name: &str) -> String {
     let hash = blake3::hash(name.as_bytes());
     let (short, _) = hash
@@ -432,8 +436,8 @@ mod tests {
         found.unwrap_or_else(|_| panic!("waited too long: {what}"))
     }
 
-    /// Returns a delta whose greatest version is lower than a version inside it. chitchat asserts that this
-    /// cannot be.
+    /// Returns a delta whose greatest version is lower than a version inside it. chitchat asserts
+    /// that this cannot be.
     fn poison(id: &ChitchatId) -> Vec<u8> {
         let mut delta = vec![0];
         id.serialize(&mut delta);

@@ -1,20 +1,21 @@
 //! The cluster: which nodes belong to it, which are alive, and how a node finds the others.
 //!
-//! There are two sources. Gossip ([`Gossip`], chitchat over UDP) says which nodes are alive now, and carries
-//! a few short texts for each node. None of these grows with the data. The member list ([`MemberList`]) is a
-//! replicated collection like any other. It says which nodes belong to the cluster. Its entries are keyed by
-//! replica id, and a new incarnation removes the entries of earlier ones.
+//! There are two sources. Gossip ([`Gossip`], chitchat over UDP) says which nodes are alive now,
+//! and carries a few short texts for each node. None of these grows with the data. The member list
+//! ([`MemberList`]) is a replicated collection like any other. It says which nodes belong to the
+//! cluster. Its entries are keyed by replica id, and a new incarnation removes the entries of
+//! earlier ones.
 //!
-//! `datagram` encodes a gossip message, `sealed_datagram` encodes an encrypted one. `sealer` encrypts,
-//! decrypts and refuses replays. `socket` sends and receives. `seeds` resolves the host names of seeds
-//! periodically. A message that is too large for a datagram is sent by the [`TcpFallback`]. The layers above
-//! use all of it through [`ClusterView`].
+//! `datagram` encodes a gossip message, `sealed_datagram` encodes an encrypted one. `sealer`
+//! encrypts, decrypts and refuses replays. `socket` sends and receives. `seeds` resolves the host
+//! names of seeds periodically. A message that is too large for a datagram is sent by the
+//! [`TcpFallback`]. The layers above use all of it through [`ClusterView`].
 //!
-//! Invariants: gossip starts without waiting for a name server or a seed. No datagram and no send error ends
-//! gossip. If chitchat itself fails, it is restarted under a higher generation.
+//! Invariants: gossip starts without waiting for a name server or a seed. No datagram and no send
+//! error ends gossip. If chitchat itself fails, it is restarted under a higher generation.
 //!
-//! With a cluster secret, a datagram that was sealed with another key is dropped, and no reply is longer
-//! than the datagram that it answers.
+//! With a cluster secret, a datagram that was sealed with another key is dropped, and no reply is
+//! longer than the datagram that it answers.
 //!
 //! The [`transport`] carries frames between peers. The [`driver`] runs the sync engine with it and
 //! with the store. This crate does not know clients, or how the two sources are combined.

@@ -1,19 +1,20 @@
 //! The member list: the durable list of members, stored like any other collection.
 //!
-//! The key of an entry is the replica id of an incarnation, as text. Its register `member` holds a [`Member`]
-//! after a format byte. A new incarnation writes its own entry and deletes those of earlier incarnations of
-//! the same store.
+//! The key of an entry is the replica id of an incarnation, as text. Its register `member` holds a
+//! [`Member`] after a format byte. A new incarnation writes its own entry and deletes those of
+//! earlier incarnations of the same store.
 //!
-//! A member that is removed while it is away is *evicted*. Besides the tombstone, its entry then has a register for
-//! each eviction, which names the evicted store and the store that evicted it. The other members go on without it, so
-//! when it comes back, it has to rejoin. After that it clears the evictions that it knew of. An eviction that it did
-//! not know of stays, and the node rejoins once more, because the evicting node did not know of its return and no
-//! longer waited for it.
+//! A member that is removed while it is away is *evicted*. Besides the tombstone, its entry then
+//! has a register for each eviction, which names the evicted store and the store that evicted it.
+//! The other members go on without it, so when it comes back, it has to rejoin. After that it
+//! clears the evictions that it knew of. An eviction that it did not know of stays, and the node
+//! rejoins once more, because the evicting node did not know of its return and no longer waited for
+//! it.
 //!
-//! Invariants: an entry that cannot be read (because a later version wrote it, for example) still counts as a member. A
-//! tombstone counts only once the version vector covers it. The member list arrives in parts, so the tombstone of an
-//! incarnation can arrive before the entry of the next one. Without this rule, garbage collection would then wait for
-//! neither.
+//! Invariants: an entry that cannot be read (because a later version wrote it, for example) still
+//! counts as a member. A tombstone counts only once the version vector covers it. The member list
+//! arrives in parts, so the tombstone of an incarnation can arrive before the entry of the next
+//! one. Without this rule, garbage collection would then wait for neither.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,18 +28,20 @@ use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Maximum number of members that are read. If there are more, those with the lowest replica ids are read.
+/// Maximum number of members that are read. If there are more, those with the lowest replica ids
+/// are read.
 pub(crate) const MAX_MEMBERS: usize = 10_000;
 
-/// Maximum number of evictions that are remembered. If there are more, those of the youngest incarnations are kept. If the
-/// eviction of a node is forgotten before the node returns, it does not have to rejoin.
+/// Maximum number of evictions that are remembered. If there are more, those of the youngest
+/// incarnations are kept. If the eviction of a node is forgotten before the node returns, it does
+/// not have to rejoin.
 pub const MAX_EVICTIONS: usize = 1_000;
 
 const FIELD: &str = "member";
 const FORMAT: u8 = 1;
-/// Prefix of the register that records an eviction. The evicted store, the evicting store and the time (16
-/// hexadecimal digits) follow, separated by `/`. Each eviction has its own register, so a node can only clear
-/// an eviction that it has seen.
+/// Prefix of the register that records an eviction. The evicted store, the evicting store and the
+/// time (16 hexadecimal digits) follow, separated by `/`. Each eviction has its own register, so a
+/// node can only clear an eviction that it has seen.
 const EVICTED: &str = "evicted/";
 
 /// How often [`MemberList::enter`] tries again when the incarnation changes while it runs.
@@ -75,7 +78,8 @@ pub struct Eviction {
 pub struct MemberListSnapshot {
     /// The members.
     pub members: BTreeMap<ReplicaId, Member>,
-    /// Members whose entry cannot be read, or whose tombstone is not covered by the version vector yet.
+    /// Members whose entry cannot be read, or whose tombstone is not covered by the version vector
+    /// yet.
     pub unreadable: BTreeSet<ReplicaId>,
     /// The evictions, ordered by incarnation.
     pub evictions: Vec<Eviction>,
@@ -84,7 +88,8 @@ pub struct MemberListSnapshot {
 impl MemberListSnapshot {
     /// Returns the names that more than one store uses, with the incarnations that use them.
     ///
-    /// Names are for people. Nothing depends on them, so no node is refused or removed because of its name.
+    /// Names are for people. Nothing depends on them, so no node is refused or removed because of
+    /// its name.
     #[must_use]
     pub fn namesakes(&self) -> BTreeMap<String, BTreeSet<ReplicaId>> {
         let mut names: BTreeMap<&String, (BTreeSet<Uuid>, BTreeSet<ReplicaId>)> = BTreeMap::new();
@@ -101,7 +106,8 @@ impl MemberListSnapshot {
             .collect()
     }
 
-    /// Returns all incarnations that belong to the cluster, including those with an unreadable entry.
+    /// Returns all incarnations that belong to the cluster, including those with an unreadable
+    /// entry.
     #[must_use]
     pub fn incarnations(&self) -> BTreeSet<ReplicaId> {
         let members = self.members.keys().chain(&self.unreadable);
@@ -141,8 +147,8 @@ impl MemberList {
         Self { store }
     }
 
-    /// Writes the entry of the current incarnation and returns its id. Starts an incarnation if there is none
-    /// yet.
+    /// Writes the entry of the current incarnation and returns its id. Starts an incarnation if
+    /// there is none yet.
     pub async fn enter(&self, member: &Member) -> Result<ReplicaId, MemberListError> {
         let bytes = codec::encode_versioned(FORMAT, member)?;
         for _ in 0..MAX_ATTEMPTS {
@@ -188,8 +194,8 @@ impl MemberList {
         let by = self.store.identity().store_id;
         self.change(replica, move |edit| {
             let Some(bytes) = bytes_of(edit.entity) else {
-                // The entry's tombstone may belong to a write that no member holds completely any more. A new
-                // tombstone replaces it.
+                // The entry's tombstone may belong to a write that no member holds completely any
+                // more. A new tombstone replaces it.
                 let stored = edit.entity.field(&field());
                 return stored
                     .map_or_else(Vec::new, |_| vec![cell(edit, field(), Value::Tombstone)]);
@@ -302,8 +308,8 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     Ok(listed)
 }
 
-/// Returns the evictions of `incarnation` that are not cleared. An eviction counts as cleared only once the version
-/// vector covers the tombstone that clears it.
+/// Returns the evictions of `incarnation` that are not cleared. An eviction counts as cleared only
+/// once the version vector covers the tombstone that clears it.
 fn evictions_of(
     incarnation: ReplicaId,
     entity: &Entity,
@@ -546,7 +552,8 @@ mod tests {
                 .evictions,
             []
         );
-        // It enters again and is evicted again. Clearing the first eviction does not clear the second.
+        // It enters again and is evicted again. Clearing the first eviction does not clear the
+        // second.
         let bytes = codec::encode_versioned(FORMAT, &bob).expect("a member is small");
         let write = move |edit: Edit<'_>| {
             Ok::<_, Infallible>((vec![cell(&edit, field(), Value::Bytes(bytes))], ()))

@@ -7,10 +7,10 @@
 //! | 8 | the number of the datagram in that process, big-endian |
 //! | … | encrypted with XChaCha20-Poly1305; the 24 bytes before are the nonce, the version is authenticated too |
 //!
-//! The encrypted part holds the kind (1 byte), the proof (16), the offer (16), the address to which the
-//! datagram is sent (18: an IPv6 address, or an IPv4-mapped one, and a port, big-endian), and, if the kind is
-//! a message, the datagram as it would be sent without a secret. The [`sealer`](super::sealer) explains proof
-//! and offer.
+//! The encrypted part holds the kind (1 byte), the proof (16), the offer (16), the address to which
+//! the datagram is sent (18: an IPv6 address, or an IPv4-mapped one, and a port, big-endian), and,
+//! if the kind is a message, the datagram as it would be sent without a secret. The
+//! [`sealer`](super::sealer) explains proof and offer.
 //!
 //! A nonce repeats only if two processes draw the same 128 random bits.
 
@@ -61,12 +61,13 @@ pub(super) enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SealedDatagram {
     pub(super) kind: Kind,
-    /// In a message, the token that the receiver gave out for the sender's address. In a reply, the first
-    /// 8 bytes of the process id, and the number, of the datagram that is answered.
+    /// In a message, the token that the receiver gave out for the sender's address. In a reply, the
+    /// first 8 bytes of the process id, and the number, of the datagram that is answered.
     pub(super) proof: Token,
     /// The token with which the receiver can prove its own address later.
     pub(super) offer: Token,
-    /// The address to which it is sent. In a reply, the address to which the answered datagram was sent.
+    /// The address to which it is sent. In a reply, the address to which the answered datagram was
+    /// sent.
     pub(super) sent_to: SocketAddr,
     /// The gossip message; empty in other kinds.
     pub(super) body: Vec<u8>,
@@ -143,8 +144,8 @@ pub(super) fn open<'a>(
     Ok((DatagramId::from_nonce(nonce), sealed_datagram))
 }
 
-/// Returns true if the bytes are a datagram sealed with these keys, or the decrypted content of one. Used for
-/// fuzzing.
+/// Returns true if the bytes are a datagram sealed with these keys, or the decrypted content of
+/// one. Used for fuzzing.
 #[must_use]
 pub fn is_sealed_datagram(keys: &SecretKeys, bytes: &[u8]) -> bool {
     let seal = Seal::new(keys);
@@ -260,8 +261,8 @@ mod tests {
         hex.collect::<Vec<_>>().concat()
     }
 
-    /// Fails if a new version seals differently. Nodes of two versions must be able to read each other's
-    /// datagrams. The expected value was computed with Python's `blake3` and `PyNaCl`.
+    /// Fails if a new version seals differently. Nodes of two versions must be able to read each
+    /// other's datagrams. The expected value was computed with Python's `blake3` and `PyNaCl`.
     #[test]
     fn the_encoding_of_a_sealed_datagram_stays_the_same() {
         let sealed = seal(7, "grapevine").close(ID, &sealed_datagram(b"gossip"));

@@ -1,21 +1,23 @@
-//! Turns gossip messages into datagrams and back. With a cluster secret, it accepts only messages that come
-//! from a member, are new, and were sent from the address that they claim.
+//! Turns gossip messages into datagrams and back. With a cluster secret, it accepts only messages
+//! that come from a member, are new, and were sent from the address that they claim.
 //!
-//! Without a secret, the encoded message is the datagram. With a secret, it is encrypted, and three rules
-//! hold:
+//! Without a secret, the encoded message is the datagram. With a secret, it is encrypted, and three
+//! rules hold:
 //!
-//! - **No datagram is accepted twice.** Each process draws a random id and numbers its datagrams. For each
-//!   process id, a [`window`](super::window) remembers which numbers were received.
-//! - **No old datagram is accepted.** A message carries a *token*, which proves that its sender receives our
-//!   answers at the address it sends from. A token is a keyed hash of that address. Its key is drawn when
-//!   this process starts. So an attacker cannot replay a recorded message to a process that started later, to
-//!   another node, or from another address. No clock is needed.
-//! - **No reply is longer than the datagram that it answers.** A datagram without a valid token is answered
-//!   with a token and no body. Only a node that receives this reply and can decrypt it gets any further.
+//! - **No datagram is accepted twice.** Each process draws a random id and numbers its datagrams.
+//!   For each process id, a [`window`](super::window) remembers which numbers were received.
+//! - **No old datagram is accepted.** A message carries a *token*, which proves that its sender
+//!   receives our answers at the address it sends from. A token is a keyed hash of that address.
+//!   Its key is drawn when this process starts. So an attacker cannot replay a recorded message to
+//!   a process that started later, to another node, or from another address. No clock is needed.
+//! - **No reply is longer than the datagram that it answers.** A datagram without a valid token is
+//!   answered with a token and no body. Only a node that receives this reply and can decrypt it
+//!   gets any further.
 //!
-//! Each message also offers a token to its receiver, so two nodes that meet need only one extra round trip.
-//! When [`MAX_PROCESSES`] process ids are known, the token key changes and all windows are cleared. Old
-//! messages then have no valid token, so clearing the windows does not let a recording in.
+//! Each message also offers a token to its receiver, so two nodes that meet need only one extra
+//! round trip. When [`MAX_PROCESSES`] process ids are known, the token key changes and all windows
+//! are cleared. Old messages then have no valid token, so clearing the windows does not let a
+//! recording in.
 //!
 //! This module does no I/O. Random values are passed in.
 
@@ -73,9 +75,11 @@ pub(super) enum Outgoing {
 pub(super) enum Incoming {
     /// A gossip message.
     Message(Vec<u8>),
-    /// The datagram had no valid token. This answer goes to its sender. It is not longer than the datagram.
+    /// The datagram had no valid token. This answer goes to its sender. It is not longer than the
+    /// datagram.
     Unproven(Vec<u8>),
-    /// There is nothing to read. If a token arrived and a message waited for it, this is the datagram to send.
+    /// There is nothing to read. If a token arrived and a message waited for it, this is the
+    /// datagram to send.
     Token(Option<(SocketAddr, Vec<u8>)>),
 }
 
@@ -89,8 +93,8 @@ pub(super) struct Sealer {
     /// The tokens that prove our address to other nodes, by the address of the other node.
     tokens: BTreeMap<SocketAddr, Token>,
     windows: BTreeMap<ProcessId, Window>,
-    /// The last messages and greetings of this process, as a reply names them. One reply to each is accepted: the
-    /// answer to a recording has a token for the address of the attacker.
+    /// The last messages and greetings of this process, as a reply names them. One reply to each is
+    /// accepted: the answer to a recording has a token for the address of the attacker.
     outstanding: BTreeSet<Token>,
     waiting: BTreeMap<SocketAddr, Vec<u8>>,
 }
@@ -161,8 +165,8 @@ impl Sealer {
         match sealed_datagram.kind {
             Kind::Message if sealed_datagram.proof == self.token(from) => {
                 self.mark_received(id)?;
-                // A token that we asked for is known to be valid. The offered one may be for another address
-                // of this node.
+                // A token that we asked for is known to be valid. The offered one may be for
+                // another address of this node.
                 if !self.tokens.contains_key(&from) {
                     self.learn(from, sealed_datagram.offer);
                 }

@@ -1,7 +1,7 @@
 //! Resolves the host names of seeds periodically.
 //!
-//! chitchat would resolve them before it starts, and a slow name server would then delay the start of the
-//! node.
+//! chitchat would resolve them before it starts, and a slow name server would then delay the start
+//! of the node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,7 @@
 //! The UDP socket for gossip, with the TCP fallback for messages that are too large for it.
 //!
-//! chitchat ends when its socket returns an error, so this socket never returns one. It counts and logs each
-//! failure. Warnings about datagrams from strangers are rate-limited.
+//! chitchat ends when its socket returns an error, so this socket never returns one. It counts and
+//! logs each failure. Warnings about datagrams from strangers are rate-limited.
 
 use std::{
     net::SocketAddr,
@@ -168,7 +168,8 @@ impl SocketState {
         }
     }
 
-    /// Decrypts and decodes a received datagram. Returns `None` if it holds no message for chitchat.
+    /// Decrypts and decodes a received datagram. Returns `None` if it holds no message for
+    /// chitchat.
     fn take(&self, from: SocketAddr, datagram: &[u8]) -> Option<ChitchatMessage> {
         let incoming = self.sealer().take(from, datagram);
         match incoming {
@@ -216,8 +217,8 @@ impl SocketState {
         }
     }
 
-    /// Counts and logs a refused datagram. A sender address can be forged, so it is not reported to the
-    /// layers above.
+    /// Counts and logs a refused datagram. A sender address can be forged, so it is not reported to
+    /// the layers above.
     fn refuse(&self, from: SocketAddr, error: SealError) {
         match error {
             SealError::Repeated => self.counters().repeated += 1,

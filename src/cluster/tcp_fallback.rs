@@ -7,8 +7,8 @@ use tokio::sync::mpsc;
 
 /// Sends gossip messages over the connections of sync.
 pub trait Carrier: Send + Sync + 'static {
-    /// Sends `message` to the node that gossips at `to`. It can get lost, as a datagram can. Returns false if
-    /// it is too large even for the TCP fallback.
+    /// Sends `message` to the node that gossips at `to`. It can get lost, as a datagram can.
+    /// Returns false if it is too large even for the TCP fallback.
     fn carry(&self, to: SocketAddr, message: Bytes) -> bool;
 }
 

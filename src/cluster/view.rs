@@ -47,8 +47,8 @@ pub struct MemberStatus {
     pub lag: Option<u64>,
     /// The time since its last message; `None` if none came since this node started.
     pub last_heard: Option<Duration>,
-    /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` without a connection to
-    /// it.
+    /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` without a
+    /// connection to it.
     pub clock_offset_ms: Option<i64>,
 }
 
@@ -59,8 +59,8 @@ pub struct RefusedStatus {
     pub name: String,
     /// The replica id that it sent.
     pub replica: Option<ReplicaId>,
-    /// The address at which it listens for peers (`host:port`), as it says. If it did not say, the address
-    /// that we dialled, or the host from which it connected.
+    /// The address at which it listens for peers (`host:port`), as it says. If it did not say, the
+    /// address that we dialled, or the host from which it connected.
     pub address: String,
     /// The reason for the refusal.
     pub reason: String,
@@ -73,14 +73,15 @@ pub struct RefusedStatus {
 /// Why a member blocks garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockReason {
-    /// It is away and lacks writes. Or it has not reported its version vectors since its own start or since
-    /// the start of the answering node.
+    /// It is away and lacks writes. Or it has not reported its version vectors since its own start
+    /// or since the start of the answering node.
     Silent,
     /// It holds writes whose predecessors are still missing.
     Open,
     /// It holds writes that the answering node does not have yet.
     Ahead,
-    /// It may not know yet that another member was evicted, and could still accept data from the evicted one.
+    /// It may not know yet that another member was evicted, and could still accept data from the
+    /// evicted one.
     Unwarned,
     /// It is connected, and has lacked writes of the answering node for a while.
     Behind,
@@ -123,7 +124,8 @@ pub struct GcStatus {
     pub partitions_collected: u64,
     /// The number of entities with tombstones that can be collected once every member has them.
     pub garbage: u64,
-    /// The number of entities with tombstones that are kept because clients may still have to read them.
+    /// The number of entities with tombstones that are kept because clients may still have to read
+    /// them.
     pub remembered: u64,
     /// The approximate size of these tombstones.
     pub remembered_bytes: u64,
@@ -144,8 +146,8 @@ pub struct Divergence {
     pub lasted: Duration,
 }
 
-/// Counts of events that must never happen, since the node started. A number above 0 is an alarm, even if the
-/// damage was repaired.
+/// Counts of events that must never happen, since the node started. A number above 0 is an alarm,
+/// even if the damage was repaired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Alarms {
     /// Entities with damaged rows.
@@ -210,13 +212,13 @@ pub trait ClusterView: Send + Sync + 'static {
     /// Returns the state of the partitions.
     async fn health(&self) -> Health;
 
-    /// Evicts a member that will not come back: removes it from the member list, so that garbage collection
-    /// no longer waits for it. If it does come back, it rejoins.
+    /// Evicts a member that will not come back: removes it from the member list, so that garbage
+    /// collection no longer waits for it. If it does come back, it rejoins.
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError>;
 
-    /// Removes this node from the cluster for good. The node refuses writes from now on, waits up to `wait`
-    /// until the live members have its data, and removes its entry from the member list. It still answers
-    /// reads. If it is started again, it rejoins.
+    /// Removes this node from the cluster for good. The node refuses writes from now on, waits up
+    /// to `wait` until the live members have its data, and removes its entry from the member list.
+    /// It still answers reads. If it is started again, it rejoins.
     async fn leave(&self, wait: Duration) -> Result<(), LeaveError> {
         let _not_here = wait;
         Err(LeaveError::Alone)
@@ -242,14 +244,14 @@ pub trait ClusterView: Send + Sync + 'static {
         None
     }
 
-    /// Returns why peers refuse this node although its clock is right: its data has timestamps in the future,
-    /// and no peer is connected.
+    /// Returns why peers refuse this node although its clock is right: its data has timestamps in
+    /// the future, and no peer is connected.
     fn times_fault(&self) -> Option<String> {
         None
     }
 
-    /// Returns why this node has not caught up with its peers since its start. Returns `None` from the moment
-    /// when it has.
+    /// Returns why this node has not caught up with its peers since its start. Returns `None` from
+    /// the moment when it has.
     fn catching_up(&self) -> Option<String> {
         None
     }
@@ -257,10 +259,11 @@ pub trait ClusterView: Send + Sync + 'static {
     /// Adds the metrics of the store, sync, gossip and the members.
     async fn measure(&self, _out: &mut Exposition) {}
 
-    /// Waits at most `wait` until every live member has the same data as this node. Returns those that do
-    /// not. Without peers, it returns at once.
+    /// Waits at most `wait` until every live member has the same data as this node. Returns those
+    /// that do not. Without peers, it returns at once.
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>>;
 
-    /// Starts a comparison with every peer, which fetches what is missing here. Does not wait for the result.
+    /// Starts a comparison with every peer, which fetches what is missing here. Does not wait for
+    /// the result.
     fn probe_peers(&self);
 }

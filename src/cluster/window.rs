@@ -1,10 +1,11 @@
 //! The replay window: which datagrams of one sender process were received.
 
-/// The size of the window. A datagram is dropped if its number is lower than the greatest one by this much or
-/// more.
+/// The size of the window. A datagram is dropped if its number is lower than the greatest one by
+/// this much or more.
 pub(super) const WINDOW_NUMBERS: u64 = 128;
 
-/// The received numbers (RFC 4303, section 3.4.3): the greatest one, and a bit for each number below it.
+/// The received numbers (RFC 4303, section 3.4.3): the greatest one, and a bit for each number
+/// below it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Window {
     greatest: u64,

@@ -1,4 +1,5 @@
-//! The kinds of values. Each is a parser that describes what it allows, for help and error messages.
+//! The kinds of values. Each is a parser that describes what it allows, for help and error
+//! messages.
 
 use core::{fmt::Display, ops::RangeInclusive, str::FromStr};
 use std::{
@@ -94,7 +95,8 @@ pub(super) fn name() -> CheckedParser<String> {
     })
 }
 
-/// The path of a `kind` of file. The cluster secret itself is refused, because a path is shown in messages.
+/// The path of a `kind` of file. The cluster secret itself is refused, because a path is shown in
+/// messages.
 pub(super) fn path(kind: &str) -> CheckedParser<PathBuf> {
     allowed(format!("the path of a {kind}"), |text| {
         (!text.is_empty() && !Secret::is_like(text)).then(|| text.into())
@@ -170,8 +172,8 @@ pub(super) fn log_level() -> CheckedParser<String> {
     )
 }
 
-/// Reads a log filter in which every part names a level. Otherwise a single word that is not a level would be
-/// read as a module, and nothing would be logged.
+/// Reads a log filter in which every part names a level. Otherwise a single word that is not a
+/// level would be read as a module, and nothing would be logged.
 #[must_use]
 pub fn log_filter(text: &str) -> Option<EnvFilter> {
     let level = |part: &str| {
@@ -212,7 +214,8 @@ fn is_host_and_port(text: &str) -> bool {
     host_is_good && digits && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
-/// Returns true if the text may be a DNS name or an IPv4 address: labels of letters, digits, `-` and `_`.
+/// Returns true if the text may be a DNS name or an IPv4 address: labels of letters, digits, `-`
+/// and `_`.
 fn is_dns_name(host: &str) -> bool {
     let in_label = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let host = host.strip_suffix('.').unwrap_or(host);

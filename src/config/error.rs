@@ -5,8 +5,8 @@ use std::{io, net::SocketAddr, path::PathBuf};
 
 use grapevine_secret::{Secret, SecretError, SecretFileError};
 
-/// The variable with the cluster secret. It is not a setting, because a flag or a settings file must not
-/// contain the secret.
+/// The variable with the cluster secret. It is not a setting, because a flag or a settings file
+/// must not contain the secret.
 pub(super) const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
 
 /// Stands for a value that must not be shown.
@@ -125,7 +125,8 @@ pub enum ConfigError {
         /// The address.
         address: SocketAddr,
     },
-    /// The environment variable for the cluster secret is invalid. The message does not repeat its value.
+    /// The environment variable for the cluster secret is invalid. The message does not repeat its
+    /// value.
     #[error("the environment variable {SECRET_VARIABLE} is invalid: {0}")]
     SecretVariable(SecretError),
     /// The file of the cluster secret is invalid. The message does not repeat its content.

@@ -1,5 +1,5 @@
-//! Combines the sources of settings: flags, then environment variables, then the settings file, then
-//! defaults.
+//! Combines the sources of settings: flags, then environment variables, then the settings file,
+//! then defaults.
 //!
 //! A value from any source becomes a flag, and clap parses the flags.
 
@@ -57,8 +57,8 @@ pub struct Layers {
 }
 
 impl Layers {
-    /// Reads the settings file, if `file` or an environment variable names one, and then `environment`. Add
-    /// flags with [`Self::flag`].
+    /// Reads the settings file, if `file` or an environment variable names one, and then
+    /// `environment`. Add flags with [`Self::flag`].
     pub fn read(
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (OsString, OsString)>,
@@ -84,13 +84,14 @@ impl Layers {
         Ok(layers)
     }
 
-    /// Adds a flag. It has priority over every other source. Values of a list may also be separated by commas.
+    /// Adds a flag. It has priority over every other source. Values of a list may also be separated
+    /// by commas.
     pub fn flag(&mut self, setting: &'static Setting, values: Vec<String>) {
         self.texts(setting, values, Origin::Flag(setting.flag()));
     }
 
-    /// Returns an error if a setting that identifies a node is given, because the command chooses these
-    /// settings itself. `reason` explains it to the user.
+    /// Returns an error if a setting that identifies a node is given, because the command chooses
+    /// these settings itself. `reason` explains it to the user.
     pub fn refuse_identity(&self, reason: &'static str) -> Result<(), ConfigError> {
         for setting in SETTINGS.iter().filter(|setting| setting.is_identity()) {
             if let Some(given) = self.given.get(setting.key()) {

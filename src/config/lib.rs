@@ -1,15 +1,16 @@
 //! The settings of a node: their names, their sources and their allowed values.
 //!
-//! A value comes from the first of these sources that has it: a flag, a variable `GRAPEVINE_*`, the TOML file
-//! named by `--config` or `GRAPEVINE_CONFIG`, the default. A setting is a field of [`NodeConfig`] or
-//! [`LogConfig`]. Its attributes give its flag, default and allowed values. The variable, the key in the file,
-//! the help and the error messages follow from them.
+//! A value comes from the first of these sources that has it: a flag, a variable `GRAPEVINE_*`, the
+//! TOML file named by `--config` or `GRAPEVINE_CONFIG`, the default. A setting is a field of
+//! [`NodeConfig`] or [`LogConfig`]. Its attributes give its flag, default and allowed values. The
+//! variable, the key in the file, the help and the error messages follow from them.
 //!
-//! Invariants: an unknown setting is an error in every source, and is never ignored. An error names the
-//! setting, the value, its source and the allowed values. Only the settings file and the file of cluster
-//! secrets are opened here.
+//! Invariants: an unknown setting is an error in every source, and is never ignored. An error names
+//! the setting, the value, its source and the allowed values. Only the settings file and the file
+//! of cluster secrets are opened here.
 //!
-//! This crate must not know what the settings are for: it binds no socket and resolves no name to check one.
+//! This crate must not know what the settings are for: it binds no socket and resolves no name to
+//! check one.
 
 mod allowed;
 mod error;

@@ -1,8 +1,8 @@
 //! Writes log lines to standard error: readable lines for people on a terminal, JSON for programs.
 //!
-//! Logging starts once in a process, before anything is opened. Standard output stays free for the results of
-//! commands. The log level can be changed while the process runs ([`set_level`]). This module must not know
-//! what is logged.
+//! Logging starts once in a process, before anything is opened. Standard output stays free for the
+//! results of commands. The log level can be changed while the process runs ([`set_level`]). This
+//! module must not know what is logged.
 
 use std::{
     borrow::Cow,
@@ -23,9 +23,9 @@ pub struct Logging {
 }
 
 impl Logging {
-    /// Follows the settings `log_format` and `log_level`. Without `log_format`, the format depends on whether
-    /// standard error is a terminal. Without `log_level`, the level comes from `RUST_LOG`, or else is
-    /// `level`.
+    /// Follows the settings `log_format` and `log_level`. Without `log_format`, the format depends
+    /// on whether standard error is a terminal. Without `log_level`, the level comes from
+    /// `RUST_LOG`, or else is `level`.
     #[must_use]
     pub fn new(config: &LogConfig, level: &str) -> Self {
         let format = match config.log_format {
@@ -34,8 +34,9 @@ impl Logging {
             None => LogFormat::Json,
         };
         let filter = config.log_level.as_deref().and_then(log_filter);
-        // chitchat would log a warning for every datagram of a foreign cluster. The node itself logs that once a
-        // minute. openraft would log an error for every message that a voter does not answer.
+        // chitchat would log a warning for every datagram of a foreign cluster. The node itself
+        // logs that once a minute. openraft would log an error for every message that a voter does
+        // not answer.
         let filter = filter.unwrap_or_else(|| {
             EnvFilter::try_from_default_env()
                 .unwrap_or_else(|_| EnvFilter::new(format!("{level},chitchat=error,openraft=off")))
@@ -43,7 +44,8 @@ impl Logging {
         Self { format, filter }
     }
 
-    /// Sends log lines to standard error from now on. Does nothing if the process has a logger already.
+    /// Sends log lines to standard error from now on. Does nothing if the process has a logger
+    /// already.
     pub fn start(self) {
         let first = self.filter.to_string();
         let (filter, handle) = reload::Layer::new(self.filter);
@@ -64,9 +66,9 @@ impl Logging {
     }
 }
 
-/// Writes each event to standard error as one line, so that a name or a key with a line end cannot forge
-/// another line. Escape sequences that colour a line stay; `tracing-subscriber` has escaped those in the
-/// logged values.
+/// Writes each event to standard error as one line, so that a name or a key with a line end cannot
+/// forge another line. Escape sequences that colour a line stay; `tracing-subscriber` has escaped
+/// those in the logged values.
 struct Lines;
 
 impl io::Write for Lines {
@@ -152,7 +154,8 @@ pub fn set_level(level: Option<&str>) -> Result<(), LogLevelError> {
     let level = level.unwrap_or(&running.first);
     let filter = match log_filter(level) {
         Some(filter) => filter,
-        // The level of the start may come from the environment, which allows more than the settings do.
+        // The level of the start may come from the environment, which allows more than the settings
+        // do.
         None if level == running.first => EnvFilter::new(level),
         None => return Err(LogLevelError::NotAllowed(level.to_owned())),
     };

@@ -33,8 +33,9 @@ pub enum AuditLog {
 #[cfg(feature = "clap")]
 pub(super) const IDENTITY_HEADINGS: [&str; 2] = ["Node", "TLS"];
 
-/// Declares [`NodeConfig`]. A setting has a type, and may have a default and a parser of the allowed
-/// values. So the flags, [`Default`] and the validation agree, and only the flags need clap.
+/// Declares [`NodeConfig`]. A setting has a type, and may have a default and a parser of the
+/// allowed values. So the flags, [`Default`] and the validation agree, and only the flags need
+/// clap.
 macro_rules! settings {
     ($(
         $(#[doc = $doc:tt])*
@@ -87,7 +88,8 @@ settings! {
     /// Address on which the node serves HTTP
     #[arg(long, help_heading = "Node", value_name = "ADDR")]
     http: SocketAddr = loopback(7801), allow address();
-    /// Address on which the node serves Redis clients, with the access tokens and the certificate of HTTP
+    /// Address on which the node serves Redis clients, with the access tokens and the certificate
+    /// of HTTP
     ///
     /// Default: none: no Redis clients
     #[arg(long, help_heading = "Node", value_name = "ADDR")]
@@ -97,12 +99,15 @@ settings! {
     peer: SocketAddr = loopback(7901), allow address();
     /// Address at which others reach the node's HTTP, if it differs from `http`
     ///
-    /// Default: the address of `http`; for 0.0.0.0, the address from which the node reaches its first seed
+    /// Default: the address of `http`; for 0.0.0.0, the address from which the node reaches its
+    /// first seed
     #[arg(long, help_heading = "Node", value_name = "ADDR")]
     advertise_http: Option<SocketAddr>, allow reachable();
-    /// Address at which other nodes reach the node, TCP and UDP on the same port, if it differs from `peer`
+    /// Address at which other nodes reach the node, TCP and UDP on the same port, if it differs
+    /// from `peer`
     ///
-    /// Default: the address of `peer`; for 0.0.0.0, the address from which the node reaches its first seed
+    /// Default: the address of `peer`; for 0.0.0.0, the address from which the node reaches its
+    /// first seed
     #[arg(long, help_heading = "Node", value_name = "ADDR")]
     advertise_peer: Option<SocketAddr>, allow reachable();
     /// Peer addresses of nodes to join through; repeat the flag, or separate them with commas
@@ -133,7 +138,8 @@ settings! {
     /// How long a member may be silent, while this node runs, before it is evicted
     #[arg(long, help_heading = "Replication", value_name = "S")]
     max_offline_s: u64 = 2_592_000, allow number::<u64>(10..=315_360_000, "seconds");
-    /// Pause after each partition in the background check of the stored data (scrub); 0 turns the check off
+    /// Pause after each partition in the background check of the stored data (scrub); 0 turns the
+    /// check off
     #[arg(long, help_heading = "Storage", value_name = "MS")]
     scrub_pause_ms: u64 = 60_000, allow number::<u64>(0..=86_400_000, "milliseconds");
     /// Memory for the storage cache
@@ -160,13 +166,15 @@ settings! {
     /// How long a change of a contact is kept in its history
     #[arg(long, help_heading = "Contacts", value_name = "S")]
     contact_history_age_s: u64 = 2_592_000, allow number::<u64>(1..=3_153_600_000, "seconds");
-    /// How long deletions are remembered, positions of clients are valid, and offline edits are accepted
+    /// How long deletions are remembered, positions of clients are valid, and offline edits are
+    /// accepted
     #[arg(long, help_heading = "Storage", value_name = "S")]
     remember_deletions_s: u64 = 604_800, allow number::<u64>(1..=31_536_000, "seconds");
     /// Space for remembered deletions; above this limit, the oldest are forgotten sooner
     #[arg(long, help_heading = "Storage", value_name = "MIB")]
     remember_deletions_mib: u64 = 1_024, allow number::<u64>(1..=1_048_576, "MiB");
-    /// Space for expired values that an absent member may have renewed; above this limit, the oldest are removed
+    /// Space for expired values that an absent member may have renewed; above this limit, the
+    /// oldest are removed
     #[arg(long, help_heading = "Storage", value_name = "MIB")]
     retain_expired_mib: u64 = 256, allow number::<u64>(0..=1_048_576, "MiB");
     /// Maximum number of clients that are subscribed at the same time, to topics or to all changes
@@ -175,28 +183,28 @@ settings! {
     /// Time between two heartbeats to subscribed clients
     #[arg(long, help_heading = "Clients", value_name = "MS")]
     heartbeat_ms: u64 = 15_000, allow number::<u64>(100..=600_000, "milliseconds");
-    /// How long a node that shuts down still accepts requests, while /readyz already reports the shutdown; use at least
-    /// the time that your load balancer needs to notice
+    /// How long a node that shuts down still accepts requests, while /readyz already reports the
+    /// shutdown; use at least the time that your load balancer needs to notice
     #[arg(long, help_heading = "Shutdown", value_name = "MS")]
     drain_notice_ms: u64 = 0, allow number::<u64>(0..=600_000, "milliseconds");
-    /// How long the node waits, after the drain notice, for HTTP requests in progress before it closes their
-    /// connections
+    /// How long the node waits, after the drain notice, for HTTP requests in progress before it
+    /// closes their connections
     #[arg(long, help_heading = "Shutdown", value_name = "MS")]
     drain_timeout_ms: u64 = 10_000, allow number::<u64>(0..=600_000, "milliseconds");
     /// Give free space back to the file system at the start, if more than half of data.redb is free
     #[arg(long, help_heading = "Storage", value_name = "BOOL")]
     #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     compact_at_start: bool = false;
-    /// File with the cluster secret from `grapevine secret new`, or with two secrets while you replace one; read again
-    /// when the file changes
+    /// File with the cluster secret from `grapevine secret new`, or with two secrets while you
+    /// replace one; read again when the file changes
     ///
-    /// Default: none: `GRAPEVINE_CLUSTER_SECRET` is used, or no secret, which is allowed only on loopback
-    /// addresses
+    /// Default: none: `GRAPEVINE_CLUSTER_SECRET` is used, or no secret, which is allowed only on
+    /// loopback addresses
     #[arg(long, help_heading = "Security", value_name = "FILE")]
     #[serde(skip)]
     cluster_secret_file: Option<PathBuf>, allow path("file");
-    /// The secrets that the node shares with its cluster. It sends with the first one. They are no setting,
-    /// because a flag or a settings file must not contain them.
+    /// The secrets that the node shares with its cluster. It sends with the first one. They are no
+    /// setting, because a flag or a settings file must not contain them.
     #[arg(skip)]
     #[serde(skip)]
     cluster_secrets: Secrets;
@@ -204,8 +212,8 @@ settings! {
     #[arg(long, help_heading = "Security", value_name = "BOOL")]
     #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     insecure: bool = false;
-    /// What is logged under the target `audit`: nothing (off), changes that need an admin token and refused attempts
-    /// (admin), or also every write (writes)
+    /// What is logged under the target `audit`: nothing (off), changes that need an admin token and
+    /// refused attempts (admin), or also every write (writes)
     #[arg(long, help_heading = "Security", value_name = "WHAT", value_enum, default_value_t)]
     #[serde(skip)]
     audit_log: AuditLog;
@@ -215,7 +223,8 @@ settings! {
     #[arg(long, help_heading = "Contacts", value_name = "CODE")]
     #[serde(skip)]
     default_region: Option<Region>, allow region();
-    /// Merge edits that an address book program made to an earlier version of a card; if false, they are refused with 412
+    /// Merge edits that an address book program made to an earlier version of a card; if false,
+    /// they are refused with 412
     #[arg(long, help_heading = "Contacts", value_name = "BOOL")]
     #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     merge_cards: bool = true;
@@ -225,11 +234,12 @@ settings! {
     #[arg(long, help_heading = "Contacts", value_name = "LANGUAGE", default_value = "und")]
     #[serde(skip)]
     locale: SortLocale, allow locale();
-    /// Origins of web pages that may use this node from a browser; repeat the flag, or separate them with commas
+    /// Origins of web pages that may use this node from a browser; repeat the flag, or separate
+    /// them with commas
     #[arg(long = "cors-origin", help_heading = "Security", value_name = "ORIGIN")]
     cors_origins: Vec<String>, allow origin();
-    /// Proxies whose `X-Forwarded-For` is trusted, for the audit log and the limit on failed attempts; repeat
-    /// the flag, or separate them with commas
+    /// Proxies whose `X-Forwarded-For` is trusted, for the audit log and the limit on failed
+    /// attempts; repeat the flag, or separate them with commas
     #[arg(long = "trusted-proxy", help_heading = "Security", value_name = "NETWORK")]
     trusted_proxies: Vec<IpNet>, allow network();
 }
@@ -267,7 +277,8 @@ impl NodeConfig {
         addresses.all(|address| address.ip().is_loopback())
     }
 
-    /// Checks every setting, for a program that wrote the fields itself. Opens no file and resolves no name.
+    /// Checks every setting, for a program that wrote the fields itself. Opens no file and resolves
+    /// no name.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.check_each()?;
         self.check_together()

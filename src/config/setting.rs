@@ -1,4 +1,5 @@
-//! What the program knows of each setting. All of it is read from the fields of the settings' structs.
+//! What the program knows of each setting. All of it is read from the fields of the settings'
+//! structs.
 
 use core::any::TypeId;
 use std::{ffi::OsStr, sync::LazyLock};
@@ -115,7 +116,8 @@ impl Setting {
         words.or_else(value)
     }
 
-    /// True if the setting identifies a node. The command `dev` chooses these settings for each of its nodes.
+    /// True if the setting identifies a node. The command `dev` chooses these settings for each of
+    /// its nodes.
     #[must_use]
     pub fn is_identity(&self) -> bool {
         IDENTITY_HEADINGS.contains(&self.0.get_help_heading().unwrap_or_default())
@@ -127,8 +129,8 @@ impl Setting {
         matches!(self.0.get_action(), ArgAction::Append)
     }
 
-    /// Returns the flag for a command line. Its value is any text, because a value is checked in one place,
-    /// whether it comes from a flag, a variable or the file.
+    /// Returns the flag for a command line. Its value is any text, because a value is checked in
+    /// one place, whether it comes from a flag, a variable or the file.
     #[must_use]
     pub fn to_arg(&self) -> Arg {
         let (about, allowed, variable) = (self.about(), self.allowed(), self.variable());

@@ -1,7 +1,8 @@
 //! A postal address in the parts of vCard's `ADR`.
 //!
-//! An element stores the address as one text: the parts in the order of `ADR`, with a separator between them
-//! that no part may contain. So equal addresses are equal texts, and can be compared like phone numbers.
+//! An element stores the address as one text: the parts in the order of `ADR`, with a separator
+//! between them that no part may contain. So equal addresses are equal texts, and can be compared
+//! like phone numbers.
 
 use super::rules::{InvalidField, MAX_ADDRESS_PART_CHARS, TextRule, checked};
 

@@ -1,4 +1,5 @@
-//! The names of the attributes in which a contact is stored. Elements and raw properties have names of their own.
+//! The names of the attributes in which a contact is stored. Elements and raw properties have names
+//! of their own.
 
 use grapevine_crdt::{Entity, FieldKey};
 
@@ -21,7 +22,8 @@ pub(super) const CREATED: &str = "created";
 pub(super) const TOUCHED: &str = "touched";
 pub(super) const SOURCE: &str = "source";
 pub(super) const REQUEST: &str = "request";
-/// What the entity is, if it is no contact: the card of a group, or the settings of the address book.
+/// What the entity is, if it is no contact: the card of a group, or the settings of the address
+/// book.
 pub(super) const KIND: &str = "kind";
 /// The name that an address book program chose for the card of the contact.
 pub(super) const CARD_NAME: &str = "card_name";

@@ -1,5 +1,5 @@
-//! The laws of conflicts: no unseen value is lost silently, every node lists the same conflicts, and
-//! resolving or trimming conflicts takes effect on every node.
+//! The laws of conflicts: no unseen value is lost silently, every node lists the same conflicts,
+//! and resolving or trimming conflicts takes effect on every node.
 
 use std::collections::BTreeSet;
 
@@ -90,7 +90,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Runs `steps`. Returns the entity of each replica, and all writes in the order in which they were made.
+/// Runs `steps`. Returns the entity of each replica, and all writes in the order in which they were
+/// made.
 fn run(steps: Vec<Step>) -> ([Entity; REPLICAS], Vec<Vec<FieldCell>>) {
     let mut entities: [Entity; REPLICAS] = Default::default();
     let mut writes = Vec::new();
@@ -344,8 +345,8 @@ fn trimming_does_not_revive_a_contact_or_override_an_unseen_edit() {
     assert_eq!(contact.conflicts, 0);
 }
 
-/// A client can send an edit without having seen an earlier write of the same replica. A context that covers
-/// the later write covers the earlier one too, so they can only be trimmed together.
+/// A client can send an edit without having seen an earlier write of the same replica. A context
+/// that covers the later write covers the earlier one too, so they can only be trimmed together.
 #[test]
 fn a_conflict_stays_if_trimming_it_would_also_trim_a_newer_one() {
     let mut entity = Entity::default();
@@ -361,8 +362,8 @@ fn a_conflict_stays_if_trimming_it_would_also_trim_a_newer_one() {
     };
     let now = Timestamp::from_unix_ms(3 * MAX_CONFLICT_AGE_MS);
     let fresh = now.unix_ms() - 1;
-    // The first two are recent: the winning value and a conflict. The others are old: three of the same
-    // replicas, before and after the recent writes, and one of another replica.
+    // The first two are recent: the winning value and a conflict. The others are old: three of the
+    // same replicas, before and after the recent writes, and one of another replica.
     let cells = [
         note(1, 3, fresh),
         note(2, 3, fresh - 1),

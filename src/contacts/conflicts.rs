@@ -1,13 +1,14 @@
-//! The conflicts of a contact, and how they are resolved. A conflict is a value that lost a merge, and that
-//! the writer of the winning value had not seen.
+//! The conflicts of a contact, and how they are resolved. A conflict is a value that lost a merge,
+//! and that the writer of the winning value had not seen.
 //!
-//! Conflicts are read from the cells alone, in the order of the fields and then of the cells. So every node
-//! that holds the same cells lists the same conflicts in the same order. A value that is equal to the shown
-//! one is no conflict, because nothing is lost with it. A deletion that lost to a later edit is no conflict
-//! either: each node garbage-collects its tombstone at another time, and all nodes must list the same.
+//! Conflicts are read from the cells alone, in the order of the fields and then of the cells. So
+//! every node that holds the same cells lists the same conflicts in the same order. A value that is
+//! equal to the shown one is no conflict, because nothing is lost with it. A deletion that lost to
+//! a later edit is no conflict either: each node garbage-collects its tombstone at another time,
+//! and all nodes must list the same.
 //!
-//! Resolving a conflict is an edit of the field that has seen all of its cells. So it resolves all conflicts
-//! of the field, on every node.
+//! Resolving a conflict is an edit of the field that has seen all of its cells. So it resolves all
+//! conflicts of the field, on every node.
 
 use grapevine_crdt::{
     Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, Rank, ReplicaId, Timestamp, Value,
@@ -38,7 +39,8 @@ pub struct Version {
     pub at: Timestamp,
 }
 
-/// A value that lost a merge although the winner's writer had not seen it, and the value that is shown instead.
+/// A value that lost a merge although the winner's writer had not seen it, and the value that is
+/// shown instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     /// The id of the conflict in its contact, the same on every node. It is lower-case hexadecimal.
@@ -47,8 +49,8 @@ pub struct Conflict {
     pub position: ConflictPosition,
     /// The field of the contact, such as `note` or `phones`.
     pub field: String,
-    /// The element of the field, if it has elements: the id of a phone, e-mail, web or postal address, or the
-    /// name of a group.
+    /// The element of the field, if it has elements: the id of a phone, e-mail, web or postal
+    /// address, or the name of a group.
     pub element: Option<String>,
     /// The value that lost.
     pub lost: Version,
@@ -56,14 +58,16 @@ pub struct Conflict {
     pub winner: Version,
 }
 
-/// The position of a conflict among those of its contact: sorted by attribute, then the latest write first.
+/// The position of a conflict among those of its contact: sorted by attribute, then the latest
+/// write first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ConflictPosition {
     attribute: String,
     order: core::cmp::Reverse<(Rank, Dot)>,
 }
 
-/// Lists the conflicts of the contact that `entity` shows, sorted by position; none if it is hidden.
+/// Lists the conflicts of the contact that `entity` shows, sorted by position; none if it is
+/// hidden.
 #[must_use]
 pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
     if !is_contact(entity) {
@@ -110,8 +114,8 @@ pub enum Settlement {
     Dismiss,
 }
 
-/// Returns the cells of the write `dot` at `time` that resolves the conflict `id` and all others of its
-/// field; `None` if there is no such conflict, for example because it was already resolved.
+/// Returns the cells of the write `dot` at `time` that resolves the conflict `id` and all others of
+/// its field; `None` if there is no such conflict, for example because it was already resolved.
 #[must_use]
 pub fn settle(
     entity: &Entity,
@@ -174,8 +178,8 @@ pub(super) fn split(attribute: &str) -> (&str, Option<&str>) {
         .map_or((attribute, None), |(field, element)| (field, Some(element)))
 }
 
-/// Returns the value of an attribute as the contact shows it. A value that cannot be decoded is shown as
-/// text, so that it is not overlooked.
+/// Returns the value of an attribute as the contact shows it. A value that cannot be decoded is
+/// shown as text, so that it is not overlooked.
 pub(super) fn json_value(attribute: &str, bytes: &[u8]) -> Json {
     decoded(attribute, bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes).into())
 }

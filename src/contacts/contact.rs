@@ -1,13 +1,13 @@
-//! A contact as it is shown. It is read only from the cells of its entity, so every node that holds the same
-//! cells shows the same bytes.
+//! A contact as it is shown. It is read only from the cells of its entity, so every node that holds
+//! the same cells shows the same bytes.
 //!
-//! All fields are [`FieldKey::Attribute`]s. The scalars and the parts of the name have their own names. Each
-//! phone (`phones/<id>`), e-mail address (`emails/<id>`), web address (`urls/<id>`), postal address
-//! (`addresses/<id>`) and group (`groups/<name>`) is one attribute. So is each property of an imported card
-//! that has no field here (`vcard/<id>`), such as its photo (`vcard/photo` if a client set it). Attributes
-//! for bookkeeping are `created`, `touched` (the time of an edit that only deleted), `source` (the card that
-//! was imported last), `request` (the request that created the contact) and `merged/<id>` (a contact that
-//! was merged into this one).
+//! All fields are [`FieldKey::Attribute`]s. The scalars and the parts of the name have their own
+//! names. Each phone (`phones/<id>`), e-mail address (`emails/<id>`), web address (`urls/<id>`),
+//! postal address (`addresses/<id>`) and group (`groups/<name>`) is one attribute. So is each
+//! property of an imported card that has no field here (`vcard/<id>`), such as its photo
+//! (`vcard/photo` if a client set it). Attributes for bookkeeping are `created`, `touched` (the
+//! time of an edit that only deleted), `source` (the card that was imported last), `request` (the
+//! request that created the contact) and `merged/<id>` (a contact that was merged into this one).
 //!
 //! This module must not know how contacts are stored, sent or requested.
 
@@ -209,8 +209,8 @@ fn decode_time(bytes: &[u8]) -> Option<Timestamp> {
     Some(Timestamp::from_u64(u64::from_be_bytes(bytes)))
 }
 
-/// The time of the latest cell. Tombstones do not count, because each node garbage-collects them at another
-/// time. An edit that only deletes writes `touched` instead.
+/// The time of the latest cell. Tombstones do not count, because each node garbage-collects them at
+/// another time. An edit that only deletes writes `touched` instead.
 fn updated(entity: &Entity) -> Timestamp {
     entity
         .cells()

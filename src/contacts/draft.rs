@@ -23,8 +23,8 @@ use crate::{contact::element_drafts, entries, name_parts::NamePartsExt as _};
 
 const OTHER_ID: &str = "must be the id in the path, or missing: an id never changes";
 
-/// All fields of a contact that a client can write. A draft from [`ContactDraft::new`] is within the
-/// limits.
+/// All fields of a contact that a client can write. A draft from [`ContactDraft::new`] is within
+/// the limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContactDraft {
     /// The full name; not blank.
@@ -58,8 +58,8 @@ pub struct ContactDraft {
 }
 
 impl ContactDraft {
-    /// Checks a contact that a client sent. `id` is the id in the path, if there is one. An empty text means that a field is
-    /// missing. If there is no name, it is composed of its parts.
+    /// Checks a contact that a client sent. `id` is the id in the path, if there is one. An empty
+    /// text means that a field is missing. If there is no name, it is composed of its parts.
     pub fn new(id: Option<&str>, body: ContactBody) -> Result<Self, InvalidField> {
         if let Some(given) = &body.id
             && (id.is_none() || contact_key(given).ok().as_deref() != id)
@@ -102,8 +102,9 @@ impl ContactDraft {
         Self::new(id, read_json(json, "")?)
     }
 
-    /// Applies the JSON merge patch `patch` (RFC 7396) to `current`. Read-only fields are ignored, but
-    /// `"photo": null` deletes the photo. An object in place of a list patches its entries by id.
+    /// Applies the JSON merge patch `patch` (RFC 7396) to `current`. Read-only fields are ignored,
+    /// but `"photo": null` deletes the photo. An object in place of a list patches its entries by
+    /// id.
     pub fn patched(current: &Contact, patch: &Value) -> Result<Self, InvalidField> {
         let mut patch = patch.clone();
         for kind in Kind::ALL {
@@ -169,8 +170,8 @@ impl ContactDraft {
         }
     }
 
-    /// Adds `text` to the scalar `field`, because a card may have a property several times. Returns whether
-    /// the field had a value before; `None` if a contact cannot hold both values.
+    /// Adds `text` to the scalar `field`, because a card may have a property several times. Returns
+    /// whether the field had a value before; `None` if a contact cannot hold both values.
     pub(super) fn join_scalar(&mut self, field: &str, text: String) -> Option<bool> {
         let Some(stored) = self.scalar(field).filter(|stored| !stored.is_empty()) else {
             self.set_scalar(field, Some(text));
@@ -242,8 +243,9 @@ pub(super) fn check_content(kind: Kind, text: &str) -> Result<(), String> {
     TextRule::line(max_chars).check_filled(text)
 }
 
-/// Returns `text` as the content of an element, but not of an address with parts; `None` if it is not valid. A phone
-/// number that is too long is cut. An e-mail or web address is not, because it would no longer work.
+/// Returns `text` as the content of an element, but not of an address with parts; `None` if it is
+/// not valid. A phone number that is too long is cut. An e-mail or web address is not, because it
+/// would no longer work.
 pub(super) fn fit_content(kind: Kind, text: &str) -> Option<String> {
     let max_chars = match kind {
         Kind::Phone => MAX_NUMBER_CHARS,
@@ -386,7 +388,8 @@ fn elements<T: ElementBody>(kind: Kind, items: Vec<T>) -> Result<Vec<ElementDraf
 
 /// An element as a client sends it.
 trait ElementBody: DeserializeOwned {
-    /// Checks the element. `at` is its path for error messages; it is empty if the element was sent alone.
+    /// Checks the element. `at` is its path for error messages; it is empty if the element was sent
+    /// alone.
     fn checked(self, at: &str) -> Result<ElementDraft, InvalidField>;
 }
 
@@ -449,7 +452,8 @@ fn draft(
     })
 }
 
-/// Reads an element from JSON, and checks it. `at` is its path for error messages; it is empty if the element was sent alone.
+/// Reads an element from JSON, and checks it. `at` is its path for error messages; it is empty if
+/// the element was sent alone.
 pub(super) fn element(json: &Value, kind: Kind, at: &str) -> Result<ElementDraft, InvalidField> {
     match kind {
         Kind::Phone => read_json::<PhoneBody>(json, at)?.checked(at),

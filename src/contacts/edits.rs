@@ -1,5 +1,5 @@
-//! Edits of contacts: computes the cells of one write from the current and the wanted state. Only what
-//! [differs](difference) is written.
+//! Edits of contacts: computes the cells of one write from the current and the wanted state. Only
+//! what [differs](difference) is written.
 
 use grapevine_crdt::{Dot, Entity, FieldCell, LwwMap, Timestamp, Value, VersionVector};
 use grapevine_model::{Difference, difference, merged};
@@ -26,9 +26,9 @@ pub struct WriteStamp<'a> {
     pub dot: Dot,
     /// The time of the write.
     pub time: Timestamp,
-    /// The dots that were garbage-collected in the partition, if the contact may have existed before. The
-    /// write then also clears them, so that no node brings back old fields. `None` for an id that was never
-    /// used.
+    /// The dots that were garbage-collected in the partition, if the contact may have existed
+    /// before. The write then also clears them, so that no node brings back old fields. `None` for
+    /// an id that was never used.
     pub collected: Option<&'a VersionVector>,
     /// The region whose rules are used to read local phone numbers.
     pub region: Option<Region>,
@@ -58,8 +58,8 @@ pub enum Creation {
     KeyReused,
 }
 
-/// Replaces the fields of the contact with `draft`. If the contact is visible, its photo and the vCard
-/// properties that are kept for export stay.
+/// Replaces the fields of the contact with `draft`. If the contact is visible, its photo and the
+/// vCard properties that are kept for export stay.
 #[must_use]
 pub fn put(
     entity: &Entity,
@@ -78,7 +78,8 @@ pub fn put(
     diff(entity, target, stamp)
 }
 
-/// Creates the contact once, however often the request is repeated. `request_hash` is a hash of the request.
+/// Creates the contact once, however often the request is repeated. `request_hash` is a hash of the
+/// request.
 #[must_use]
 pub fn create(
     entity: &Entity,
@@ -117,7 +118,8 @@ pub fn after(id: &str, entity: &Entity, cells: &[FieldCell]) -> Option<Contact> 
     read_contact(id, &merged(entity, cells))
 }
 
-/// Returns the attributes that make `entity` show `draft`. Local phone numbers are read as in `region`.
+/// Returns the attributes that make `entity` show `draft`. Local phone numbers are read as in
+/// `region`.
 pub(super) fn draft_attributes(
     entity: &Entity,
     draft: &ContactDraft,
@@ -143,7 +145,8 @@ pub(super) fn draft_attributes(
     target
 }
 
-/// Adds to `target` the shown attributes whose names begin with one of `prefixes`, unless `target` has them.
+/// Adds to `target` the shown attributes whose names begin with one of `prefixes`, unless `target`
+/// has them.
 pub(super) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) {
     for (name, bytes) in LwwMap::new(entity).iter() {
         if prefixes.iter().any(|prefix| name.starts_with(prefix)) && !target.contains_key(name) {
@@ -152,7 +155,8 @@ pub(super) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) 
     }
 }
 
-/// Returns the cells of the write `stamp` after which `entity` shows only `target` and the bookkeeping.
+/// Returns the cells of the write `stamp` after which `entity` shows only `target` and the
+/// bookkeeping.
 pub(super) fn diff(
     entity: &Entity,
     mut target: Attributes,

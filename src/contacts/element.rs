@@ -1,9 +1,9 @@
-//! Phones, e-mail, web and postal addresses. Each is a field of its own, so that two people who each add a
-//! number offline both keep theirs.
+//! Phones, e-mail, web and postal addresses. Each is a field of its own, so that two people who
+//! each add a number offline both keep theirs.
 //!
-//! The id of a new element is derived from its content, so the same card makes the same fields on every node.
-//! The position in the list is part of the value. It is chosen so that existing elements keep their
-//! positions.
+//! The id of a new element is derived from its content, so the same card makes the same fields on
+//! every node. The position in the list is part of the value. It is chosen so that existing
+//! elements keep their positions.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,8 @@ impl Kind {
         }
     }
 
-    /// Returns the number `content` in international form, if it is a phone number that can be read.
+    /// Returns the number `content` in international form, if it is a phone number that can be
+    /// read.
     fn reading(self, content: &str, region: Option<Region>) -> Option<String> {
         match self {
             Self::Phone => e164(content, region),
@@ -109,18 +110,19 @@ pub(super) struct Element {
     pub(super) e164: Option<String>,
 }
 
-/// A wanted element. Without an id, it gets the id of an existing element with the same content, or a new
-/// one.
+/// A wanted element. Without an id, it gets the id of an existing element with the same content, or
+/// a new one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ElementDraft {
     /// The id, if the client gave one.
     pub id: Option<String>,
     /// What the number or address is for, such as `work`.
     pub label: Option<String>,
-    /// The number, the e-mail address, the web address, or the parts of the postal address as one text.
+    /// The number, the e-mail address, the web address, or the parts of the postal address as one
+    /// text.
     pub content: String,
-    /// The number in international form (E.164), if it is known. Otherwise the node that writes the element
-    /// reads it.
+    /// The number in international form (E.164), if it is known. Otherwise the node that writes the
+    /// element reads it.
     pub e164: Option<String>,
 }
 
@@ -148,8 +150,8 @@ impl Element {
         Some(Self { id, ..stored })
     }
 
-    /// Makes the element `id` from `draft`. Law: a number that does not change keeps its E.164 form, even if
-    /// a node in another region writes it again.
+    /// Makes the element `id` from `draft`. Law: a number that does not change keeps its E.164
+    /// form, even if a node in another region writes it again.
     pub(super) fn drafted(
         (id, order): (String, i64),
         draft: &ElementDraft,
@@ -174,8 +176,9 @@ impl Element {
     }
 }
 
-/// Gives each draft an id, a position and an E.164 form as in `region`. Law: the result shows `drafts` in
-/// their order, and elements of `stored` that are wanted unchanged and in their old order stay unchanged.
+/// Gives each draft an id, a position and an E.164 form as in `region`. Law: the result shows
+/// `drafts` in their order, and elements of `stored` that are wanted unchanged and in their old
+/// order stay unchanged.
 pub(super) fn arrange(
     stored: &[Element],
     drafts: &[ElementDraft],
@@ -218,8 +221,8 @@ fn between(before: Option<i64>, after: Option<i64>) -> i64 {
     }
 }
 
-/// Chooses the id of each draft: the given id, else that of an equal element, else that of an element with
-/// equal content, else a new id.
+/// Chooses the id of each draft: the given id, else that of an equal element, else that of an
+/// element with equal content, else a new id.
 fn identify(stored: &[Element], drafts: &[ElementDraft], kind: Kind) -> Vec<String> {
     let mut ids: Vec<Option<String>> = drafts.iter().map(|draft| draft.id.clone()).collect();
     let mut taken: BTreeSet<String> = ids.iter().flatten().cloned().collect();

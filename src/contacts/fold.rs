@@ -1,22 +1,23 @@
 //! Folds text for comparison: case, accents and the composition of characters do not matter.
 //!
-//! Folding is compatibility decomposition (NFKD, UAX #15) in lower case, without accents. Letters without a
-//! decomposition are replaced by the ASCII letters that people write instead (`đ` by `d`, `ß` by `ss`). Vowel
-//! signs stay, because they are not accents.
+//! Folding is compatibility decomposition (NFKD, UAX #15) in lower case, without accents. Letters
+//! without a decomposition are replaced by the ASCII letters that people write instead (`đ` by `d`,
+//! `ß` by `ss`). Vowel signs stay, because they are not accents.
 //!
 //! Law: folding a text twice gives the same result as folding it once.
 
 use unicode_normalization::{UnicodeNormalization, char::canonical_combining_class};
 
-/// Canonical combining classes of marks that belong to their letter: nukta, the voicing marks of kana, and
-/// virama.
+/// Canonical combining classes of marks that belong to their letter: nukta, the voicing marks of
+/// kana, and virama.
 const RETAINED_MARKS: [u8; 3] = [7, 8, 9];
 
-/// Maximum number of positions inside words at which a search can begin, for each run of text without spaces.
+/// Maximum number of positions inside words at which a search can begin, for each run of text
+/// without spaces.
 const MAX_INNER_STARTS: usize = 32;
 
-/// The versions of the Unicode tables that folding uses. If they change, all folded text must be folded
-/// again.
+/// The versions of the Unicode tables that folding uses. If they change, all folded text must be
+/// folded again.
 pub(crate) const TABLES: [(u8, u8, u8); 2] = [
     unicode_normalization::UNICODE_VERSION,
     char::UNICODE_VERSION,
@@ -60,8 +61,8 @@ pub(super) fn words(folded: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// Returns further texts at which a search can begin: the rest of the text from each syllable, in scripts
-/// that are written without spaces. Words of such scripts are joined first.
+/// Returns further texts at which a search can begin: the rest of the text from each syllable, in
+/// scripts that are written without spaces. Words of such scripts are joined first.
 pub(super) fn inner_words(folded: &str) -> Vec<String> {
     if folded.is_ascii() {
         return Vec::new();
@@ -86,16 +87,16 @@ pub(super) fn inner_words(folded: &str) -> Vec<String> {
     runs.iter().flat_map(starts).collect()
 }
 
-/// Whether the letter belongs to a script without spaces between words. These are scripts of East and
-/// Southeast Asia.
+/// Whether the letter belongs to a script without spaces between words. These are scripts of East
+/// and Southeast Asia.
 const fn is_unspaced(c: char) -> bool {
     matches!(c,
         '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{11ff}' | '\u{1780}'..='\u{17ff}' | '\u{3040}'..='\u{30ff}'
         | '\u{3400}'..='\u{9fff}' | '\u{ac00}'..='\u{d7af}' | '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
 }
 
-/// Whether a syllable can begin with this letter of such a script. Folding splits Korean syllables into
-/// letters.
+/// Whether a syllable can begin with this letter of such a script. Folding splits Korean syllables
+/// into letters.
 const fn begins_syllable(c: char) -> bool {
     is_unspaced(c)
         && !matches!(c, '\u{1160}'..='\u{11ff}' | '\u{e30}'..='\u{e3f}' | '\u{e45}'..='\u{e4f}' | '\u{102b}'..='\u{103e}'
@@ -109,8 +110,8 @@ pub(super) fn cut(text: &str, max: usize) -> &str {
     &text[..end.unwrap_or_default()]
 }
 
-/// Whether folding removes the character: accents, and invisible characters that only change how others are
-/// shown.
+/// Whether folding removes the character: accents, and invisible characters that only change how
+/// others are shown.
 fn is_dropped(c: char) -> bool {
     let class = canonical_combining_class(c);
     let shows = matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}');

@@ -1,8 +1,8 @@
 //! The history of a contact, and how to undo a change.
 //!
-//! A version holds the attributes that one write changed, with their old values. So the history is computed
-//! backwards from the current state. Undoing a change and restoring a deleted contact are ordinary edits of
-//! the current state, and are merged with concurrent edits like any other.
+//! A version holds the attributes that one write changed, with their old values. So the history is
+//! computed backwards from the current state. Undoing a change and restoring a deleted contact are
+//! ordinary edits of the current state, and are merged with concurrent edits like any other.
 //!
 //! This module must not know where versions are stored, nor for how long.
 
@@ -31,8 +31,8 @@ pub struct ContactVersion {
 }
 
 impl ContactVersion {
-    /// Returns the change from `before` to `after`; `None` if the user sees no difference, or if `before` is
-    /// empty, because a new contact replaces nothing.
+    /// Returns the change from `before` to `after`; `None` if the user sees no difference, or if
+    /// `before` is empty, because a new contact replaces nothing.
     #[must_use]
     pub fn between(before: &Entity, after: &Entity) -> Option<Self> {
         if before.is_empty() {
@@ -73,8 +73,8 @@ impl ContactVersion {
         }
     }
 
-    /// Returns the fields that changed. `visible` holds the attributes after the change, and is set back to
-    /// those before it.
+    /// Returns the fields that changed. `visible` holds the attributes after the change, and is set
+    /// back to those before it.
     fn step_back(&self, visible: &mut Attributes) -> Vec<FieldChange> {
         let mut fields = Vec::new();
         for (name, before) in &self.before {
@@ -87,8 +87,8 @@ impl ContactVersion {
             }
             let value = |bytes: Option<&Vec<u8>>| match bytes {
                 None => Json::Null,
-                // A photo is shown without its bytes, because a history has many versions and photos are
-                // large.
+                // A photo is shown without its bytes, because a history has many versions and
+                // photos are large.
                 Some(bytes) if name == PHOTO => photo::brief(json_value(name, bytes)),
                 Some(bytes) => json_value(name, bytes),
             };
@@ -103,8 +103,8 @@ impl ContactVersion {
         fields
     }
 
-    /// Returns the cells of the write `stamp` that undoes this change. It must be the last change of `entity`. The
-    /// result is `None` if `entity` shows that it is not.
+    /// Returns the cells of the write `stamp` that undoes this change. It must be the last change
+    /// of `entity`. The result is `None` if `entity` shows that it is not.
     #[must_use]
     pub fn undo(&self, entity: &Entity, stamp: WriteStamp<'_>) -> Option<Vec<FieldCell>> {
         if entity.is_visible() != self.is_visible {
@@ -122,8 +122,8 @@ impl ContactVersion {
     }
 }
 
-/// Returns the fields that each of `versions` changed. `entity` is the current contact, and the newest
-/// version comes first.
+/// Returns the fields that each of `versions` changed. `entity` is the current contact, and the
+/// newest version comes first.
 pub fn field_changes<'v>(
     entity: &Entity,
     versions: impl IntoIterator<Item = &'v ContactVersion>,
@@ -133,8 +133,9 @@ pub fn field_changes<'v>(
     versions.map(move |version| version.step_back(&mut visible))
 }
 
-/// Returns the cells of the write `stamp` that restores a deleted contact to its last state: from the cells
-/// that `entity` still holds, else from the `version` that deleted it. `None` if neither has the state.
+/// Returns the cells of the write `stamp` that restores a deleted contact to its last state: from
+/// the cells that `entity` still holds, else from the `version` that deleted it. `None` if neither
+/// has the state.
 #[must_use]
 pub fn restore(
     entity: &Entity,

@@ -1,14 +1,15 @@
-//! Decides which contact an imported card belongs to, and which cards a contact was imported from. Only this
-//! rule decides whether an import updates a contact or makes a new one.
+//! Decides which contact an imported card belongs to, and which cards a contact was imported from.
+//! Only this rule decides whether an import updates a contact or makes a new one.
 //!
-//! - A card with a `UID` (a CSV row with an `Id`) belongs to the contact whose id is derived from it. If that contact
-//!   is another person, for example because the card was copied to make a new one, the card belongs to the contact
-//!   whose id is derived from `UID` and name.
-//! - A card without `UID` belongs to the contact whose id is derived from what the card says about the
-//!   person. The program that wrote the card, the time, the order of the lines, the version and the charset
-//!   do not matter. A CSV row without `Id` belongs to the contact whose id is derived from its cells.
-//! - A contact is also found by the ids of the contacts that were merged into it, and by the text of a card
-//!   that was read in another charset.
+//! - A card with a `UID` (a CSV row with an `Id`) belongs to the contact whose id is derived from
+//!   it. If that contact is another person, for example because the card was copied to make a new
+//!   one, the card belongs to the contact whose id is derived from `UID` and name.
+//! - A card without `UID` belongs to the contact whose id is derived from what the card says about
+//!   the person. The program that wrote the card, the time, the order of the lines, the version and
+//!   the charset do not matter. A CSV row without `Id` belongs to the contact whose id is derived
+//!   from its cells.
+//! - A contact is also found by the ids of the contacts that were merged into it, and by the text
+//!   of a card that was read in another charset.
 //!
 //! Law: the same card leads to the same id on every node.
 
@@ -42,14 +43,14 @@ const SOURCE_BYTES: usize = 2 * SUM_BYTES;
 pub struct CardIdentity {
     /// The id of the contact.
     pub id: String,
-    /// The id of the contact if [`Self::id`] belongs to another person. Only cards with a `UID` or an `Id`
-    /// have one.
+    /// The id of the contact if [`Self::id`] belongs to another person. Only cards with a `UID` or
+    /// an `Id` have one.
     pub namesake: Option<String>,
-    /// An id that is derived from the text of the card. It finds the contact if the card was read in another
-    /// charset before.
+    /// An id that is derived from the text of the card. It finds the contact if the card was read
+    /// in another charset before.
     pub text_id: Option<String>,
-    /// Whether the card was decoded from another charset, so that its text differs from the bytes in the
-    /// file.
+    /// Whether the card was decoded from another charset, so that its text differs from the bytes
+    /// in the file.
     is_decoded: bool,
     /// A hash of the bytes in the file.
     text: [u8; SUM_BYTES],
@@ -154,8 +155,8 @@ impl CardText {
 }
 
 impl CardIdentity {
-    /// The id under which the contact must remember the text of the card, because the card was decoded and
-    /// the charset may have been the wrong one.
+    /// The id under which the contact must remember the text of the card, because the card was
+    /// decoded and the charset may have been the wrong one.
     pub(super) fn remembered_text(&self) -> Option<&str> {
         self.text_id.as_deref().filter(|_| self.is_decoded)
     }
@@ -248,9 +249,9 @@ fn normal(text: &str) -> String {
     }
 }
 
-/// Whether a card with the id of `current` may belong to the same person. One file (`in_one_file`) has one
-/// card for each person, so two names that do not match are two people. Otherwise a person may have a new
-/// name or a new number, but not both.
+/// Whether a card with the id of `current` may belong to the same person. One file (`in_one_file`)
+/// has one card for each person, so two names that do not match are two people. Otherwise a person
+/// may have a new name or a new number, but not both.
 #[must_use]
 pub fn is_same_person(current: &Contact, card: &ContactDraft, in_one_file: bool) -> bool {
     let current = ContactDraft::from(current);
@@ -282,8 +283,8 @@ pub fn is_same_person(current: &Contact, card: &ContactDraft, in_one_file: bool)
         || !current_names.is_disjoint(&card_names)
 }
 
-/// The cards of an import that a contact was made from. For each card: a hash over all cards up to it, and
-/// the hash of its text.
+/// The cards of an import that a contact was made from. For each card: a hash over all cards up to
+/// it, and the hash of its text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Source(Vec<[u8; SOURCE_BYTES]>);
 
@@ -311,8 +312,8 @@ impl Source {
         self.0.iter().any(|it| !it.ends_with(&card.text))
     }
 
-    /// Returns the new value of the `source` attribute, of which `stored` is the old one; `None` if the contact
-    /// has the last card already.
+    /// Returns the new value of the `source` attribute, of which `stored` is the old one; `None` if
+    /// the contact has the last card already.
     pub(super) fn joined(&self, stored: &[u8]) -> Option<Vec<u8>> {
         let (sources, _) = stored.as_chunks::<SOURCE_BYTES>();
         let is_stored = self.0.last().is_none_or(|last| sources.contains(last));
@@ -320,8 +321,8 @@ impl Source {
     }
 }
 
-/// Whether the text of `card` was the last that was imported into a contact with the `source` attribute
-/// `stored`, in any charset.
+/// Whether the text of `card` was the last that was imported into a contact with the `source`
+/// attribute `stored`, in any charset.
 pub(super) fn was_last(stored: &[u8], card: &CardIdentity) -> bool {
     stored.ends_with(&card.text)
 }

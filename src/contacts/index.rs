@@ -1,10 +1,10 @@
-//! The search index of contacts: the words of names and other fields, groups, sort positions, and the phone
-//! numbers and e-mail addresses by which duplicates are found.
+//! The search index of contacts: the words of names and other fields, groups, sort positions, and
+//! the phone numbers and e-mail addresses by which duplicates are found.
 //!
-//! A row consists of its key only. The first byte is the list that the row belongs to. Then come the parts,
-//! each with a zero byte at its end, which folded text never contains. The last part is the id of the
-//! contact. So rows with the same prefix, group or number are neighbours, and the rows of one word are sorted
-//! by folded name.
+//! A row consists of its key only. The first byte is the list that the row belongs to. Then come
+//! the parts, each with a zero byte at its end, which folded text never contains. The last part is
+//! the id of the contact. So rows with the same prefix, group or number are neighbours, and the
+//! rows of one word are sorted by folded name.
 //!
 //! Law: the rows depend only on what the contact shows. A hidden contact has no rows.
 
@@ -30,8 +30,8 @@ pub const MAX_SORT_BYTES: usize = 128;
 pub(crate) const MAX_WORD_BYTES: usize = 64;
 /// Maximum number of words of one contact in the index, apart from those of its name.
 pub(crate) const MAX_INDEXED_WORDS: usize = 512;
-/// Maximum number of phones, e-mail addresses, groups and merged contacts in the index, for each contact and kind. A
-/// contact only has more if concurrent edits added up.
+/// Maximum number of phones, e-mail addresses, groups and merged contacts in the index, for each
+/// contact and kind. A contact only has more if concurrent edits added up.
 pub(crate) const MAX_INDEXED_ELEMENTS: usize = 256;
 /// Longer groups, numbers and addresses are not in the index.
 const MAX_PART_BYTES: usize = 512;
@@ -53,7 +53,8 @@ pub enum IndexList {
     Emails = 6,
     /// The id of a contact that was merged into this one, the id.
     Merged = 8,
-    /// A group, or a mark and the `UID` of a member that no contact has yet; the id of the card of the group.
+    /// A group, or a mark and the `UID` of a member that no contact has yet; the id of the card of
+    /// the group.
     GroupCards = 12,
 }
 
@@ -64,8 +65,8 @@ impl IndexList {
         self as u8
     }
 
-    /// Returns the prefix of the rows whose first part is `part`. If `open`, the first part may also be
-    /// longer.
+    /// Returns the prefix of the rows whose first part is `part`. If `open`, the first part may
+    /// also be longer.
     #[must_use]
     pub fn start(self, part: &str, open: bool) -> Vec<u8> {
         let mut key = vec![self.tag()];
@@ -308,8 +309,8 @@ pub fn name_words(name: &str) -> impl Iterator<Item = &str> {
     words(name).map(term)
 }
 
-/// Returns a word in the form in which the index has it: limited in length, and a number without leading
-/// zeros, because these depend on where it is dialled from.
+/// Returns a word in the form in which the index has it: limited in length, and a number without
+/// leading zeros, because these depend on where it is dialled from.
 pub(super) fn term(word: &str) -> &str {
     let is_number = word.bytes().all(|byte| byte.is_ascii_digit());
     cut(

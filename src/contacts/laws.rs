@@ -271,7 +271,8 @@ fn a_contact_written_after_garbage_collection_has_no_old_fields_on_any_node() {
     );
 }
 
-/// A contact was revived. One node edits a field of it, while another node has edited a different field.
+/// A contact was revived. One node edits a field of it, while another node has edited a different
+/// field.
 #[test]
 fn editing_one_field_after_a_revival_keeps_a_concurrent_edit_of_another() {
     let mut here = Entity::default();

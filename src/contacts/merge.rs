@@ -1,7 +1,7 @@
 //! Merges two contacts into one.
 //!
-//! The same commit deletes the other contact. The remaining contact remembers which contacts were merged into it, so that a
-//! repeated request succeeds even after the deletion.
+//! The same commit deletes the other contact. The remaining contact remembers which contacts were
+//! merged into it, so that a repeated request succeeds even after the deletion.
 
 use std::collections::BTreeSet;
 
@@ -28,9 +28,10 @@ pub(super) const SINGLE: [&str; 10] = [
     "VERSION", "N", "FN", "UID", "REV", "PRODID", "BDAY", "GENDER", "KIND", "PHOTO",
 ];
 
-/// Returns the cells that merge the contact `other` into the contact `entity`. They add what `entity` lacks: single
-/// values, phones, e-mail addresses, web addresses, postal addresses, groups, and the vCard properties that are kept
-/// for export. `other_id` is the id of `other`, and `stamp` has the dot and the time of the write.
+/// Returns the cells that merge the contact `other` into the contact `entity`. They add what
+/// `entity` lacks: single values, phones, e-mail addresses, web addresses, postal addresses,
+/// groups, and the vCard properties that are kept for export. `other_id` is the id of `other`, and
+/// `stamp` has the dot and the time of the write.
 pub fn merge_into(
     entity: &Entity,
     other_id: &str,
@@ -65,8 +66,8 @@ pub fn merge_into(
             "has too many or too large properties for one contact",
         ));
     }
-    // Remembers the vCards from which the other contact, and those merged into it, were imported. If one of them is
-    // imported again, it finds this contact.
+    // Remembers the vCards from which the other contact, and those merged into it, were imported.
+    // If one of them is imported again, it finds this contact.
     let others = LwwMap::new(other);
     let source = others.get(SOURCE).unwrap_or_default();
     let by_other = others

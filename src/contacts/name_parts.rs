@@ -1,5 +1,5 @@
-//! The parts of a name, as in vCard's `N`. They are one value, so an edit replaces all of them. The full name
-//! is a field of its own.
+//! The parts of a name, as in vCard's `N`. They are one value, so an edit replaces all of them. The
+//! full name is a field of its own.
 
 use grapevine_util::codec;
 use unicode_normalization::UnicodeNormalization as _;
@@ -26,8 +26,8 @@ pub(crate) trait NamePartsExt: Sized {
     /// Checks the parts that a client sent. Returns `None` if all of them are empty.
     fn checked(self) -> Result<Option<Self>, InvalidField>;
 
-    /// Composes the full name, in the order that is usual where the name comes from. It is cut to the maximum
-    /// length.
+    /// Composes the full name, in the order that is usual where the name comes from. It is cut to
+    /// the maximum length.
     fn composed(&self) -> String;
 
     fn encode(&self) -> Vec<u8>;

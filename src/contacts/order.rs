@@ -1,9 +1,10 @@
-//! The sort order of contacts: by name, by family name or by given name, in the way of the reader's language
-//! (UTS #10, with the data of CLDR).
+//! The sort order of contacts: by name, by family name or by given name, in the way of the reader's
+//! language (UTS #10, with the data of CLDR).
 //!
-//! A text has the same sort key in most languages. It only differs where the text has letters that a language
-//! sorts in its own way (`ö` comes after `z` in Swedish). So for each field to sort by, the index has one row for each
-//! sort key of a contact, and the row lists the languages with this key. Most contacts have three rows.
+//! A text has the same sort key in most languages. It only differs where the text has letters that
+//! a language sorts in its own way (`ö` comes after `z` in Swedish). So for each field to sort by,
+//! the index has one row for each sort key of a contact, and the row lists the languages with this
+//! key. Most contacts have three rows.
 
 use core::fmt;
 use std::{collections::BTreeMap, sync::LazyLock};
@@ -24,10 +25,11 @@ use crate::name_parts::NamePartsExt as _;
 const TAG: u8 = 9;
 /// Contacts are sorted by this many bytes of their sort keys, then by their ids.
 const MAX_KEY_BYTES: usize = 128;
-/// The number of bytes for the languages in a row. They have a bit for the common rules, and one for each of
-/// [`LANGUAGES`].
+/// The number of bytes for the languages in a row. They have a bit for the common rules, and one
+/// for each of [`LANGUAGES`].
 const LANGUAGES_BYTES: usize = size_of::<u16>();
-/// The first byte of keys for names in Chinese characters. It puts them after those in other scripts.
+/// The first byte of keys for names in Chinese characters. It puts them after those in other
+/// scripts.
 const HAN: u8 = 0xfa;
 
 /// The field by which contacts are sorted.
@@ -59,8 +61,8 @@ impl SortBy {
 struct Language {
     /// The codes of the languages with these rules. The first one selects the collator.
     codes: &'static [&'static str],
-    /// The letters beyond ASCII that the language may sort differently, in lower case. Empty means all of
-    /// them.
+    /// The letters beyond ASCII that the language may sort differently, in lower case. Empty means
+    /// all of them.
     letters: &'static str,
     /// The ASCII letters and groups of letters that the language may sort differently.
     plain: &'static [&'static str],
@@ -176,15 +178,16 @@ impl ContactOrder {
     }
 }
 
-/// A row of the index: the field to sort by, the sort key (which contains no zero), a zero, the id, a zero, and the
-/// languages in which the contact has this key.
+/// A row of the index: the field to sort by, the sort key (which contains no zero), a zero, the id,
+/// a zero, and the languages in which the contact has this key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrderRow<'a> {
     /// The sort key and the id. Rows are sorted by them.
     pub sort_key: &'a [u8],
     /// The id of the contact.
     pub id: &'a str,
-    /// A bit for each language in which the contact has this sort key; the first is for the common rules.
+    /// A bit for each language in which the contact has this sort key; the first is for the common
+    /// rules.
     languages: u16,
 }
 
@@ -295,7 +298,8 @@ fn texts(entity: &Entity) -> [String; 3] {
     })
 }
 
-/// Returns the languages that may sort `text` differently from most languages. The others certainly do not.
+/// Returns the languages that may sort `text` differently from most languages. The others certainly
+/// do not.
 fn own_languages(text: &str) -> Vec<usize> {
     if text.contains(|c| matches!(c, '\u{1ea0}'..='\u{1ef9}')) {
         // Otherwise each Vietnamese name would have a further row for many European languages.
@@ -308,7 +312,8 @@ fn own_languages(text: &str) -> Vec<usize> {
         text.nfd().filter(char::is_ascii).collect()
     };
     plain.make_ascii_lowercase();
-    // The lower-case form of the Turkish İ is an i with a combining dot, so check the original letters too.
+    // The lower-case form of the Turkish İ is an i with a combining dot, so check the original
+    // letters too.
     let letters = text.chars().filter(|c| !c.is_ascii());
     let letters = letters.flat_map(|c| c.to_lowercase().chain([c]));
     let letters: Vec<char> = letters.filter(|c| !c.is_ascii()).collect();

@@ -1,4 +1,5 @@
-//! Patches: they change single fields and elements of a contact, so concurrent edits of other fields stay.
+//! Patches: they change single fields and elements of a contact, so concurrent edits of other
+//! fields stay.
 
 use grapevine_crdt::{
     Cell, Dot, Entity, FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict,
@@ -31,8 +32,8 @@ enum Change {
 pub(crate) struct ContactPatch(Vec<(String, Change)>);
 
 impl ContactPatch {
-    /// Reads a patch: scalars (a text, or `null` to delete), the parts of the name (all of them, or `null`),
-    /// elements by id (`null` to delete) and groups by name (`null` or `false` to delete).
+    /// Reads a patch: scalars (a text, or `null` to delete), the parts of the name (all of them, or
+    /// `null`), elements by id (`null` to delete) and groups by name (`null` or `false` to delete).
     pub(crate) fn read(json: &Value) -> Result<Self, InvalidField> {
         let object = json
             .as_object()
@@ -79,8 +80,8 @@ impl ContactPatch {
         Ok(Self(changes))
     }
 
-    /// Applies the patch as the write `dot`, and returns the cells and the result. Phone numbers are read as
-    /// in `region`. New elements get the position `position`.
+    /// Applies the patch as the write `dot`, and returns the cells and the result. Phone numbers
+    /// are read as in `region`. New elements get the position `position`.
     pub(crate) fn decide(
         &self,
         outside: &OutsideEdit<'_>,

@@ -1,12 +1,13 @@
-//! Finds the digits by which a phone number is searched. A user may type them with the country code, with the
-//! leading zero that some countries use for national calls, or without either.
+//! Finds the digits by which a phone number is searched. A user may type them with the country
+//! code, with the leading zero that some countries use for national calls, or without either.
 
 use super::fold::fold;
 
-/// Maximum number of positions within a number at which a search can begin, apart from its start and its national
-/// part.
+/// Maximum number of positions within a number at which a search can begin, apart from its start
+/// and its national part.
 const MAX_STARTS: usize = 4;
-/// A search can begin at a group of digits if at least this many digits follow. These are local numbers.
+/// A search can begin at a group of digits if at least this many digits follow. These are local
+/// numbers.
 const MIN_TAIL_DIGITS: usize = 6;
 /// A number with fewer digits is an extension or a short code, which many people share.
 const MIN_DISTINCT_DIGITS: usize = 5;
@@ -14,7 +15,8 @@ const MIN_DISTINCT_DIGITS: usize = 5;
 /// The search terms of a phone number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PhoneDigits {
-    /// All digits, then those after the country code, then those from the start of a group of digits.
+    /// All digits, then those after the country code, then those from the start of a group of
+    /// digits.
     pub(super) readings: Vec<String>,
     /// The same text for equal numbers; `None` if the number is too short to identify anybody.
     pub(super) same: Option<String>,

@@ -1,11 +1,14 @@
-//! Reads phone numbers and returns them in international form (ITU-T E.164), such as `+33123456789`.
+//! Reads phone numbers and returns them in international form (ITU-T E.164), such as
+//! `+33123456789`.
 //!
-//! The rules for valid numbers and for national prefixes differ between countries and change over time. So a
-//! number is read only once, by the node that writes it, and the result is stored with it. Nodes in another
-//! region, or with a newer version of the tables, show the stored result and do not read the number again.
+//! The rules for valid numbers and for national prefixes differ between countries and change over
+//! time. So a number is read only once, by the node that writes it, and the result is stored with
+//! it. Nodes in another region, or with a newer version of the tables, show the stored result and
+//! do not read the number again.
 //!
-//! The tables are those of Google's libphonenumber. That library only gets digits and a plus sign. This
-//! module handles all other characters, so that user input reaches as little of the library as possible.
+//! The tables are those of Google's libphonenumber. That library only gets digits and a plus sign.
+//! This module handles all other characters, so that user input reaches as little of the library as
+//! possible.
 
 use grapevine_model::Region;
 use phonenumber::{Type, country, metadata::DATABASE};
@@ -36,8 +39,8 @@ const MAX_EXTENSION_DIGITS: usize = 7;
 /// Texts before an extension, folded; longer ones first.
 const EXTENSION_MARKS: [&str; 7] = ["extension", ";ext=", "extn", "ext", "poste", "x", "#"];
 
-/// Returns the number in international form: a plus sign and up to 15 digits, without an extension. Without a
-/// region, only numbers with a plus sign can be read. `None` if the number is not valid.
+/// Returns the number in international form: a plus sign and up to 15 digits, without an extension.
+/// Without a region, only numbers with a plus sign can be read. `None` if the number is not valid.
 #[must_use]
 pub(super) fn e164(number: &str, region: Option<Region>) -> Option<String> {
     let (plus, digits) = typed(number)?;
@@ -63,14 +66,15 @@ pub(super) fn e164(number: &str, region: Option<Region>) -> Option<String> {
         .or_else(|| parsed(Some(region.id()), &digits))
 }
 
-/// Reads the digits after a plus sign. No region is used, because the library would remove that region's call
-/// prefix from them.
+/// Reads the digits after a plus sign. No region is used, because the library would remove that
+/// region's call prefix from them.
 fn international(digits: &str) -> Option<String> {
     in_use(digits).or_else(|| parsed(None, &format!("+{digits}")))
 }
 
-/// Lets the library read the digits and remove national prefixes. Returns the result if it is a valid number.
-/// The library removes too much if the number itself begins like a prefix, so try the unchanged digits first.
+/// Lets the library read the digits and remove national prefixes. Returns the result if it is a
+/// valid number. The library removes too much if the number itself begins like a prefix, so try the
+/// unchanged digits first.
 fn parsed(region: Option<country::Id>, text: &str) -> Option<String> {
     let number = phonenumber::parse(region, text).ok()?;
     in_use(&format!("{}{}", number.code().value(), number.national()))
@@ -97,8 +101,8 @@ fn in_use(digits: &str) -> Option<String> {
     (plain && known).then(|| format!("+{digits}"))
 }
 
-/// Returns whether the number begins with a plus sign, and its digits without those of an extension; `None` if it
-/// contains characters that no phone number has.
+/// Returns whether the number begins with a plus sign, and its digits without those of an
+/// extension; `None` if it contains characters that no phone number has.
 fn typed(number: &str) -> Option<(bool, String)> {
     let text: String = fold(number).chars().filter(|c| !is_invisible(*c)).collect();
     let text = text.trim();
@@ -126,8 +130,8 @@ fn is_separator(c: char) -> bool {
     c.is_whitespace() || "-./()[]~\u{2212}".contains(c) || ('\u{2010}'..='\u{2015}').contains(&c)
 }
 
-/// Whether the character is invisible: direction marks, which address books copy too, and optional line
-/// breaks.
+/// Whether the character is invisible: direction marks, which address books copy too, and optional
+/// line breaks.
 fn is_invisible(c: char) -> bool {
     matches!(
         c,

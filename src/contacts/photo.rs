@@ -1,16 +1,17 @@
-//! The photo of a contact. It is stored only as a `PHOTO` among the vCard properties that are kept for export
-//! ([`RawProperty`]). A photo from a card stays as it was written.
+//! The photo of a contact. It is stored only as a `PHOTO` among the vCard properties that are kept
+//! for export ([`RawProperty`]). A photo from a card stays as it was written.
 //!
-//! A photo that a client sets is kept as a line of vCard 4.0 under one name (`vcard/photo`). The line depends
-//! only on the photo. So if two clients set a photo at the same time, one is shown and the other is a
-//! conflict, as with any field. Setting or deleting a photo removes all photos that the writer saw.
+//! A photo that a client sets is kept as a line of vCard 4.0 under one name (`vcard/photo`). The
+//! line depends only on the photo. So if two clients set a photo at the same time, one is shown and
+//! the other is a conflict, as with any field. Setting or deleting a photo removes all photos that
+//! the writer saw.
 //!
-//! A contact may have several photos, because a card may have several, and a card with a photo may be
-//! imported into a contact that has one. The photo that a client set is shown, else the first one of the card
-//! that can be read. Law: all nodes that hold the same cells show the same photo.
+//! A contact may have several photos, because a card may have several, and a card with a photo may
+//! be imported into a contact that has one. The photo that a client set is shown, else the first
+//! one of the card that can be read. Law: all nodes that hold the same cells show the same photo.
 //!
-//! The server never fetches a photo. If a photo is on the web, the contact shows its URI, which must be http
-//! or https.
+//! The server never fetches a photo. If a photo is on the web, the contact shows its URI, which
+//! must be http or https.
 
 pub(crate) mod image_type;
 pub(crate) mod parser;
@@ -35,7 +36,8 @@ pub use view::{PhotoContent, content, has_photo};
 
 /// Maximum number of bytes of a line apart from the image data.
 const MAX_HEAD_BYTES: usize = 256;
-/// Maximum number of bytes of a photo that a client sets. As base64, it must fit into a raw property.
+/// Maximum number of bytes of a photo that a client sets. As base64, it must fit into a raw
+/// property.
 pub const MAX_PHOTO_BYTES: usize = (MAX_RAW_PROPERTY_BYTES - MAX_HEAD_BYTES) / 4 * 3;
 
 /// A valid photo that a client wants to set.
@@ -68,7 +70,8 @@ impl NewPhoto {
         }
         let data = BASE64_STANDARD.encode(bytes);
         Ok(Self(RawProperty {
-            // First in the card, because programs that read an export take the first of several photos.
+            // First in the card, because programs that read an export take the first of several
+            // photos.
             order: 0,
             property: PROPERTY.to_owned(),
             version: CardVersion::V4.name().to_owned(),
@@ -78,8 +81,8 @@ impl NewPhoto {
     }
 }
 
-/// Returns the cells of the write `stamp` that replaces all photos of the contact with `photo`; none if that
-/// changes nothing.
+/// Returns the cells of the write `stamp` that replaces all photos of the contact with `photo`;
+/// none if that changes nothing.
 pub fn set(
     entity: &Entity,
     photo: &NewPhoto,
@@ -102,7 +105,8 @@ pub fn set(
     Ok(diff(entity, target, stamp).0)
 }
 
-/// Returns the cells of the write `stamp` that deletes all photos of the contact; `None` if it has none.
+/// Returns the cells of the write `stamp` that deletes all photos of the contact; `None` if it has
+/// none.
 #[must_use]
 pub fn remove(entity: &Entity, stamp: WriteStamp<'_>) -> Option<Vec<FieldCell>> {
     has_photo(entity).then(|| diff(entity, without(entity), stamp).0)

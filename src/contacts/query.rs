@@ -1,8 +1,8 @@
 //! Parses the text that somebody types to find contacts.
 //!
-//! Digits that follow each other may be one number, however they are grouped: `020 79` is the beginning of
-//! `0207946`. They may also be separate words (`studio 54 20`). So a query has up to two readings, each a
-//! list of words, and a contact matches if one reading does.
+//! Digits that follow each other may be one number, however they are grouped: `020 79` is the
+//! beginning of `0207946`. They may also be separate words (`studio 54 20`). So a query has up to
+//! two readings, each a list of words, and a contact matches if one reading does.
 
 use super::{
     fold::{fold, words},

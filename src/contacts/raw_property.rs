@@ -1,6 +1,6 @@
-//! Properties of imported cards that a contact has no field for, or whose field does not hold all of their information.
-//! They are kept as they were written, so that an export contains them again. A photo that a client set is kept in the
-//! same way ([`contact_photo`](super::photo)).
+//! Properties of imported cards that a contact has no field for, or whose field does not hold all
+//! of their information. They are kept as they were written, so that an export contains them again.
+//! A photo that a client set is kept in the same way ([`contact_photo`](super::photo)).
 
 use grapevine_crdt::{Entity, LwwMap};
 use grapevine_util::codec;
@@ -14,8 +14,8 @@ pub(super) const RAW_PREFIX: &str = "vcard/";
 
 /// Maximum number of bytes of one raw property. A photo is one too.
 pub const MAX_RAW_PROPERTY_BYTES: usize = 512 * 1_024;
-/// Maximum number of bytes of all raw properties of one card. There is a limit because entities are replicated as a
-/// whole.
+/// Maximum number of bytes of all raw properties of one card. There is a limit because entities are
+/// replicated as a whole.
 pub(crate) const MAX_RAW_BYTES: usize = 2 * 1_024 * 1_024;
 /// Maximum number of raw properties of one card.
 pub(crate) const MAX_RAW_PROPERTIES: usize = 500;
@@ -31,13 +31,14 @@ pub struct RawProperty {
     pub version: String,
     /// The unfolded content line, in UTF-8.
     pub line: String,
-    /// The attribute that was read from the line, if there is one. An export writes the line as long as the
-    /// attribute still has that value.
+    /// The attribute that was read from the line, if there is one. An export writes the line as
+    /// long as the attribute still has that value.
     pub field: Option<String>,
 }
 
 impl RawProperty {
-    /// Returns the raw properties of `entity` with the names of their attributes, in the order of the card.
+    /// Returns the raw properties of `entity` with the names of their attributes, in the order of
+    /// the card.
     #[must_use]
     pub fn read_all(entity: &Entity) -> Vec<(String, Self)> {
         let mut raw: Vec<(String, Self)> = LwwMap::new(entity)
@@ -53,8 +54,9 @@ impl RawProperty {
         codec::decode_versioned(FORMAT, bytes).ok()
     }
 
-    /// Returns the name and the value of its attribute. The name is derived from the line and from the number
-    /// of equal lines before it, so the same card makes the same attributes on every node.
+    /// Returns the name and the value of its attribute. The name is derived from the line and from
+    /// the number of equal lines before it, so the same card makes the same attributes on every
+    /// node.
     pub(super) fn encode(&self, repetition: u64) -> (String, Vec<u8>) {
         let id = short_id(&[RAW_PREFIX, &self.line], repetition);
         (format!("{RAW_PREFIX}{id}"), self.encoded())

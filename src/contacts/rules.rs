@@ -16,7 +16,8 @@ pub const MAX_ADDRESS_CHARS: usize = 1_024;
 pub(crate) const MAX_ADDRESS_PART_CHARS: usize = 512;
 /// Maximum number of characters of a note.
 pub(crate) const MAX_NOTE_CHARS: usize = 65_536;
-/// Maximum number of phones, e-mail, web and postal addresses and groups of a contact, for each kind.
+/// Maximum number of phones, e-mail, web and postal addresses and groups of a contact, for each
+/// kind.
 pub const MAX_ELEMENTS: usize = 100;
 /// Maximum number of characters of a phone number.
 pub(crate) const MAX_NUMBER_CHARS: usize = 128;
@@ -34,9 +35,9 @@ pub(crate) const MAX_ELEMENT_ID_CHARS: usize = 64;
 /// Paths below `/v1/contacts/` that are not contacts.
 const RESERVED_IDS: [&str; 3] = ["import", "export", "duplicates"];
 
-/// Returns the key under which the contact `id` is stored. A UUID becomes lower case with hyphens, in
-/// whatever form it was written. Other ids may have letters, digits and `-`, `_`, `.`, `~`, `@`, and stay as
-/// they are.
+/// Returns the key under which the contact `id` is stored. A UUID becomes lower case with hyphens,
+/// in whatever form it was written. Other ids may have letters, digits and `-`, `_`, `.`, `~`, `@`,
+/// and stay as they are.
 pub fn contact_key(id: &str) -> Result<String, InvalidField> {
     if let Ok(uuid) = uuid::Uuid::try_parse(id) {
         return Ok(uuid.hyphenated().to_string());
@@ -81,8 +82,9 @@ impl TextRule {
         }
     }
 
-    /// Changes `text` so that it follows the rule: removes spaces around it, replaces forbidden control
-    /// characters by spaces, and cuts it to the maximum length. Returns `None` if nothing is left.
+    /// Changes `text` so that it follows the rule: removes spaces around it, replaces forbidden
+    /// control characters by spaces, and cuts it to the maximum length. Returns `None` if nothing
+    /// is left.
     pub(super) fn fit(self, text: &str) -> Option<String> {
         let fitted = if self.check(text).is_ok() {
             text.trim().to_owned()

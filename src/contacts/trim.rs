@@ -1,15 +1,16 @@
 //! Trims the conflicts of a contact: removes those that are too many or too old.
 //!
-//! Trimming is an ordinary write, but it does not rewrite the winning value. It writes a *marker*: a cell of
-//! rank 0 without a value, whose causal context covers the trimmed cells. So the winning value keeps its writer
-//! and time, a concurrent edit still wins, and a contact that was deleted at the same time stays deleted.
-//! Markers are tombstones, and are garbage-collected like them.
+//! Trimming is an ordinary write, but it does not rewrite the winning value. It writes a *marker*:
+//! a cell of rank 0 without a value, whose causal context covers the trimmed cells. So the winning
+//! value keeps its writer and time, a concurrent edit still wins, and a contact that was deleted at
+//! the same time stays deleted. Markers are tombstones, and are garbage-collected like them.
 //!
-//! If two nodes trim at the same time, they leave two markers. That is stable, because a marker is no reason
-//! to trim.
+//! If two nodes trim at the same time, they leave two markers. That is stable, because a marker is
+//! no reason to trim.
 //!
-//! A causal context holds the highest sequence number of each replica, so it cannot leave out an earlier write of the
-//! same replica. So a conflict is kept if trimming it would also trim a cell that must stay.
+//! A causal context holds the highest sequence number of each replica, so it cannot leave out an
+//! earlier write of the same replica. So a conflict is kept if trimming it would also trim a cell
+//! that must stay.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +24,8 @@ pub const MAX_CONFLICTS_PER_FIELD: usize = 16;
 /// How long a conflict is kept after it was written, in milliseconds (90 days).
 pub const MAX_CONFLICT_AGE_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
 
-/// Returns the cells of the write `dot` at `now` that trims the conflicts of a contact; none if there is
-/// nothing to trim. Law: after they are merged, there is nothing left to trim at `now`.
+/// Returns the cells of the write `dot` at `now` that trims the conflicts of a contact; none if
+/// there is nothing to trim. Law: after they are merged, there is nothing left to trim at `now`.
 #[must_use]
 pub fn trim(entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
     entity

@@ -1,8 +1,9 @@
-//! Reads a vCard (2.1, 3.0 or 4.0) as a contact. Some properties become fields, and the others are kept as
-//! they were.
+//! Reads a vCard (2.1, 3.0 or 4.0) as a contact. Some properties become fields, and the others are
+//! kept as they were.
 //!
-//! Law: every line of a card becomes a field, is kept, or is reported as rejected. A line that becomes a
-//! field is kept too, unless the field holds all of its information. So an export loses nothing.
+//! Law: every line of a card becomes a field, is kept, or is reported as rejected. A line that
+//! becomes a field is kept too, unless the field holds all of its information. So an export loses
+//! nothing.
 
 pub(crate) mod convert;
 pub(crate) mod decoder;
@@ -78,7 +79,8 @@ pub enum CardForm {
 }
 
 impl CardFile {
-    /// Reads at most `max_cards` cards from `bytes`. `charset` is the declared charset of the whole file.
+    /// Reads at most `max_cards` cards from `bytes`. `charset` is the declared charset of the whole
+    /// file.
     pub fn read(
         bytes: &[u8],
         charset: Option<&str>,
@@ -110,7 +112,8 @@ pub struct CardReader<'a> {
 }
 
 impl<'a> CardReader<'a> {
-    /// Reads from `reader`. `charset` is the declared charset of the whole file, and `groups` are its groups.
+    /// Reads from `reader`. `charset` is the declared charset of the whole file, and `groups` are
+    /// its groups.
     pub fn new(
         reader: impl BufRead + Send + 'a,
         charset: Option<&str>,
@@ -119,8 +122,8 @@ impl<'a> CardReader<'a> {
         RawCards::new(reader, charset).map(|cards| Self { cards, groups })
     }
 
-    /// Returns the next card, or the reason why it is rejected; `None` at the end. The outer result fails only if the
-    /// reader fails.
+    /// Returns the next card, or the reason why it is rejected; `None` at the end. The outer result
+    /// fails only if the reader fails.
     #[allow(
         clippy::should_implement_trait,
         reason = "an iterator continues after an error, but a reader does not"

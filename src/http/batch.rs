@@ -1,7 +1,7 @@
 //! `/v1/batch`: many writes in one request and one durable commit, with a result for each.
 //!
-//! The successful writes become durable together. They run in order, and each sees the writes before it. A
-//! failed write changes nothing and does not stop the others.
+//! The successful writes become durable together. They run in order, and each sees the writes
+//! before it. A failed write changes nothing and does not stop the others.
 
 use axum::http::StatusCode;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -40,8 +40,8 @@ pub(crate) const MAX_WRITES_PER_BATCH: usize = 1_000;
 
 /// Run many writes in one durable commit
 ///
-/// The writes run in order, and each sees the writes before it. A failed write changes nothing and does not
-/// stop the others. If the request names a lease, it must hold for all of them.
+/// The writes run in order, and each sees the writes before it. A failed write changes nothing and
+/// does not stop the others. If the request names a lease, it must hold for all of them.
 #[utoipa::path(
     post, path = "/v1/batch", tag = "many", operation_id = "batch",
     params(IdempotencyKeyHeader, FencingHeaders, SessionTokenHeader),

@@ -1,8 +1,8 @@
 //! `/v1/bundle` and `/v1/backup`: exports and imports bundles.
 //!
-//! An imported bundle is first written to a private temporary file, because it must be complete before any of
-//! it is applied. An export that fails halfway ends without its last part, so the receiver sees that the file
-//! is incomplete.
+//! An imported bundle is first written to a private temporary file, because it must be complete
+//! before any of it is applied. An export that fails halfway ends without its last part, so the
+//! receiver sees that the file is incomplete.
 
 use std::time::Duration;
 
@@ -93,8 +93,8 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
 
 /// Import a bundle
 ///
-/// The file is checked to its end before any of it is applied. A second import of the same file changes
-/// nothing.
+/// The file is checked to its end before any of it is applied. A second import of the same file
+/// changes nothing.
 #[utoipa::path(
     post, path = "/v1/bundle", tag = "bundles", operation_id = "importBundle",
     request_body(
@@ -123,8 +123,8 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
 
 /// Download a backup of this node
 ///
-/// The backup has everything that this node holds at this moment. Writes go on meanwhile. A node makes one
-/// backup at a time.
+/// The backup has everything that this node holds at this moment. Writes go on meanwhile. A node
+/// makes one backup at a time.
 #[utoipa::path(
     get, path = "/v1/backup", tag = "bundles", operation_id = "backUp",
     responses((

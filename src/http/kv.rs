@@ -1,5 +1,5 @@
-//! `/v1/kv`: stores raw bytes under keys. These are the most frequent requests, so their handlers do only what is
-//! necessary.
+//! `/v1/kv`: stores raw bytes under keys. These are the most frequent requests, so their handlers
+//! do only what is necessary.
 
 use axum::{
     body::Body,
@@ -160,8 +160,8 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 
 /// Add to the number under a key
 ///
-/// By 1 if the request has no body. A key without a value stands at 0. If another client stores a number at the same
-/// time, the result is that number with everything that was added to it.
+/// By 1 if the request has no body. A key without a value stands at 0. If another client stores a
+/// number at the same time, the result is that number with everything that was added to it.
 #[utoipa::path(
     post, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "addToKeyValue",
     params(NumberPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),

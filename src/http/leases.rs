@@ -1,4 +1,5 @@
-//! `/v1/leases` and `/v1/cluster/voters`: leases with one holder at a time, and the members that keep them.
+//! `/v1/leases` and `/v1/cluster/voters`: leases with one holder at a time, and the members that
+//! keep them.
 
 use axum::http::StatusCode;
 use grapevine_api::{AcquireBody, Lease, LeaseState, Page, TokenBody, Voters, VotersBody};
@@ -58,8 +59,8 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> Ap
 
 /// Acquire a lease
 ///
-/// With `wait`, the answer comes as soon as the lease is free. Clients get it in the order in which they asked. Renew the
-/// lease before its time is over, and stop working if you cannot.
+/// With `wait`, the answer comes as soon as the lease is free. Clients get it in the order in which
+/// they asked. Renew the lease before its time is over, and stop working if you cannot.
 #[utoipa::path(
     post, path = "/v1/leases/{lease}/acquire", tag = "leases", operation_id = "acquireLease",
     params(LeasePath, IdempotencyKeyHeader),
@@ -131,7 +132,8 @@ pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiReques
 
 /// Stream the holders of a lease
 ///
-/// Sends the present holder at once, and each change from then on. If the stream ends, ask again, through any node.
+/// Sends the present holder at once, and each change from then on. If the stream ends, ask again,
+/// through any node.
 #[utoipa::path(
     get, path = "/v1/leases/{lease}/stream", tag = "leases", operation_id = "streamLease",
     params(LeasePath),
@@ -165,7 +167,8 @@ fn encode(state: &LeaseState) -> String {
 
 /// Show the voters
 ///
-/// A few members keep the leases. They are the only ones whose majority matters, and only for leases.
+/// A few members keep the leases. They are the only ones whose majority matters, and only for
+/// leases.
 #[utoipa::path(
     get, path = "/v1/cluster/voters", tag = "leases", operation_id = "getVoters",
     responses((
@@ -181,8 +184,8 @@ pub(super) async fn voters(request: ApiRequest) -> ApiResult {
 
 /// Set the voters
 ///
-/// Name one, three or five members. Later, replace one at a time. `anew` is only for a cluster that has lost most of its
-/// voters for good: it ends all leases.
+/// Name one, three or five members. Later, replace one at a time. `anew` is only for a cluster that
+/// has lost most of its voters for good: it ends all leases.
 #[utoipa::path(
     put, path = "/v1/cluster/voters", tag = "leases", operation_id = "putVoters",
     request_body(content = VotersBody, example = json!({"voters": ["here"]})),

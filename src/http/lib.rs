@@ -1,9 +1,9 @@
 //! The HTTP API, version 1: one file per resource, on top of the service.
 //!
-//! [`router`] is the whole API. [`serve`] runs it on a listener. Each
-//! handler carries its own API description (see `describe`); `openapi` and `docs` serve it. Every error is an RFC 9457
-//! problem, made in `problem`. The service checks conditions (`If-Match`, `If-None-Match`) together with the write that
-//! they guard, in one atomic step. Reads use snapshots and never wait for writes.
+//! [`router`] is the whole API. [`serve`] runs it on a listener. Each handler carries its own API
+//! description (see `describe`); `openapi` and `docs` serve it. Every error is an RFC 9457 problem,
+//! made in `problem`. The service checks conditions (`If-Match`, `If-None-Match`) together with the
+//! write that they guard, in one atomic step. Reads use snapshots and never wait for writes.
 //!
 //! This crate must not know about peers, about how the store keeps data, or about how cells merge.
 

@@ -140,8 +140,8 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 
 /// List the conflicts of a map
 ///
-/// A conflict is a value that lost a merge and that the writer of the winning value had not seen. To settle it, set the
-/// field again.
+/// A conflict is a value that lost a merge and that the writer of the winning value had not seen.
+/// To settle it, set the field again.
 #[utoipa::path(
     get, path = "/v1/maps/{map}/conflicts", tag = "maps", operation_id = "listMapConflicts",
     params(MapPath, SessionTokenHeader),
@@ -221,7 +221,8 @@ pub(super) async fn delete_field(
 
 /// Add to the number in a field
 ///
-/// By 1 if the request has no body. A missing field stands at 0. If two nodes add at the same time, both count.
+/// By 1 if the request has no body. A missing field stands at 0. If two nodes add at the same time,
+/// both count.
 #[utoipa::path(
     post, path = "/v1/maps/{map}/fields/{field}/increment", tag = "maps",
     operation_id = "addToField",

@@ -1,4 +1,5 @@
-//! `/v1/merge`: merges edits that a client made offline. Each edit has its own time and gets its own result.
+//! `/v1/merge`: merges edits that a client made offline. Each edit has its own time and gets its
+//! own result.
 
 use axum::http::StatusCode;
 use grapevine_api::{MergeBody, MergeResults};
@@ -18,8 +19,8 @@ pub(crate) const MAX_EDITS_PER_MERGE: usize = 1_000;
 
 /// Merge offline edits
 ///
-/// Each edit carries the time at which it was made and the version that the client had read. Repeating a
-/// request is safe, through any node.
+/// Each edit carries the time at which it was made and the version that the client had read.
+/// Repeating a request is safe, through any node.
 #[utoipa::path(
     post, path = "/v1/merge", tag = "offline", operation_id = "merge",
     params(SessionTokenHeader),

@@ -1,7 +1,7 @@
 //! `/openapi.json`: the `OpenAPI` 3.1 description of this API, generated from the routes.
 //!
-//! Each handler describes only what is specific to it. This module adds the rest: the problems of the
-//! operation, the headers of its responses, and status 304 where a read can be conditional.
+//! Each handler describes only what is specific to it. This module adds the rest: the problems of
+//! the operation, the headers of its responses, and status 304 where a read can be conditional.
 
 pub(super) mod describe;
 pub(super) mod docs;
@@ -123,7 +123,8 @@ pub(super) fn description() -> Value {
     description
 }
 
-/// Replaces the schemas of the items in pages by references, because utoipa writes these schemas out in each page.
+/// Replaces the schemas of the items in pages by references, because utoipa writes these schemas
+/// out in each page.
 fn name_items(schemas: &mut Value) {
     let names = schemas.as_object().into_iter().flat_map(Map::keys);
     let items = names.filter_map(|name| name.strip_prefix("Page_").map(str::to_owned));
@@ -146,8 +147,8 @@ fn operations(paths: &mut Map<String, Value>) -> impl Iterator<Item = (&str, &st
     })
 }
 
-/// Removes `null` from the types of optional parameters and bodies. A parameter is always text, and a missing body is
-/// not the same as the body `null`.
+/// Removes `null` from the types of optional parameters and bodies. A parameter is always text, and
+/// a missing body is not the same as the body `null`.
 fn forget_null(operation: &mut Value) {
     let parameters = operation.get_mut("parameters");
     let parameters = parameters.and_then(Value::as_array_mut);

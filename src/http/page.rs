@@ -1,8 +1,8 @@
 //! The web page, the JavaScript client, and their files.
 //!
-//! These are the files of the folder `web/`, under the same names. A release build contains them. A debug build reads them
-//! from the disk for each request, so a change shows without a build. They are the same for everybody, so they need no
-//! access token.
+//! These are the files of the folder `web/`, under the same names. A release build contains them. A
+//! debug build reads them from the disk for each request, so a change shows without a build. They
+//! are the same for everybody, so they need no access token.
 
 use std::{
     borrow::Cow,
@@ -33,11 +33,13 @@ use super::{
 const PAGE: &str = "page/index.html";
 const CLIENT: &str = "client/client.js";
 const SERVICE_WORKER: &str = "page/service-worker.js";
-/// Where the page has its other files. The version of the files follows, so a browser that has them needs not ask again.
+/// Where the page has its other files. The version of the files follows, so a browser that has them
+/// needs not ask again.
 const FOLDER: &str = "/web/";
 /// Stands for the version in `index.html`.
 const PLACEHOLDER: &str = "/web/VERSION/";
-/// Stands for the links that let a browser load all modules at once, not one after the other as they import each other.
+/// Stands for the links that let a browser load all modules at once, not one after the other as
+/// they import each other.
 const PRELOADS: &str = "<!-- preloads -->";
 /// The scripts that the page imports on demand, or never.
 const NOT_PRELOADED: [&str; 5] = [
@@ -48,8 +50,9 @@ const NOT_PRELOADED: [&str; 5] = [
     "client/types.js",
 ];
 
-/// Scripts and styles come from this node alone, and nothing runs that is written in the HTML. The page may ask other
-/// nodes, to go on when this one fails. `blob:` is for photos, which need an access token.
+/// Scripts and styles come from this node alone, and nothing runs that is written in the HTML. The
+/// page may ask other nodes, to go on when this one fails. `blob:` is for photos, which need an
+/// access token.
 const POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; connect-src 'self' http: https:; \
      worker-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
@@ -136,7 +139,8 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
         headers.insert(header::CONTENT_ENCODING, GZIP);
     }
     if requested.is_some_and(|requested| requested != version) {
-        // The page came from a node with another version. Its service worker must not keep a mixture.
+        // The page came from a node with another version. Its service worker must not keep a
+        // mixture.
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
     Ok(response)
@@ -181,7 +185,8 @@ fn compressed(plain: &Bytes) -> Bytes {
     file.clone()
 }
 
-/// Returns a text that changes with any of the files. Only a debug build has to look at them again, when `is_new_visit`.
+/// Returns a text that changes with any of the files. Only a debug build has to look at them again,
+/// when `is_new_visit`.
 fn version(is_new_visit: bool) -> String {
     static CURRENT: Mutex<String> = Mutex::new(String::new());
     let mut current = CURRENT.lock().expect("no holder of the lock panics");

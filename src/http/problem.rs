@@ -1,7 +1,7 @@
 //! Errors as clients get them: RFC 9457 problems. They are made only here.
 //!
-//! `type` is a stable name for programs, `title` says it in words, `detail` says what happened this time, and
-//! `field` names the part of the request that is wrong.
+//! `type` is a stable name for programs, `title` says it in words, `detail` says what happened this
+//! time, and `field` names the part of the request that is wrong.
 
 use axum::{
     body::Body,

@@ -1,7 +1,8 @@
-//! The route of each path. There is no middleware, because each layer would cost every request an allocation.
+//! The route of each path. There is no middleware, because each layer would cost every request an
+//! allocation.
 //!
-//! A handler's `#[utoipa::path]` gives the method, the path and their description; this file only lists the
-//! handlers. Handlers of one path go into one `routes!`.
+//! A handler's `#[utoipa::path]` gives the method, the path and their description; this file only
+//! lists the handlers. Handlers of one path go into one `routes!`.
 
 use std::sync::{Arc, LazyLock};
 

@@ -1,7 +1,7 @@
 //! Answers the requests of each connection, within the limits that hyper does not set.
 //!
-//! If hyper cannot parse a request line or headers, or the headers are too large, hyper itself answers,
-//! without a problem body.
+//! If hyper cannot parse a request line or headers, or the headers are too large, hyper itself
+//! answers, without a problem body.
 
 pub(super) mod authorization;
 pub(super) mod authorized_body;
@@ -61,7 +61,8 @@ use super::{
     },
 };
 
-/// The maximum size in bytes of the request line and headers together. hyper also allows at most 100 headers.
+/// The maximum size in bytes of the request line and headers together. hyper also allows at most
+/// 100 headers.
 const MAX_HEADER_BYTES: usize = 32 * 1_024;
 /// The maximum number of bytes that a connection buffers in each direction.
 const MAX_BUFFER_BYTES: usize = 128 * 1_024;
@@ -74,8 +75,8 @@ const COUNTERS: &str = "/v1/counters/";
 const LEASES: &str = "/v1/leases/";
 const VOTERS: &str = "/v1/cluster/voters";
 
-/// Serves the API until `shutdown` is ready. While the node drains, `/readyz` says that it is shutting down, and each
-/// connection is closed after its next response.
+/// Serves the API until `shutdown` is ready. While the node drains, `/readyz` says that it is
+/// shutting down, and each connection is closed after its next response.
 pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Future<Output = ()>) {
     let headers_within = state.limits.headers_within;
     let service = state.service.clone();
@@ -188,8 +189,8 @@ async fn serve_connection<S, A, F>(
     }
 }
 
-/// Answers one request if its token allows it, and measures it. While this node shuts down, the response closes the
-/// connection, so the client's next request goes to another node.
+/// Answers one request if its token allows it, and measures it. While this node shuts down, the
+/// response closes the connection, so the client's next request goes to another node.
 async fn handle_request(
     context: Arc<ConnectionContext>,
     mut request: Request<Incoming>,
@@ -257,7 +258,8 @@ async fn handle_request(
 }
 
 impl ConnectionContext {
-    /// Lets the handler of the path answer a request within its time limit. A write that times out may still happen.
+    /// Lets the handler of the path answer a request within its time limit. A write that times out
+    /// may still happen.
     async fn route(&self, request: Request<Incoming>, caller: Option<&Caller>) -> Response<Body> {
         let (method, path) = (request.method(), request.uri().path());
         let limit = self.authorization.state.limits.request_timeout + extra_time(method, path);
@@ -278,7 +280,8 @@ impl ConnectionContext {
         let mut call = Box::pin(self.router.clone().call(request));
         let Ok(Ok(response)) = timeout(limit, call.as_mut()).await else {
             if let Some(reservation) = reservation {
-                // A write that the store has not decided yet keeps its memory. The rest of the body is not read.
+                // A write that the store has not decided yet keeps its memory. The rest of the body
+                // is not read.
                 reservation.abandon();
                 tokio::spawn(async move {
                     let _unsent = call.await;
@@ -288,7 +291,8 @@ impl ConnectionContext {
             let detail = format!("no answer within {limit:?}; a write may still have happened");
             return Problem::new(ProblemKind::Timeout, detail).into_response();
         };
-        // A write that has happened is reported. But a read that waited is refused if its token has ended meanwhile.
+        // A write that has happened is reported. But a read that waited is refused if its token has
+        // ended meanwhile.
         if is_safe && let Some(Err(ended)) = caller.map(Caller::check_valid) {
             return Problem::new(ProblemKind::Unauthorized, ended.to_string()).into_response();
         }

@@ -30,7 +30,8 @@ pub struct HttpLimits {
     pub max_body_bytes: usize,
     /// How long a request may take before a problem is returned.
     pub request_timeout: Duration,
-    /// The maximum time for the headers of a request, and for the pause between two requests. Not a setting: 60 s.
+    /// The maximum time for the headers of a request, and for the pause between two requests. Not a
+    /// setting: 60 s.
     pub headers_within: Duration,
     /// The maximum size in bytes of one import of contacts.
     pub max_import_bytes: u64,
@@ -103,8 +104,8 @@ impl HttpState {
         }
     }
 
-    /// Lets web pages of `origins` use the API. An origin is a scheme and a host, as browsers send it, or `*`
-    /// for all.
+    /// Lets web pages of `origins` use the API. An origin is a scheme and a host, as browsers send
+    /// it, or `*` for all.
     #[must_use]
     pub fn allowing(mut self, origins: Vec<String>) -> Self {
         self.cors = Arc::new(Cors::new(origins));
@@ -125,7 +126,8 @@ impl HttpState {
         self
     }
 
-    /// Writes large request bodies to files in `directory`, not in the system's temporary directory.
+    /// Writes large request bodies to files in `directory`, not in the system's temporary
+    /// directory.
     #[must_use]
     pub fn spooling_in(mut self, directory: PathBuf) -> Self {
         self.spool = directory;

@@ -1,6 +1,8 @@
-//! `/v1/counters/{name}/tallies`: external counts, the absolute counts of writers that are not nodes.
+//! `/v1/counters/{name}/tallies`: external counts, the absolute counts of writers that are not
+//! nodes.
 //!
-//! An external count only rises, so repeating a request, late or through another node, changes nothing.
+//! An external count only rises, so repeating a request, late or through another node, changes
+//! nothing.
 
 use axum::http::StatusCode;
 use grapevine_api::{Page, Tally, TallyBody};

@@ -1,4 +1,5 @@
-//! `/v1/tokens`: the access tokens, managed by admins. The first one can be created without a token.
+//! `/v1/tokens`: the access tokens, managed by admins. The first one can be created without a
+//! token.
 
 use axum::http::StatusCode;
 use grapevine_api::{NewToken, Nothing, Page, Ticket, TokenDraft, TokenInfo};
@@ -127,8 +128,8 @@ pub(super) async fn get_own(request: ApiRequest) -> ApiResult {
 
 /// Create a ticket for live streams
 ///
-/// `EventSource` and `WebSocket` of browsers cannot send an access token. They send the ticket in the URL instead. Every
-/// node accepts it.
+/// `EventSource` and `WebSocket` of browsers cannot send an access token. They send the ticket in
+/// the URL instead. Every node accepts it.
 #[utoipa::path(
     post, path = "/v1/tickets", tag = "access", operation_id = "createTicket",
     responses((status = 200, description = "The ticket: use it within a minute", body = Ticket))
@@ -158,8 +159,8 @@ fn token_id(id: &str) -> Result<GrantId, Problem> {
     GrantId::parse(id).ok_or_else(|| Problem::malformed("id", detail))
 }
 
-/// Refuses parameters, and an idempotency key. A token is shown only once, so a repeated request could not get the same
-/// response.
+/// Refuses parameters, and an idempotency key. A token is shown only once, so a repeated request
+/// could not get the same response.
 fn check(request: &ApiRequest) -> Result<(), Problem> {
     if request.idempotency_key()?.is_some() {
         let detail = "a token is shown only once, so this request cannot be repeated under a key; send it without one, and revoke a token whose response was lost";

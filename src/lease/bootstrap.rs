@@ -1,8 +1,9 @@
 //! Sets the voters.
 //!
-//! The first group begins only after all its voters and more than half of the members have agreed to it, and a node
-//! never agrees to a second one. So two groups cannot begin, whoever asks for them and when. Later, the voters themselves
-//! agree on who replaces one of them, and their leader tells it to all members.
+//! The first group begins only after all its voters and more than half of the members have agreed
+//! to it, and a node never agrees to a second one. So two groups cannot begin, whoever asks for
+//! them and when. Later, the voters themselves agree on who replaces one of them, and their leader
+//! tells it to all members.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -27,8 +28,8 @@ fn refused(why: impl Into<String>) -> LeaseError {
 impl Leasing {
     /// Makes the members with these names the voters. Returns the new group.
     ///
-    /// With `anew`, the voters before them are lost for good: all leases end, and new tokens are greater than all
-    /// before.
+    /// With `anew`, the voters before them are lost for good: all leases end, and new tokens are
+    /// greater than all before.
     pub async fn set_voters(
         &self,
         chosen: &[String],
@@ -69,8 +70,8 @@ impl Leasing {
         }
     }
 
-    /// While this node leads the voters, tells the members who votes. So a voter that was away while it was replaced stops
-    /// voting when it is back.
+    /// While this node leads the voters, tells the members who votes. So a voter that was away
+    /// while it was replaced stops voting when it is back.
     pub(super) async fn announce_periodically(self) {
         loop {
             sleep(ANNOUNCE_PERIOD).await;

@@ -1,8 +1,9 @@
 //! When leases end, by the monotonic clock of a voter. Only the leader acts on it.
 //!
-//! A holder counts the time of its lease from before it sent its request, and the leader from after it received it. So
-//! the leader never ends a lease that its holder still counts on. A new leader does not know the renewals of the one
-//! before. It gives every lease its full time again ([`Deadlines::restart`]).
+//! A holder counts the time of its lease from before it sent its request, and the leader from after
+//! it received it. So the leader never ends a lease that its holder still counts on. A new leader
+//! does not know the renewals of the one before. It gives every lease its full time again
+//! ([`Deadlines::restart`]).
 //!
 //! The caller hands in the time, in milliseconds.
 
@@ -24,7 +25,8 @@ struct Deadline {
 pub(super) struct Deadlines(BTreeMap<String, Deadline>);
 
 impl Deadlines {
-    /// Begins the time of a new lease. Does nothing if it has begun already: only a renewal can make a lease longer.
+    /// Begins the time of a new lease. Does nothing if it has begun already: only a renewal can
+    /// make a lease longer.
     pub(super) fn begin(&mut self, name: &str, lease: &Lease, now_ms: u64) {
         let known = self.0.get(name);
         if known.is_some_and(|known| known.token == lease.token) {
@@ -52,8 +54,8 @@ impl Deadlines {
         }
     }
 
-    /// Gives a lease its full time from `requested_ms` on, the time at which the renewal arrived. Returns false if the
-    /// lease has ended or is ending.
+    /// Gives a lease its full time from `requested_ms` on, the time at which the renewal arrived.
+    /// Returns false if the lease has ended or is ending.
     pub(super) fn renew(&mut self, name: &str, token: Token, requested_ms: u64) -> bool {
         let Some(deadline) = self.0.get_mut(name) else {
             return false;

@@ -8,7 +8,8 @@ use uuid::Uuid;
 /// The allowed numbers of voters. A group works while more than half of them are connected.
 pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
 
-/// Maximum number of groups that a node can have missed. So one wrong message cannot use up the epochs.
+/// Maximum number of groups that a node can have missed. So one wrong message cannot use up the
+/// epochs.
 const MAX_EPOCH_STEP: u16 = 256;
 
 /// The id of a voter. A node chooses it when it first becomes one, and keeps it in its lease file.
@@ -37,7 +38,8 @@ pub struct VoterGroup {
 }
 
 impl VoterGroup {
-    /// Returns true if a node that knows `self` replaces it by `other`, as the voters themselves tell it.
+    /// Returns true if a node that knows `self` replaces it by `other`, as the voters themselves
+    /// tell it.
     pub(super) const fn is_older_than(&self, other: &Self) -> bool {
         self.epoch < other.epoch || (self.epoch == other.epoch && self.revision < other.revision)
     }
@@ -52,8 +54,9 @@ impl VoterGroup {
 
 /// Decides whether a node agrees to the group `proposed`, if it knows `known`.
 ///
-/// A node agrees to one group of an epoch and never to another one. A new group needs the agreement of all its voters
-/// and of more than half of the members. So of two groups that are bootstrapped at once, at most one can begin.
+/// A node agrees to one group of an epoch and never to another one. A new group needs the agreement
+/// of all its voters and of more than half of the members. So of two groups that are bootstrapped
+/// at once, at most one can begin.
 pub(super) fn agrees(known: Option<&VoterGroup>, proposed: &VoterGroup, anew: bool) -> bool {
     let step = proposed
         .epoch

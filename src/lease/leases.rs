@@ -1,9 +1,11 @@
 //! The leases that are held: the state that all voters have in common.
 //!
-//! It changes only by a [`Change`] from the log of the voters, so it is the same on each of them. It knows no time: a
-//! lease stays until its holder releases it, or until the leader says that its time is over (`deadlines`).
+//! It changes only by a [`Change`] from the log of the voters, so it is the same on each of them.
+//! It knows no time: a lease stays until its holder releases it, or until the leader says that its
+//! time is over (`deadlines`).
 //!
-//! Invariants: a lease has at most one holder. Each new holder, of any lease, gets a greater [`Token`] than all before.
+//! Invariants: a lease has at most one holder. Each new holder, of any lease, gets a greater
+//! [`Token`] than all before.
 
 use std::{collections::BTreeMap, fmt, ops::Bound};
 
@@ -12,13 +14,15 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of leases that are held at once.
 pub const MAX_LEASES: usize = 10_000;
 
-/// A fencing token: a number that is greater for every new holder of a lease. It fits into a JSON number exactly.
+/// A fencing token: a number that is greater for every new holder of a lease. It fits into a JSON
+/// number exactly.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Token(u64);
 
-/// How many bits of a token count the holders of one group of voters: enough for 34 years with 1,000 a second.
+/// How many bits of a token count the holders of one group of voters: enough for 34 years with
+/// 1,000 a second.
 const COUNT_BITS: u32 = 40;
 
 impl Token {
@@ -55,7 +59,8 @@ pub struct Lease {
     pub token: Token,
     /// How long it lasts without a renewal, in milliseconds.
     pub ttl_ms: u64,
-    /// When the holder got it, by the clock of the leader (milliseconds since 1970-01-01T00:00:00Z). For people only.
+    /// When the holder got it, by the clock of the leader (milliseconds since
+    /// 1970-01-01T00:00:00Z). For people only.
     pub since_ms: u64,
     /// The request that got it. The same request, sent again, gets the same lease.
     pub request: u128,

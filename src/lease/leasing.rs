@@ -1,4 +1,5 @@
-//! The leases, for the other parts of a node. Every node takes every request, and passes it to the leader of the voters.
+//! The leases, for the other parts of a node. Every node takes every request, and passes it to the
+//! leader of the voters.
 
 use std::{
     collections::BTreeMap,
@@ -514,7 +515,8 @@ impl Leasing {
         Ok(self.0.file.get_or_init(|| (context, id)))
     }
 
-    /// Votes, or stops to vote, as the group says. The caller holds `agreeing` and has opened the file.
+    /// Votes, or stops to vote, as the group says. The caller holds `agreeing` and has opened the
+    /// file.
     async fn vote(&self) -> Result<(), LeaseFileError> {
         let Some((context, id)) = self.0.file.get() else {
             return Ok(());

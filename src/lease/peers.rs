@@ -1,7 +1,7 @@
 //! Calls other nodes, over connections that are opened when they are needed.
 //!
-//! Invariants: there is at most one connection to each node, a call without a response ends after its time, and the node
-//! that is called learns when nobody waits for its response any more.
+//! Invariants: there is at most one connection to each node, a call without a response ends after
+//! its time, and the node that is called learns when nobody waits for its response any more.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +33,8 @@ use super::{
 /// Opens connections for leases.
 #[async_trait::async_trait]
 pub trait Dialer: Send + Sync + 'static {
-    /// Connects to the node that listens for peers at `address`. Returns its introduction and the connection.
+    /// Connects to the node that listens for peers at `address`. Returns its introduction and the
+    /// connection.
     async fn dial(&self, address: &str) -> Result<(PeerInfo, Link), String>;
 }
 

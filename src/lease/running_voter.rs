@@ -1,8 +1,10 @@
-//! A voter while it runs. If it leads the group, it gives out the leases, renews them and ends them.
+//! A voter while it runs. If it leads the group, it gives out the leases, renews them and ends
+//! them.
 //!
-//! Invariants: before the leader answers, more than half of the voters have confirmed that it still leads, after the
-//! question arrived. So a leader that was replaced without knowing it gives no response. A renewal needs no write to a
-//! disk: a later leader gives every lease its full time again. Many renewals share one confirmation.
+//! Invariants: before the leader answers, more than half of the voters have confirmed that it still
+//! leads, after the question arrived. So a leader that was replaced without knowing it gives no
+//! response. A renewal needs no write to a disk: a later leader gives every lease its full time
+//! again. Many renewals share one confirmation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,8 +38,8 @@ use super::{
 
 /// How often the leader tells the other voters that it is there.
 const HEARTBEAT_PERIOD_MS: u64 = 100;
-/// A voter that has heard nothing of the leader for twice this time, at most, wants to lead. The first half of it
-/// protects the leader that it knows.
+/// A voter that has heard nothing of the leader for twice this time, at most, wants to lead. The
+/// first half of it protects the leader that it knows.
 const MAX_ELECTION_TIMEOUT_MS: u64 = 600;
 const MIN_ELECTION_TIMEOUT_MS: u64 = 300;
 /// After this many changes, the log begins anew with a snapshot of the leases.
@@ -170,7 +172,8 @@ impl RunningVoter {
         let _panicked = self.raft.shutdown().await;
     }
 
-    /// Begins to work with `group`, to which all its voters have agreed. Does nothing if the group works already.
+    /// Begins to work with `group`, to which all its voters have agreed. Does nothing if the group
+    /// works already.
     pub(super) async fn begin(&self, group: &VoterGroup) -> Response {
         match self.raft.initialize(group.voters.clone()).await {
             Ok(()) | Err(RaftError::APIError(_)) => Response::Begun,
@@ -354,7 +357,8 @@ impl RunningVoter {
         }
     }
 
-    /// Ends the leases whose time is over, if this voter leads. `led` is the last term in which it has begun to lead.
+    /// Ends the leases whose time is over, if this voter leads. `led` is the last term in which it
+    /// has begun to lead.
     async fn end_expired(&self, led: &mut Option<u64>) {
         let (is_leading, term) = {
             let metrics = self.raft.metrics();
@@ -401,7 +405,8 @@ impl RunningVoter {
         }
         let group = VoterGroup {
             epoch: self.epoch,
-            // The change comes after all entries of the log, so the group is newer than all that a node can know.
+            // The change comes after all entries of the log, so the group is newer than all that a
+            // node can know.
             revision: index + 2,
             voters: voters.clone(),
         };
@@ -440,8 +445,8 @@ impl RunningVoter {
     }
 }
 
-/// Confirms that `raft` leads, once for all who asked until then. While many ask, it waits a little between two times, so
-/// that the other voters get fewer messages.
+/// Confirms that `raft` leads, once for all who asked until then. While many ask, it waits a little
+/// between two times, so that the other voters get fewer messages.
 async fn confirm(raft: Raft, mut requests: mpsc::Receiver<oneshot::Sender<Result<(), NotDone>>>) {
     let mut next = interval(CONFIRM_PERIOD);
     next.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,7 +1,7 @@
 //! Answers the calls of other nodes.
 //!
-//! Invariants: at most [`MAX_CONNECTIONS`] nodes are connected, and at most [`MAX_CALLS`] calls of one node are answered at the
-//! same time. A call ends when its caller stops waiting.
+//! Invariants: at most [`MAX_CONNECTIONS`] nodes are connected, and at most [`MAX_CALLS`] calls of
+//! one node are answered at the same time. A call ends when its caller stops waiting.
 
 use std::{
     collections::BTreeMap,

@@ -9,10 +9,10 @@ use super::{Collection, PartitionId, Partitioning};
 /// The greatest length of a key, in bytes.
 pub const MAX_KEY_BYTES: usize = 1_024;
 
-/// Returns the partition of an entity: the first two bytes of BLAKE3(key) as a number, modulo 253. For a collection
-/// of groups, the name of the group takes the place of the key. So everything that a key names is in one partition,
-/// and arrives on other nodes in order. The last three partitions belong to the system, one for each of its
-/// collections.
+/// Returns the partition of an entity: the first two bytes of BLAKE3(key) as a number, modulo 253.
+/// For a collection of groups, the name of the group takes the place of the key. So everything that
+/// a key names is in one partition, and arrives on other nodes in order. The last three partitions
+/// belong to the system, one for each of its collections.
 fn partition_of(collection: Collection, key: &str) -> PartitionId {
     let rules = collection.rules();
     let key = match rules.spread {

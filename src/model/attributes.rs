@@ -1,11 +1,14 @@
-//! Attributes: the named fields of contacts and maps, and what a write has to change so that an entity shows others.
+//! Attributes: the named fields of contacts and maps, and what a write has to change so that an
+//! entity shows others.
 //!
-//! Only changed attributes are written, so that two people who edit different fields offline both keep their edits. After
-//! a deletion of the entity, there are two exceptions:
+//! Only changed attributes are written, so that two people who edit different fields offline both
+//! keep their edits. After a deletion of the entity, there are two exceptions:
 //!
-//! - If the deletion covers the write of a wanted attribute, the attribute is written again, because the deletion would
-//!   hide it. If the entity had come back, the attribute keeps its old time.
-//! - Every hidden attribute that is not wanted is deleted, because it would come back with the rest.
+//! - If the deletion covers the write of a wanted attribute, the attribute is written again,
+//!   because the deletion would hide it. If the entity had come back, the attribute keeps its old
+//!   time.
+//! - Every hidden attribute that is not wanted is deleted, because it would come back with the
+//!   rest.
 
 use std::collections::BTreeMap;
 
@@ -56,8 +59,8 @@ pub fn difference(entity: &Entity, target: &Attributes, dot: Dot, time: Timestam
             .filter(|winner| winner.bytes() == Some(value));
         let time = match same {
             Some(winner) if !removed.covers(winner.dot) => continue,
-            // The value is written again only because a deletion covers it. This is no edit of the value, so a
-            // concurrent edit must still win over it.
+            // The value is written again only because a deletion covers it. This is no edit of the
+            // value, so a concurrent edit must still win over it.
             Some(winner) if is_visible => winner.rank.time(),
             Some(_) | None => time,
         };
@@ -71,8 +74,8 @@ pub fn difference(entity: &Entity, target: &Attributes, dot: Dot, time: Timestam
     }
 }
 
-/// Returns the attributes to delete: those that are shown and not wanted, and, in a hidden entity, every
-/// attribute with a value.
+/// Returns the attributes to delete: those that are shown and not wanted, and, in a hidden entity,
+/// every attribute with a value.
 fn obsolete<'a>(
     entity: &'a Entity,
     target: &'a Attributes,

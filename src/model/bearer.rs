@@ -1,9 +1,11 @@
-//! An access token as its holder sees it: `gvt1.<id>.<secret>`, with the id of its grant and 256 random bits.
+//! An access token as its holder sees it: `gvt1.<id>.<secret>`, with the id of its grant and 256
+//! random bits.
 //!
-//! The text is a `b64token` (RFC 6750, section 2.1). Scanners for leaked secrets can find it by its prefix.
+//! The text is a `b64token` (RFC 6750, section 2.1). Scanners for leaked secrets can find it by its
+//! prefix.
 //!
-//! Invariant: only the hash of the secret is stored. The secret has 256 bits of entropy, so nobody can guess
-//! it, and a slow or salted hash, as for passwords, would add no protection.
+//! Invariant: only the hash of the secret is stored. The secret has 256 bits of entropy, so nobody
+//! can guess it, and a slow or salted hash, as for passwords, would add no protection.
 
 use core::fmt;
 

@@ -1,7 +1,7 @@
 //! The collections, and what is special about each of them.
 //!
-//! Every collection describes itself in its own file, with one [`CollectionRules`]. The store and the rest of the
-//! model ask these rules, and name no collection.
+//! Every collection describes itself in its own file, with one [`CollectionRules`]. The store and
+//! the rest of the model ask these rules, and name no collection.
 //!
 //! `docs/architecture.md` says how to add a collection.
 
@@ -36,10 +36,11 @@ pub enum Collection {
     Members = 16,
     /// The access tokens for HTTP, written by the system.
     Tokens = 17,
-    /// Records of what nodes held at some moments, written by the system. Positions refer to them on every
-    /// node.
+    /// Records of what nodes held at some moments, written by the system. Positions refer to them
+    /// on every node.
     Checkpoints = 18,
-    /// The greatest fencing token of each lease under which somebody has written, written by the system.
+    /// The greatest fencing token of each lease under which somebody has written, written by the
+    /// system.
     Fences = 19,
 }
 
@@ -137,14 +138,16 @@ pub struct CollectionRules {
     pub spread: Partitioning,
     /// Whether several writes together determine what an entity shows.
     pub has_fields: bool,
-    /// Whether an edit replaces only what its writer had seen. A peer then needs those writes before the edit.
+    /// Whether an edit replaces only what its writer had seen. A peer then needs those writes
+    /// before the edit.
     pub keeps_conflicts: bool,
     /// What happens to deletions.
     pub deletions: Deletions,
 }
 
 impl CollectionRules {
-    /// Returns the rules of a plain collection of users: each entity has one value, and deletions are remembered.
+    /// Returns the rules of a plain collection of users: each entity has one value, and deletions
+    /// are remembered.
     #[must_use]
     pub const fn user(name: &'static str) -> Self {
         Self {
@@ -159,9 +162,9 @@ impl CollectionRules {
 
     /// Returns the rules of a plain collection of the system, which has `partition` for itself.
     ///
-    /// Every node receives the writes of a replica to one partition in their order. So no node sees a new
-    /// incarnation on the member list before it sees the removal of the old one. One check of the partition of
-    /// tokens also shows whether any token has changed.
+    /// Every node receives the writes of a replica to one partition in their order. So no node sees
+    /// a new incarnation on the member list before it sees the removal of the old one. One check of
+    /// the partition of tokens also shows whether any token has changed.
     #[must_use]
     pub const fn system(name: &'static str, partition: PartitionId) -> Self {
         Self {
@@ -196,7 +199,8 @@ pub enum Deletions {
     RetainedForever,
     /// They are garbage-collected as soon as every node knows of them.
     Passing,
-    /// They are remembered for as long as positions are valid, so that clients that were offline still receive them.
+    /// They are remembered for as long as positions are valid, so that clients that were offline
+    /// still receive them.
     Remembered,
 }
 
@@ -219,14 +223,16 @@ impl Deletions {
     }
 }
 
-/// The entity of a lease has the [`Fence`](grapevine_crdt::Fence) of its last known holder, and no other content.
+/// The entity of a lease has the [`Fence`](grapevine_crdt::Fence) of its last known holder, and no
+/// other content.
 const FENCES: CollectionRules = CollectionRules {
     is_of_users: false,
     deletions: Deletions::RetainedForever,
     ..CollectionRules::user("fences")
 };
 
-/// The address book is in a higher layer, so its rules are here. It adds its [`Hooks`](super::Hooks).
+/// The address book is in a higher layer, so its rules are here. It adds its
+/// [`Hooks`](super::Hooks).
 const CONTACTS: CollectionRules = CollectionRules {
     has_fields: true,
     keeps_conflicts: true,

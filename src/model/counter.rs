@@ -82,7 +82,8 @@ pub fn delete(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
     cells
 }
 
-/// Returns true if a writer may have this name: 1 to [`MAX_WRITER_BYTES`] bytes without control characters.
+/// Returns true if a writer may have this name: 1 to [`MAX_WRITER_BYTES`] bytes without control
+/// characters.
 #[must_use]
 pub fn is_writer(name: &str) -> bool {
     (1..=MAX_WRITER_BYTES).contains(&name.len()) && !name.chars().any(char::is_control)
@@ -100,8 +101,9 @@ pub fn tallies(entity: &Entity) -> Vec<Tally> {
     PnCounter::new(entity).tallies().map(to_tally).collect()
 }
 
-/// Returns the cells that raise the external count of `writer` to `value`, and the new count. Returns no cells if
-/// the stored count is already as high, because the request is late or repeated.
+/// Returns the cells that raise the external count of `writer` to `value`, and the new count.
+/// Returns no cells if the stored count is already as high, because the request is late or
+/// repeated.
 pub fn raise_tally(
     entity: &Entity,
     writer: &str,
@@ -163,7 +165,8 @@ impl OfflineOperation for OfflineCount {
     ) -> (Vec<FieldCell>, EditOutcome) {
         let hash = blake3::derive_key("grapevine 2025 offline count", edit.id.as_bytes());
         let (name, _) = hash.split_first_chunk().expect("a key has 32 bytes");
-        // These keys stay for days, so they do not use the share that the writer has for its other requests.
+        // These keys stay for days, so they do not use the share that the writer has for its other
+        // requests.
         let request = RequestKey::new(*name, context.writer.map(|byte| !byte));
         let count = KeyedCount {
             direction: self.direction,

@@ -1,10 +1,10 @@
-//! A grant: the rights of the holder of an access token, when they end, and the hash that identifies the
-//! token.
+//! A grant: the rights of the holder of an access token, when they end, and the hash that
+//! identifies the token.
 //!
-//! A grant is one register of an entity whose key is the grant's id. It never changes, and a tombstone in the
-//! register revokes it. Another entity, with a key that no grant can have, holds the mark that access is
-//! *closed*. It is written with the first grant and never deleted, so that revoking every token does not open
-//! the node to everybody.
+//! A grant is one register of an entity whose key is the grant's id. It never changes, and a
+//! tombstone in the register revokes it. Another entity, with a key that no grant can have, holds
+//! the mark that access is *closed*. It is written with the first grant and never deleted, so that
+//! revoking every token does not open the node to everybody.
 
 use core::fmt;
 
@@ -41,8 +41,8 @@ const CLOSED: Register = Register {
 pub enum Role {
     /// May read.
     Read,
-    /// May also count up by one and post messages. Made for public web pages: it does not show the state of the
-    /// cluster.
+    /// May also count up by one and post messages. Made for public web pages: it does not show the
+    /// state of the cluster.
     Add,
     /// May also write.
     Write,
@@ -104,7 +104,8 @@ impl fmt::Display for Role {
     }
 }
 
-/// The part of the data that a token is limited to: one key of a collection, or the keys that begin with a prefix.
+/// The part of the data that a token is limited to: one key of a collection, or the keys that begin
+/// with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
     /// The collection.
@@ -140,8 +141,8 @@ impl Limit {
         }
     }
 
-    /// Returns true if the limit allows the entity. The entities of a group, such as a topic, are allowed if the whole
-    /// group is.
+    /// Returns true if the limit allows the entity. The entities of a group, such as a topic, are
+    /// allowed if the whole group is.
     #[must_use]
     pub fn takes(&self, id: &EntityId) -> bool {
         let group = id.collection().rules().spread.group_of(id.key());
@@ -165,7 +166,8 @@ impl Limit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidGrant {
-    /// The name is too long, or has control characters, which could change the output of a terminal.
+    /// The name is too long, or has control characters, which could change the output of a
+    /// terminal.
     #[error(
         "the name must have at most {MAX_GRANT_NAME_CHARS} characters and no control characters"
     )]
@@ -239,8 +241,8 @@ impl Grant {
         })
     }
 
-    /// Reads the grant `id` from its entity. Returns `None` if it was never created, was revoked, or cannot
-    /// be read.
+    /// Reads the grant `id` from its entity. Returns `None` if it was never created, was revoked,
+    /// or cannot be read.
     #[must_use]
     pub fn read(id: GrantId, entity: &Entity) -> Option<Self> {
         if !entity.is_visible() {
@@ -257,8 +259,8 @@ impl Grant {
         GRANT.put(self, dot, time)
     }
 
-    /// Returns the cells of the write `dot` at `time` that revokes the grant of `entity`, or none if it has
-    /// no grant.
+    /// Returns the cells of the write `dot` at `time` that revokes the grant of `entity`, or none
+    /// if it has no grant.
     #[must_use]
     pub fn revoke(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
         GRANT.remove(entity, dot, time)
@@ -300,7 +302,8 @@ impl Grant {
         self.expires_ms
     }
 
-    /// Returns true if the grant has expired at `now_ms`, in milliseconds since 1970-01-01T00:00:00Z.
+    /// Returns true if the grant has expired at `now_ms`, in milliseconds since
+    /// 1970-01-01T00:00:00Z.
     #[must_use]
     pub fn has_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|expires| expires <= now_ms)

@@ -10,14 +10,16 @@ use time::{
 const FORMAT: &[BorrowedFormatItem<'_>] =
     format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
 
-/// The greatest time that a client may give as a number, in milliseconds before or after 1970: the year 9999.
+/// The greatest time that a client may give as a number, in milliseconds before or after 1970: the
+/// year 9999.
 const MAX_CLIENT_MS: u64 = 253_402_300_799_999;
 
 /// The text for all times after the year 9999, which RFC 3339 cannot express.
 const LAST: &str = "9999-12-31T23:59:59.999Z";
 
 /// Formats the wall-clock part of `time` as RFC 3339 in UTC with milliseconds, such as
-/// `2024-02-29T12:00:00.042Z`. A time after the year 9999 becomes the last millisecond of that year.
+/// `2024-02-29T12:00:00.042Z`. A time after the year 9999 becomes the last millisecond of that
+/// year.
 #[must_use]
 pub fn rfc3339(time: Timestamp) -> String {
     OffsetDateTime::from_unix_timestamp_nanos(i128::from(time.unix_ms()) * 1_000_000)

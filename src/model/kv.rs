@@ -44,8 +44,8 @@ pub enum InvalidValue {
     /// The value has more than [`MAX_VALUE_BYTES`].
     #[error("the value must have at most {MAX_VALUE_BYTES} bytes")]
     TooLarge,
-    /// The content type is empty, has more than [`MAX_CONTENT_TYPE_BYTES`], or has other characters than
-    /// visible ASCII and spaces.
+    /// The content type is empty, has more than [`MAX_CONTENT_TYPE_BYTES`], or has other characters
+    /// than visible ASCII and spaces.
     #[error("the content type must have 1 to {MAX_CONTENT_TYPE_BYTES} visible ASCII characters")]
     ContentType,
 }
@@ -68,8 +68,8 @@ pub struct KeyValue<'a> {
 }
 
 impl<'a> KeyValue<'a> {
-    /// Reads what `entity` shows at `now_ms`. Returns `None` if the key was never written, was deleted, or
-    /// has expired.
+    /// Reads what `entity` shows at `now_ms`. Returns `None` if the key was never written, was
+    /// deleted, or has expired.
     #[must_use]
     pub fn read(entity: &'a Entity, now_ms: u64) -> Option<Self> {
         Self::from_map(&OrMap::new(entity), now_ms)
@@ -141,8 +141,8 @@ pub fn put(entity: &Entity, value: EncodedValue, dot: Dot, time: Timestamp) -> V
     set_register(entity, Some(value), dot, time)
 }
 
-/// Returns the cells of the write `dot` at `time` that deletes the key. There is a tombstone even if
-/// the key has no value here, because an earlier value may still arrive.
+/// Returns the cells of the write `dot` at `time` that deletes the key. There is a tombstone even
+/// if the key has no value here, because an earlier value may still arrive.
 #[must_use]
 pub fn delete(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
     set_register(entity, None, dot, time)

@@ -1,7 +1,7 @@
 //! The types of the stored data: collections, partitions, and the messages between replicas.
 //!
-//! `counter`, `kv`, `topic` and `message` are typed views of [`grapevine_crdt::Entity`]. These modules know
-//! nothing of storage, the network or HTTP, and get the time as an argument.
+//! `counter`, `kv`, `topic` and `message` are typed views of [`grapevine_crdt::Entity`]. These
+//! modules know nothing of storage, the network or HTTP, and get the time as an argument.
 
 mod address;
 mod attributes;

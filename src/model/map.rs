@@ -33,8 +33,8 @@ pub(super) const HOOKS: Hooks = Hooks {
 
 /// The greatest length of the name of a field, in bytes.
 pub(crate) const MAX_FIELD_BYTES: usize = 1_024;
-/// The maximum number of arrays and objects inside each other in a value. Lists and dumps add levels, and many parsers
-/// stop at 128.
+/// The maximum number of arrays and objects inside each other in a value. Lists and dumps add
+/// levels, and many parsers stop at 128.
 const MAX_DEPTH: usize = 64;
 
 /// The member of the JSON object that stands for bytes.
@@ -167,7 +167,8 @@ pub struct LostValue<'a> {
 }
 
 impl<'a> Map<'a> {
-    /// Reads what `entity` shows at `now_ms`. Returns `None` if the map has no field or has expired.
+    /// Reads what `entity` shows at `now_ms`. Returns `None` if the map has no field or has
+    /// expired.
     #[must_use]
     pub fn read(entity: &'a Entity, now_ms: u64) -> Option<Self> {
         let state = OrMap::new(entity);
@@ -324,7 +325,8 @@ impl<'a> MapEdit<'a> {
         write.finish()
     }
 
-    /// Adds `by` to the number in a field, and returns the number after it. A missing field stands at 0.
+    /// Adds `by` to the number in a field, and returns the number after it. A missing field stands
+    /// at 0.
     pub fn add(&self, name: &str, by: i64) -> Result<(Vec<FieldCell>, i64), AddError> {
         let before = self
             .get(name)

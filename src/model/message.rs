@@ -107,7 +107,8 @@ pub struct PostRecord {
 }
 
 impl PostRecord {
-    /// Reads what was posted under the key. Returns `None` if nothing was, or if the message was removed.
+    /// Reads what was posted under the key. Returns `None` if nothing was, or if the message was
+    /// removed.
     #[must_use]
     pub fn read(entity: &Entity) -> Option<Self> {
         entity.is_visible().then(|| REQUEST.read(entity))?

@@ -1,6 +1,6 @@
-//! A message id is a UUID v7 (RFC 9562, section 5.7) that contains a hybrid logical time: 48 bits of
-//! milliseconds, then the 16 bits of the counter, then random bits. So ids have the same order on every node.
-//! A message whose author had read another message sorts after it.
+//! A message id is a UUID v7 (RFC 9562, section 5.7) that contains a hybrid logical time: 48 bits
+//! of milliseconds, then the 16 bits of the counter, then random bits. So ids have the same order
+//! on every node. A message whose author had read another message sorts after it.
 
 use core::fmt;
 
@@ -13,8 +13,8 @@ use uuid::Uuid;
 pub struct MessageId([u8; 16]);
 
 impl MessageId {
-    /// Creates the id of a message posted at `time`. The random number `chance` makes it different from ids
-    /// that other nodes create at that time.
+    /// Creates the id of a message posted at `time`. The random number `chance` makes it different
+    /// from ids that other nodes create at that time.
     #[must_use]
     pub fn new(time: Timestamp, chance: u64) -> Self {
         let raw = time.as_u64();

@@ -1,15 +1,16 @@
-//! Offline edits: reads them from JSON, and decides how a node applies them to the data that it holds.
+//! Offline edits: reads them from JSON, and decides how a node applies them to the data that it
+//! holds.
 //!
-//! The client gives every edit an id. A created contact gets a key that follows from this id, and a count
-//! gets a slot that follows from it. An edit that sets, deletes or removes something also leaves a *trace*: a
-//! tombstone of rank 0 in a field named after the id. With the trace, every node that has received the edit
-//! recognizes it when the client sends it again, even if its values were replaced since. Without the trace, a
-//! node with another clock could give the edit a later rank, and the edit would win over its own replacement.
-//! Traces are tombstones and are remembered as long as deletions are. An older edit is refused, because no
-//! node could recognize it.
+//! The client gives every edit an id. A created contact gets a key that follows from this id, and a
+//! count gets a slot that follows from it. An edit that sets, deletes or removes something also
+//! leaves a *trace*: a tombstone of rank 0 in a field named after the id. With the trace, every
+//! node that has received the edit recognizes it when the client sends it again, even if its values
+//! were replaced since. Without the trace, a node with another clock could give the edit a later
+//! rank, and the edit would win over its own replacement. Traces are tombstones and are remembered
+//! as long as deletions are. An older edit is refused, because no node could recognize it.
 //!
-//! The mark of the edit is also in the times of the cells that it writes. So a node recognizes the edit in a cell that
-//! another node wrote for it.
+//! The mark of the edit is also in the times of the cells that it writes. So a node recognizes the
+//! edit in a cell that another node wrote for it.
 
 use core::fmt;
 use std::{collections::BTreeSet, sync::Arc};
@@ -82,8 +83,8 @@ pub struct OfflineEdit {
 /// The result of an edit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EditOutcome {
-    /// The edit is written. These later edits stay visible, and the values of this edit are listed as
-    /// conflicts.
+    /// The edit is written. These later edits stay visible, and the values of this edit are listed
+    /// as conflicts.
     Applied(Vec<Later>),
     /// Nothing is written: the edit was applied before, or the entity already has these values.
     AlreadyThere,
@@ -91,7 +92,8 @@ pub enum EditOutcome {
     Lost(Later),
     /// Nothing is written: the entity no longer exists.
     Gone,
-    /// Nothing is written: the edit is so old that no node could recognize it if it was applied before.
+    /// Nothing is written: the edit is so old that no node could recognize it if it was applied
+    /// before.
     TooOld,
     /// Nothing is written: the edit is not possible.
     Rejected(String),
@@ -130,7 +132,8 @@ pub struct MergeContext<'a> {
     pub edit_time: Timestamp,
     /// The region for reading phone numbers without a country code.
     pub region: Option<Region>,
-    /// A short digest of the writer that sends the edit: see [`RequestKey`](grapevine_crdt::RequestKey).
+    /// A short digest of the writer that sends the edit: see
+    /// [`RequestKey`](grapevine_crdt::RequestKey).
     pub writer: [u8; 2],
     /// The time from which nodes refuse the edit when the client sends it again.
     pub until: Timestamp,
@@ -145,8 +148,8 @@ impl EditOutcome {
 }
 
 impl OfflineEdit {
-    /// Returns the time of the edit by this node's clock, which shows `now_ms`. The client's clock is
-    /// `ahead_ms` ahead of it. The result is never later than `now_ms`.
+    /// Returns the time of the edit by this node's clock, which shows `now_ms`. The client's clock
+    /// is `ahead_ms` ahead of it. The result is never later than `now_ms`.
     #[must_use]
     pub fn adjusted_time(&self, ahead_ms: i64, now_ms: u64) -> Timestamp {
         let at_ms = self.at_ms.saturating_sub(ahead_ms);
@@ -158,7 +161,8 @@ impl OfflineEdit {
     #[must_use]
     pub fn bring(&self, context: MergeContext<'_>) -> (Vec<FieldCell>, EditOutcome) {
         if self.target.collection() == Collection::Contacts && !self.version.is_of(context.entity) {
-            // The contact that the client had read was removed and forgotten. Another one now has its key.
+            // The contact that the client had read was removed and forgotten. Another one now has
+            // its key.
             return (Vec::new(), EditOutcome::Gone);
         }
         let seen = self.seen(context.entity, context.own);
@@ -173,13 +177,13 @@ impl OfflineEdit {
         self.operation.decide(self, &outside, context)
     }
 
-    /// Returns what the client had seen of `entity` when it made the edit. `own` has the writes of its
-    /// earlier edits.
+    /// Returns what the client had seen of `entity` when it made the edit. `own` has the writes of
+    /// its earlier edits.
     fn seen(&self, entity: &Entity, own: &BTreeSet<Dot>) -> CausalContext {
         let mut seen = self.version.seen(entity);
         for dot in own {
-            // A context that covers a write also covers the earlier writes of its replica, and those may be
-            // somebody else's.
+            // A context that covers a write also covers the earlier writes of its replica, and
+            // those may be somebody else's.
             let claims_more = entity.cells().any(|(_, cell)| {
                 let is_earlier = cell.dot.replica == dot.replica && cell.dot.seq < dot.seq;
                 is_earlier && !seen.covers(cell.dot)
@@ -191,8 +195,8 @@ impl OfflineEdit {
         seen
     }
 
-    /// Returns the version that the client has read once it knows the result. `own` is as in [`MergeContext`],
-    /// with the write that applied this edit.
+    /// Returns the version that the client has read once it knows the result. `own` is as in
+    /// [`MergeContext`], with the write that applied this edit.
     #[must_use]
     pub fn version_after(
         &self,
@@ -320,9 +324,9 @@ pub fn traced(
     (cells, outcome)
 }
 
-/// Writes all fields of a hidden entity again, in addition to the `cells` of an edit that brings it back.
-/// This replica knows of the deletion, so others may have garbage-collected the hidden fields. The entity
-/// must look the same on every node, whether the node still has them or not.
+/// Writes all fields of a hidden entity again, in addition to the `cells` of an edit that brings it
+/// back. This replica knows of the deletion, so others may have garbage-collected the hidden
+/// fields. The entity must look the same on every node, whether the node still has them or not.
 pub fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
     for (key, field) in entity.fields() {
         if key.attribute().is_none() || field.cells().all(|cell| cell.value == CellValue::Tombstone)
@@ -348,8 +352,8 @@ pub fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
     }
 }
 
-/// Deletes a visible entity as the write `dot`, and returns the cells and the result. If there are edits
-/// that the client had not seen, the entity stays visible.
+/// Deletes a visible entity as the write `dot`, and returns the cells and the result. If there are
+/// edits that the client had not seen, the entity stays visible.
 pub fn remove(
     outside: &OutsideEdit<'_>,
     dot: Dot,

@@ -1,5 +1,5 @@
-//! The state of a partition as a whole: its version vector, its digest, and whether it is open. Also the
-//! hashes by which peers compare partitions.
+//! The state of a partition as a whole: its version vector, its digest, and whether it is open.
+//! Also the hashes by which peers compare partitions.
 
 use std::sync::Arc;
 
@@ -20,18 +20,19 @@ pub struct PartitionState {
     pub digest: u128,
     /// The number of dots that have a row in `log` but that the vector does not cover.
     pub unclaimed: u64,
-    /// The number of applied steps that changed something. Within one open store, equal numbers mean equal
-    /// content, so the pages of a delta are compared by it. Numbers of different stores cannot be compared.
+    /// The number of applied steps that changed something. Within one open store, equal numbers
+    /// mean equal content, so the pages of a delta are compared by it. Numbers of different stores
+    /// cannot be compared.
     pub steps: u64,
     /// The GC frontier. Peers do not compare it, because each collects at a different time.
     pub frontier: Arc<Frontier>,
     /// The wrapping sum of [`vector_term`] over the entries of the GC frontier's vector.
     pub frontier_hash: u128,
-    /// The number of entities with a row in `garbage`. They hold cells that can be collected once they are
-    /// stable.
+    /// The number of entities with a row in `garbage`. They hold cells that can be collected once
+    /// they are stable.
     pub garbage: u64,
-    /// The number of entities with a row in `remembered`. They hold a deletion that clients may still have to
-    /// receive.
+    /// The number of entities with a row in `remembered`. They hold a deletion that clients may
+    /// still have to receive.
     pub remembered: u64,
     /// The approximate size of those deletions, in bytes.
     pub remembered_bytes: u64,

@@ -12,7 +12,8 @@ use phonenumber::{
 pub struct Region(country::Id);
 
 impl Region {
-    /// Returns the region with this two-letter code, in upper or lower case; `None` if there is none.
+    /// Returns the region with this two-letter code, in upper or lower case; `None` if there is
+    /// none.
     #[must_use]
     pub fn named(code: &str) -> Option<Self> {
         let region = Self(code.to_ascii_uppercase().parse().ok()?);

@@ -31,7 +31,8 @@ impl Register {
         register_cell(self.key(), Value::Bytes(bytes), dot, time)
     }
 
-    /// Returns the cell of the write `dot` at `time` that deletes the value of `entity`, or none if it has no value.
+    /// Returns the cell of the write `dot` at `time` that deletes the value of `entity`, or none if
+    /// it has no value.
     pub(super) fn remove(&self, entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
         let tombstone = |_| register_cell(self.key(), Value::Tombstone, dot, time);
         self.bytes(entity).map(tombstone).into_iter().collect()

@@ -1,5 +1,5 @@
-//! The data that replicas exchange and that the write-ahead log stores: cells of entities, and claims about
-//! the version vector that become true once the cells are stored.
+//! The data that replicas exchange and that the write-ahead log stores: cells of entities, and
+//! claims about the version vector that become true once the cells are stored.
 
 pub(crate) mod compact_vector;
 pub(crate) mod frontier;
@@ -27,13 +27,14 @@ pub struct EntityCells {
     pub cells: Vec<FieldCell>,
 }
 
-/// The change to a partition's version vector that is allowed once the cells of the same [`Op`] are stored.
+/// The change to a partition's version vector that is allowed once the cells of the same [`Op`] are
+/// stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Claim {
     /// No change: the cells are part of a delta that is not complete. The partition is then *open*.
     Nothing,
-    /// Adds the writes `after+1 ..= upto` of one replica. Takes effect only if our entry of the replica is at
-    /// least `after` and below `upto`, and our vector covers `needs`.
+    /// Adds the writes `after+1 ..= upto` of one replica. Takes effect only if our entry of the
+    /// replica is at least `after` and below `upto`, and our vector covers `needs`.
     Advance {
         /// The replica that made the writes.
         replica: ReplicaId,
@@ -52,11 +53,12 @@ pub enum Claim {
         /// The peer's GC frontier. It is joined with ours.
         frontier: Frontier,
     },
-    /// No change. The cells are merged even if the vector covers their dots, because the stored ones may be
-    /// damaged. This only adds cells.
+    /// No change. The cells are merged even if the vector covers their dots, because the stored
+    /// ones may be damaged. This only adds cells.
     Repair,
-    /// No change, and no cells are merged. The log and index rows of these entities are rebuilt from the
-    /// stored cells. Damaged entities no longer count in the digest, so that peers notice the difference.
+    /// No change, and no cells are merged. The log and index rows of these entities are rebuilt
+    /// from the stored cells. Damaged entities no longer count in the digest, so that peers notice
+    /// the difference.
     Recount,
     /// No change. Deletes the garbage of these entities that every member has received.
     Collect {
@@ -65,8 +67,8 @@ pub enum Claim {
         /// The entities to search. The step has no other entities.
         ids: Vec<EntityId>,
     },
-    /// Takes over the whole state of a peer, because its vector did not include our GC frontier, or ours did
-    /// not include the peer's. The step has no other entities.
+    /// Takes over the whole state of a peer, because its vector did not include our GC frontier, or
+    /// ours did not include the peer's. The step has no other entities.
     Rejoin(Box<Rejoin>),
 }
 
@@ -88,13 +90,13 @@ pub enum Outcome {
     Applied,
     /// Nothing changed: the partition already had all the cells and the claim.
     Covered,
-    /// Nothing changed: earlier writes of the replica are missing, or writes of other replicas that these
-    /// depend on.
+    /// Nothing changed: earlier writes of the replica are missing, or writes of other replicas that
+    /// these depend on.
     Gap,
 }
 
-/// The local writes of one group commit to one partition: the cells as written, and the range of their `seq`.
-/// A push sends this.
+/// The local writes of one group commit to one partition: the cells as written, and the range of
+/// their `seq`. A push sends this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitRecord {
     /// The partition.
@@ -105,9 +107,9 @@ pub struct CommitRecord {
     pub after: Seq,
     /// The last write of the range.
     pub upto: Seq,
-    /// The writes of other replicas that the writer held of the contacts that it edited. A receiver needs them first.
-    /// Without them, it would show the edit beside values that these writes had replaced or hidden, and that other
-    /// nodes may have garbage-collected.
+    /// The writes of other replicas that the writer held of the contacts that it edited. A receiver
+    /// needs them first. Without them, it would show the edit beside values that these writes had
+    /// replaced or hidden, and that other nodes may have garbage-collected.
     pub needs: CausalContext,
     /// The cells as written.
     pub entities: Vec<EntityCells>,
@@ -142,7 +144,8 @@ impl CommitRecord {
         }
     }
 
-    /// Checks the entities as [`EntityCells::check`] does, and that every dot is within `after+1 ..= upto`.
+    /// Checks the entities as [`EntityCells::check`] does, and that every dot is within
+    /// `after+1 ..= upto`.
     pub fn check(&self, announced: Timestamp) -> Result<(), Invalid> {
         if self.after >= self.upto {
             return Err(Invalid::Range {
@@ -168,7 +171,8 @@ impl CommitRecord {
     }
 }
 
-/// A cursor in a partition's log, which is read in the order of the dots. The next page starts after it.
+/// A cursor in a partition's log, which is read in the order of the dots. The next page starts
+/// after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Cursor(pub Dot);
 
@@ -179,8 +183,8 @@ pub struct DeltaPage {
     pub entities: Vec<EntityCells>,
     /// The vector of the snapshot that this page was read from.
     pub vector: VersionVector,
-    /// The content of the partition in that snapshot. Pages from one incarnation of the server with equal
-    /// stamps were read from equal content.
+    /// The content of the partition in that snapshot. Pages from one incarnation of the server with
+    /// equal stamps were read from equal content.
     pub stamp: u64,
     /// The cursor after which the next page starts; `None` on the last page.
     pub next: Option<Cursor>,
@@ -199,8 +203,8 @@ pub struct PartitionSummary {
     pub open: bool,
 }
 
-/// The root digest: one hash over the summaries of all partitions. Two nodes with equal root digests hold the
-/// same data.
+/// The root digest: one hash over the summaries of all partitions. Two nodes with equal root
+/// digests hold the same data.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Root(pub u128);
 
@@ -261,8 +265,8 @@ pub enum Invalid {
 }
 
 impl EntityCells {
-    /// Checks that the entity belongs to `partition`, that the cells are well-formed, and that no time is
-    /// above `announced`, the clock of the sender.
+    /// Checks that the entity belongs to `partition`, that the cells are well-formed, and that no
+    /// time is above `announced`, the clock of the sender.
     pub fn check(&self, partition: PartitionId, announced: Timestamp) -> Result<(), Invalid> {
         self.id.check()?;
         if self.id.partition() != partition {
@@ -274,7 +278,8 @@ impl EntityCells {
         Self::check_cells(&self.id, self.fence.as_ref(), &self.cells, announced)
     }
 
-    /// Checks that the cells of `id` and their fence are well-formed, and that no time is above `announced`.
+    /// Checks that the cells of `id` and their fence are well-formed, and that no time is above
+    /// `announced`.
     pub fn check_cells(
         id: &EntityId,
         fence: Option<&Fence>,

@@ -1,6 +1,7 @@
 //! The schema: the code that collections add to the store, for indexes, history and offline edits.
 //!
-//! The address book passes its hooks in. So the store knows neither vCards nor how names are sorted.
+//! The address book passes its hooks in. So the store knows neither vCards nor how names are
+//! sorted.
 
 use std::collections::BTreeSet;
 
@@ -12,33 +13,36 @@ use uuid::Uuid;
 
 use super::{Collection, EntityId, ReadOperation, counter, kv, map, set};
 
-/// Encodes what a change from the first entity to the second replaced. The result is `None` if users see no difference.
+/// Encodes what a change from the first entity to the second replaced. The result is `None` if
+/// users see no difference.
 pub(crate) type EncodeReplaced = fn(&Entity, &Entity) -> Result<Option<Vec<u8>>, CodecError>;
 
-/// Reads the operation of an offline edit: gets its name, the JSON of the edit and the id of the edit. The result is
-/// `None` if the collection has no such operation.
+/// Reads the operation of an offline edit: gets its name, the JSON of the edit and the id of the
+/// edit. The result is `None` if the collection has no such operation.
 pub(crate) type ReadOffline =
     fn(&str, &Map<String, Value>, Uuid) -> Result<Option<ReadOperation>, String>;
 
 /// The rules for the index rows of a collection.
 ///
-/// A row has a key and no value. Its first byte names the index: 7 for key-values and maps, and 1 to 6, 8, 9
-/// and 12 for contacts.
+/// A row has a key and no value. Its first byte names the index: 7 for key-values and maps, and 1
+/// to 6, 8, 9 and 12 for contacts.
 #[derive(Debug)]
 pub struct IndexRules {
     /// Returns the version of these rules. After a change, the index is built again.
     pub version: fn() -> Vec<u8>,
-    /// Returns the rows of the entity with this key. They depend only on what the entity shows, so a hidden entity has
-    /// none.
+    /// Returns the rows of the entity with this key. They depend only on what the entity shows, so
+    /// a hidden entity has none.
     pub rows: fn(&str, &Entity) -> BTreeSet<Bytes>,
-    /// Returns the key of the entity that a row belongs to, or `None` for a row of another collection.
+    /// Returns the key of the entity that a row belongs to, or `None` for a row of another
+    /// collection.
     pub key: fn(&[u8]) -> Option<&str>,
 }
 
 /// The code that one collection adds.
 #[derive(Debug)]
 pub struct Hooks {
-    /// The index by which entities are found without their keys; `None` for a collection without one.
+    /// The index by which entities are found without their keys; `None` for a collection without
+    /// one.
     pub index: Option<IndexRules>,
     /// What the store keeps as the history of an entity; `None` for a collection without history.
     pub history: Option<EncodeReplaced>,

@@ -1,12 +1,13 @@
 //! Sets: groups of members that every node can add and remove.
 //!
-//! Each member is an entity of its own, so a change of a large set costs no more than one of a small set. All members of
-//! a set are in one partition. Their keys begin with the key of the set and a zero character. A short text follows as it
-//! is, after `=`; any other member follows as its hash, after `#`, and the entity holds its bytes.
+//! Each member is an entity of its own, so a change of a large set costs no more than one of a
+//! small set. All members of a set are in one partition. Their keys begin with the key of the set
+//! and a zero character. A short text follows as it is, after `=`; any other member follows as its
+//! hash, after `#`, and the entity holds its bytes.
 //!
-//! Law: an addition that the writer of a removal had not seen survives the removal. So each addition is written, even if
-//! the member is in the set already. (An observed-remove set: Shapiro et al., "Conflict-free Replicated Data Types",
-//! 2011.)
+//! Law: an addition that the writer of a removal had not seen survives the removal. So each
+//! addition is written, even if the member is in the set already. (An observed-remove set: Shapiro
+//! et al., "Conflict-free Replicated Data Types", 2011.)
 
 mod offline;
 
@@ -134,7 +135,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Reads the member that `entity` with this key stands for. Returns `None` for a key that no node writes.
+    /// Reads the member that `entity` with this key stands for. Returns `None` for a key that no
+    /// node writes.
     #[must_use]
     pub fn read(key: &str, entity: &Entity) -> Option<Self> {
         let (set, rest) = key.split_once(SEPARATOR)?;
@@ -197,8 +199,8 @@ fn stored(set: &SetKey, member: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Returns the cells of the write `dot` that removes the member of `entity`, or none if it is not in the set.
-/// The tombstone has no time, so it never hides a concurrent addition.
+/// Returns the cells of the write `dot` that removes the member of `entity`, or none if it is not
+/// in the set. The tombstone has no time, so it never hides a concurrent addition.
 #[must_use]
 pub fn remove(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
     if entity.is_visible() {

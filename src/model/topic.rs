@@ -1,9 +1,9 @@
 //! Topics: their names, their settings, and the keys of everything that belongs to a topic.
 //!
-//! All entities of a topic are in one partition, with its name as the prefix of their keys: `topic/!` holds
-//! the settings, `topic/<id>` a message, and `topic/~<hash>` says which message was posted under an
-//! idempotency key. Message ids begin with the hexadecimal digits of their time, so the keys have the order
-//! of the messages. `!` sorts before them and `~` after them.
+//! All entities of a topic are in one partition, with its name as the prefix of their keys:
+//! `topic/!` holds the settings, `topic/<id>` a message, and `topic/~<hash>` says which message was
+//! posted under an idempotency key. Message ids begin with the hexadecimal digits of their time, so
+//! the keys have the order of the messages. `!` sorts before them and `~` after them.
 
 use grapevine_api::TopicSettings;
 use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
@@ -14,8 +14,8 @@ use super::{
     register::Register,
 };
 
-/// The rules of the collection. Clients are told of messages only when they come, so a deletion need not be
-/// remembered.
+/// The rules of the collection. Clients are told of messages only when they come, so a deletion
+/// need not be remembered.
 pub(super) const RULES: CollectionRules = CollectionRules {
     spread: Partitioning::Groups {
         separator: GROUP_SEPARATOR,
@@ -112,8 +112,8 @@ pub enum TopicEntity {
     Request,
 }
 
-/// Reads a key of [`Collection::Topics`]: the topic, and the kind of the entity. Returns `None` for a key
-/// that no node writes.
+/// Reads a key of [`Collection::Topics`]: the topic, and the kind of the entity. Returns `None` for
+/// a key that no node writes.
 #[must_use]
 pub fn read_topic_key(key: &str) -> Option<(Topic, TopicEntity)> {
     let (topic, rest) = key.split_once(GROUP_SEPARATOR)?;
@@ -126,8 +126,8 @@ pub fn read_topic_key(key: &str) -> Option<(Topic, TopicEntity)> {
     Some((topic, entity))
 }
 
-/// How many messages of a topic are kept, and for how long. Messages beyond either limit are removed some
-/// seconds later, the oldest first.
+/// How many messages of a topic are kept, and for how long. Messages beyond either limit are
+/// removed some seconds later, the oldest first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// The greatest number of messages; `None` for the limit of the node.

@@ -1,7 +1,7 @@
 //! Measures how long members have been silent, in time during which this node was running.
 //!
-//! The wall clock is not used. So when a cluster starts after two months switched off, no member counts as
-//! silent, and a clock that jumps evicts nobody.
+//! The wall clock is not used. So when a cluster starts after two months switched off, no member
+//! counts as silent, and a clock that jumps evicts nobody.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,8 +10,8 @@ use std::{
 
 use grapevine_crdt::ReplicaId;
 
-/// When each member was last alive. For a member that was never seen alive, this is the start of this node or
-/// the time at which the member joined the list.
+/// When each member was last alive. For a member that was never seen alive, this is the start of
+/// this node or the time at which the member joined the list.
 #[derive(Debug, Default)]
 pub(super) struct Absence {
     heard: BTreeMap<ReplicaId, Duration>,

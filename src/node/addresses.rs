@@ -13,12 +13,12 @@ use super::NodeError;
 /// How many ports are tried to find one that is free for both TCP and UDP.
 const MAX_PORT_ATTEMPTS: usize = 32;
 
-/// How many connections may wait to be accepted, if the system allows that many (`net.core.somaxconn`).
-/// Further clients get no answer and retry, first after a second.
+/// How many connections may wait to be accepted, if the system allows that many
+/// (`net.core.somaxconn`). Further clients get no answer and retry, first after a second.
 const BACKLOG: u32 = 4_096;
 
-/// Addresses of the documentation networks (RFC 5737, RFC 3849). They are used only to find the outgoing
-/// address; nothing is sent to them.
+/// Addresses of the documentation networks (RFC 5737, RFC 3849). They are used only to find the
+/// outgoing address; nothing is sent to them.
 const ELSEWHERE_V4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9);
 const ELSEWHERE_V6: SocketAddr = SocketAddr::new(
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
@@ -167,9 +167,9 @@ async fn bind_peer(address: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> 
     }
 }
 
-/// Returns the address at which other nodes reach `bound`. If `bound` stands for every address of this
-/// machine, returns the one from which this machine sends to the first seed that is an IP address, or else to
-/// the internet.
+/// Returns the address at which other nodes reach `bound`. If `bound` stands for every address of
+/// this machine, returns the one from which this machine sends to the first seed that is an IP
+/// address, or else to the internet.
 async fn advertised(bound: SocketAddr, seeds: &[String]) -> Result<SocketAddr, NodeError> {
     if !bound.ip().is_unspecified() {
         return Ok(bound);
@@ -231,8 +231,8 @@ mod tests {
         let bound = Addresses::bind(&config(free(), free())).await;
         let bound = bound.expect("there are free ports");
         for address in [bound.http_addr, bound.peers.peer_addr] {
-            // The connections are never accepted, only queued. Without space in the queue, the system would
-            // retry only after a second.
+            // The connections are never accepted, only queued. Without space in the queue, the
+            // system would retry only after a second.
             let soon = std::time::Duration::from_millis(900);
             let connect = |_| std::net::TcpStream::connect_timeout(&address, soon);
             let connected: Result<Vec<_>, _> = (0..count).map(connect).collect();

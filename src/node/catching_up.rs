@@ -1,9 +1,9 @@
 //! Checks whether this node has caught up with its peers since its start.
 //!
-//! A node that was away answers requests at once, with the data that it has. This check only tells a load
-//! balancer when the node is as good a choice as the others. Once a node has caught up, it counts as caught
-//! up until it stops. If it falls behind later, only metrics show that, because otherwise all nodes could
-//! become unready at once.
+//! A node that was away answers requests at once, with the data that it has. This check only tells
+//! a load balancer when the node is as good a choice as the others. Once a node has caught up, it
+//! counts as caught up until it stops. If it falls behind later, only metrics show that, because
+//! otherwise all nodes could become unready at once.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,8 +19,8 @@ use super::membership::KnownMembers;
 
 /// How often this is checked.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
-/// How long to wait for a link to peers that should be there according to gossip, the member list or the
-/// settings.
+/// How long to wait for a link to peers that should be there according to gossip, the member list
+/// or the settings.
 const AWAITED_FOR: Duration = Duration::from_secs(10);
 
 /// The reason why this node has not caught up. `None` once it has.

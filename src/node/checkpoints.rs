@@ -1,4 +1,5 @@
-//! Writes checkpoints regularly, deletes old ones, and tells sync which deletions may be garbage-collected.
+//! Writes checkpoints regularly, deletes old ones, and tells sync which deletions may be
+//! garbage-collected.
 
 use std::{
     sync::{
@@ -54,8 +55,8 @@ impl CheckpointWorker {
     }
 }
 
-/// Returns how long deletions are remembered, and how much space they may take. The time between checkpoints
-/// is at most 10 s.
+/// Returns how long deletions are remembered, and how much space they may take. The time between
+/// checkpoints is at most 10 s.
 fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
     let good_for_ms = config.remember_deletions_s.saturating_mul(1_000);
     TombstoneRetention {
@@ -82,7 +83,8 @@ impl Worker for CheckpointWorker {
     }
 
     async fn round(&self) -> Result<(), StoreError> {
-        // A checkpoint of a node that is still catching up would keep deletions from being garbage-collected.
+        // A checkpoint of a node that is still catching up would keep deletions from being
+        // garbage-collected.
         if self.cluster.catching_up().is_none() {
             self.checkpoints.publish().await?;
         }

@@ -19,7 +19,8 @@ pub enum NodeError {
         "the address {address} for {what} is in use; stop the process that uses it, or choose another address with the setting `{what}`"
     )]
     AddressInUse {
-        /// The purpose of the address, which is also the name of the setting: `http`, `redis` or `peer`.
+        /// The purpose of the address, which is also the name of the setting: `http`, `redis` or
+        /// `peer`.
         what: &'static str,
         /// The address.
         address: SocketAddr,
@@ -29,14 +30,16 @@ pub enum NodeError {
         "cannot listen on the address {address} for {what}: {source}; choose another address with the setting `{what}`"
     )]
     Listen {
-        /// The purpose of the address, which is also the name of the setting: `http`, `redis` or `peer`.
+        /// The purpose of the address, which is also the name of the setting: `http`, `redis` or
+        /// `peer`.
         what: &'static str,
         /// The address.
         address: SocketAddr,
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The node listens on every address of the machine, and cannot find out which one other nodes can reach.
+    /// The node listens on every address of the machine, and cannot find out which one other nodes
+    /// can reach.
     #[error(
         "{0} means every address of this machine, and the node cannot find out which one other nodes can reach; name it with the setting `advertise_peer`"
     )]

@@ -19,9 +19,11 @@ use super::NodeCore;
 
 type Result<T> = core::result::Result<T, ServiceError>;
 
-/// Reads and writes the data of a node in the same process. It is cheap to clone, and has all rights.
+/// Reads and writes the data of a node in the same process. It is cheap to clone, and has all
+/// rights.
 ///
-/// A write returns when it is durable on this node. The limits and errors are those of the HTTP API.
+/// A write returns when it is durable on this node. The limits and errors are those of the HTTP
+/// API.
 #[derive(Clone)]
 pub struct Handle {
     service: Arc<Service>,

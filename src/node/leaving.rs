@@ -1,8 +1,9 @@
 //! Removes this node from the cluster for good.
 //!
-//! The order matters. First, the node refuses writes, so its data no longer changes. Then it waits until all
-//! live members hold its data. Then it removes its entry from the member list, and waits until they hold that
-//! too. Finally, it ends its links and its gossip. So a node that leaves in time loses no data.
+//! The order matters. First, the node refuses writes, so its data no longer changes. Then it waits
+//! until all live members hold its data. Then it removes its entry from the member list, and waits
+//! until they hold that too. Finally, it ends its links and its gossip. So a node that leaves in
+//! time loses no data.
 
 use std::{
     sync::{
@@ -46,8 +47,8 @@ impl LeaveState {
     }
 }
 
-/// Makes the node a member again when dropped, unless it has left. The client's request may be cancelled
-/// before the end.
+/// Makes the node a member again when dropped, unless it has left. The client's request may be
+/// cancelled before the end.
 struct LeaveAttempt<'a>(&'a LeaveState);
 
 impl Drop for LeaveAttempt<'_> {

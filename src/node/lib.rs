@@ -10,7 +10,8 @@
 //! * `tcp_fallback` carries gossip messages that are too large for a datagram.
 //! * `leases` connects the leases with sync.
 //! * `secret_file` reads the cluster secrets again when their file changes.
-//! * `view` reports the state of the cluster, `metrics` the metrics, and `census` the number of entities.
+//! * `view` reports the state of the cluster, `metrics` the metrics, and `census` the number of
+//!   entities.
 //! * `catching_up` tells when a node that was away is up to date.
 //!
 //! This crate must not know what a request or a message means.

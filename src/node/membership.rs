@@ -1,6 +1,6 @@
-//! Maintains the membership of this node. It combines the members known from gossip and from the member list,
-//! tells the driver which nodes to connect to, publishes this node's digest through gossip, and keeps this
-//! node's entry in the member list correct.
+//! Maintains the membership of this node. It combines the members known from gossip and from the
+//! member list, tells the driver which nodes to connect to, publishes this node's digest through
+//! gossip, and keeps this node's entry in the member list correct.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,10 +27,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{absence::Absence, leaving::LeaveState};
 
-/// The least time between two reads of the member list. It is read when the root digest has changed.
+/// The least time between two reads of the member list. It is read when the root digest has
+/// changed.
 const MEMBER_LIST_READ_PERIOD: Duration = Duration::from_millis(500);
 
-/// After how many gossip intervals of silence this node replaces a member with its own name and address.
+/// After how many gossip intervals of silence this node replaces a member with its own name and
+/// address.
 pub(super) const REPLACED_AFTER_ROUNDS: u32 = 25;
 
 /// Maximum number of bytes of a peer's address.
@@ -60,7 +62,8 @@ pub(super) struct Membership {
     pub(super) known: watch::Sender<Arc<KnownMembers>>,
     /// How long a member may be silent before it is evicted.
     pub(super) max_offline: Duration,
-    /// How long a member with this node's name and address may be silent before this node replaces it.
+    /// How long a member with this node's name and address may be silent before this node replaces
+    /// it.
     pub(super) replaced_after: Duration,
     pub(super) absence: Absence,
     /// The incarnations of other nodes with this node's name that were reported last.
@@ -102,7 +105,8 @@ impl Membership {
         last_read: &mut Option<LastRead>,
         uptime: Duration,
     ) -> Result<(), MemberListError> {
-        // A write gets a wrong time while the clock is wrong. A node that leaves must not add itself again.
+        // A write gets a wrong time while the clock is wrong. A node that leaves must not add
+        // itself again.
         let may_write = self.driver.clock_fault().is_none() && !self.leaving.is_set();
         if may_write && self.store.replica() != Some(self.replica) {
             self.replica = self.member_list.enter(&self.ourselves).await?;
@@ -124,8 +128,8 @@ impl Membership {
                 at: Instant::now(),
                 root,
             });
-            // The version vector is read before the entries, so the entries may be newer than it, but never
-            // older.
+            // The version vector is read before the entries, so the entries may be newer than it,
+            // but never older.
             let state = self.store.snapshot();
             let member_list = state.state().partition(PartitionId::member_list());
             read.clone_from(&member_list.vector);
@@ -154,8 +158,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns the addresses where peers may be found: those from gossip and from the member list, and the
-    /// seeds.
+    /// Returns the addresses where peers may be found: those from gossip and from the member list,
+    /// and the seeds.
     fn addresses(&self, known: &KnownMembers) -> BTreeSet<String> {
         let member_list = known.member_list.values().map(|member| &member.peer);
         let gossip = known.gossip.iter().map(|peer| &peer.peer);
@@ -179,15 +183,15 @@ impl Membership {
             .collect()
     }
 
-    /// Removes the entries of earlier incarnations of this node. Adds this node again if it was removed, for
-    /// example by a copy of its directory, or by the other members after a long absence. Live members are not
-    /// removed, so two running copies do not remove each other.
+    /// Removes the entries of earlier incarnations of this node. Adds this node again if it was
+    /// removed, for example by a copy of its directory, or by the other members after a long
+    /// absence. Live members are not removed, so two running copies do not remove each other.
     ///
-    /// A node with this node's name but another store is a different node. It is only reported, unless it
-    /// also has this node's address ([`Self::evict`]).
+    /// A node with this node's name but another store is a different node. It is only reported,
+    /// unless it also has this node's address ([`Self::evict`]).
     ///
-    /// This node may be on the list before it has rejoined every partition: the other members then wait for
-    /// its report and collect no garbage meanwhile.
+    /// This node may be on the list before it has rejoined every partition: the other members then
+    /// wait for its report and collect no garbage meanwhile.
     async fn tidy(
         &mut self,
         known: &KnownMembers,
@@ -207,8 +211,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns true if this node replaces `member`: it had the same name and address, but another store, for
-    /// example because its directory was lost.
+    /// Returns true if this node replaces `member`: it had the same name and address, but another
+    /// store, for example because its directory was lost.
     fn replaces(&self, member: &Member) -> bool {
         let ours = &self.ourselves;
         member.name == ours.name && member.peer == ours.peer && member.store_id != ours.store_id
@@ -229,8 +233,8 @@ impl Membership {
         self.namesakes = namesakes;
     }
 
-    /// Evicts members that have been silent for too long while this node was running. A member that this node
-    /// replaces is evicted much sooner.
+    /// Evicts members that have been silent for too long while this node was running. A member that
+    /// this node replaces is evicted much sooner.
     async fn evict(
         &mut self,
         known: &KnownMembers,
@@ -257,8 +261,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Deletes the eviction records of this node once it has rejoined, and the oldest records beyond
-    /// [`MAX_EVICTIONS`].
+    /// Deletes the eviction records of this node once it has rejoined, and the oldest records
+    /// beyond [`MAX_EVICTIONS`].
     async fn clear(&self, known: &KnownMembers) -> Result<(), MemberListError> {
         let returned = self.driver.returned();
         let ours = |eviction: &&Eviction| {

@@ -1,6 +1,7 @@
 //! The metrics of the store, of sync, of gossip and of the members.
 //!
-//! Invariant: the number of series is bounded. At most [`MAX_NAMED_PEERS`] peers are listed by name.
+//! Invariant: the number of series is bounded. At most [`MAX_NAMED_PEERS`] peers are listed by
+//! name.
 
 use std::collections::BTreeMap;
 
@@ -349,8 +350,8 @@ async fn export_members(view: &View, out: &mut Exposition) {
     );
 }
 
-/// Returns the members by name, at most [`MAX_NAMED_PEERS`]. If several incarnations have one name, the live
-/// one is returned.
+/// Returns the members by name, at most [`MAX_NAMED_PEERS`]. If several incarnations have one name,
+/// the live one is returned.
 fn by_name<'a>(
     members: impl Iterator<Item = &'a MemberStatus>,
 ) -> BTreeMap<&'a str, &'a MemberStatus> {

@@ -1,8 +1,9 @@
 //! Deletes messages of topics that have too many or too old ones, oldest first, every few seconds.
 //!
-//! One live member is chosen for each topic. If two members believe that they are chosen, both delete the
-//! same messages, and the deletions merge to the same result. A deletion is a normal write: it covers only
-//! what this node holds, and the deleted messages are garbage-collected later.
+//! One live member is chosen for each topic. If two members believe that they are chosen, both
+//! delete the same messages, and the deletions merge to the same result. A deletion is a normal
+//! write: it covers only what this node holds, and the deleted messages are garbage-collected
+//! later.
 
 use std::{
     collections::BTreeMap,
@@ -43,8 +44,8 @@ pub(super) struct TopicRetention {
     pub(super) clock: Arc<dyn WallClock>,
     /// The limits for all topics.
     pub(super) max_retention: Retention,
-    /// For each topic that was within its limits at the last check, the step count of its partition at that
-    /// time.
+    /// For each topic that was within its limits at the last check, the step count of its partition
+    /// at that time.
     pub(super) counted: Mutex<BTreeMap<Topic, u64>>,
 }
 
@@ -128,7 +129,8 @@ struct TopicScan {
 }
 
 impl TopicScan {
-    /// Returns what to delete: the oldest messages, and the idempotency records of messages that are gone.
+    /// Returns what to delete: the oldest messages, and the idempotency records of messages that
+    /// are gone.
     fn excess(&self, snapshot: &Snapshot) -> Result<Vec<EntityId>, StoreError> {
         let settings = snapshot.entity(&self.topic.settings_id())?;
         let retention = settings.as_ref().map(Retention::read).unwrap_or_default();

@@ -61,8 +61,8 @@ pub struct NodeCore {
     /// Reads the file of cluster secrets again when it changes.
     secrets: JoinHandle<()>,
     checkpoints: Arc<Checkpoints>,
-    /// The background loops: they trim conflicts, apply the limits of topics, delete expired key-values,
-    /// count entities and write checkpoints.
+    /// The background loops: they trim conflicts, apply the limits of topics, delete expired
+    /// key-values, count entities and write checkpoints.
     loops: [WorkerHandle; 5],
 }
 
@@ -265,7 +265,8 @@ impl std::fmt::Debug for NodeCore {
     }
 }
 
-/// Makes the view of the cluster. It checks whether the node has caught up, until `stopping` is cancelled.
+/// Makes the view of the cluster. It checks whether the node has caught up, until `stopping` is
+/// cancelled.
 fn view(
     local: LocalPeer,
     member_list: MemberList,
@@ -333,8 +334,8 @@ async fn open_store(config: &NodeConfig, clock: Arc<dyn WallClock>) -> Result<St
     Ok(opened.unwrap_or(Err(StoreError::Closed))?)
 }
 
-/// Refuses to start if clients need tokens but peers need no secret, because any node could join and read
-/// everything.
+/// Refuses to start if clients need tokens but peers need no secret, because any node could join
+/// and read everything.
 fn check_guarded(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
     let is_guarded = !config.cluster_secrets.is_empty() || config.insecure;
     if !is_guarded && Grants::new(store.clone()).has_tokens()? {

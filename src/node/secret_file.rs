@@ -1,7 +1,8 @@
-//! Reads the file of cluster secrets again when it changes, so that secrets can be changed without a restart.
+//! Reads the file of cluster secrets again when it changes, so that secrets can be changed without
+//! a restart.
 //!
-//! Invariants: a file that cannot be read or holds no secret changes nothing and is reported once; a node
-//! that has secrets never ends up without any.
+//! Invariants: a file that cannot be read or holds no secret changes nothing and is reported once;
+//! a node that has secrets never ends up without any.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -13,7 +14,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How often the file is read. It has only a few lines, and some file systems do not report changes.
+/// How often the file is read. It has only a few lines, and some file systems do not report
+/// changes.
 const READ_PERIOD: Duration = Duration::from_secs(1);
 
 /// The file, and the secrets that were last read from it.
@@ -27,7 +29,8 @@ pub(super) struct SecretFile {
 }
 
 impl SecretFile {
-    /// Logs the secrets at the start, and updates `keys` from the file until `stopping` is cancelled.
+    /// Logs the secrets at the start, and updates `keys` from the file until `stopping` is
+    /// cancelled.
     pub(super) fn watch(
         config: &NodeConfig,
         keys: KeyringWriter,

@@ -170,8 +170,9 @@ impl Servers {
     }
 }
 
-/// Returns the threads that serve Redis clients: one for every two cores. A command is so short that more threads
-/// would mostly wake each other. And a long command delays neither HTTP clients nor peers.
+/// Returns the threads that serve Redis clients: one for every two cores. A command is so short
+/// that more threads would mostly wake each other. And a long command delays neither HTTP clients
+/// nor peers.
 fn redis_runtime() -> Handle {
     static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         let processors = available_parallelism().map_or(1, usize::from);

@@ -226,8 +226,9 @@ impl View {
         self.store.snapshot().state().root()
     }
 
-    /// Returns the live members that do not hold this node's present data. A member counts as agreeing only
-    /// if it reported the present root digest in reply to a probe that was sent after `before` was taken.
+    /// Returns the live members that do not hold this node's present data. A member counts as
+    /// agreeing only if it reported the present root digest in reply to a probe that was sent after
+    /// `before` was taken.
     async fn disagreeing(&self, before: &[PeerReport]) -> Vec<MemberStatus> {
         let known = Arc::clone(&self.known.borrow());
         let reports = self.driver.peers().await;
@@ -245,8 +246,8 @@ impl View {
             .collect()
     }
 
-    /// Combines the member list, gossip and links into one list, sorted by name. It includes live nodes that
-    /// are not on the member list yet.
+    /// Combines the member list, gossip and links into one list, sorted by name. It includes live
+    /// nodes that are not on the member list yet.
     fn compose(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
         let root = self.root();
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
@@ -296,8 +297,8 @@ impl View {
     }
 }
 
-/// Returns true if gossip says that the peer is alive, and no link shows that another incarnation now uses
-/// its address. Gossip needs a second or two to notice that a node has stopped.
+/// Returns true if gossip says that the peer is alive, and no link shows that another incarnation
+/// now uses its address. Gossip needs a second or two to notice that a node has stopped.
 fn is_alive(peer: &GossipPeer, reports: &[PeerReport]) -> bool {
     let mut infos = reports.iter().filter_map(|report| report.info.as_ref());
     let replaced = infos.any(|info| info.peer == peer.peer && info.replica != peer.replica);

@@ -1,4 +1,5 @@
-//! What the background loops of a node share: rounds with pauses between them, and access to the store.
+//! What the background loops of a node share: rounds with pauses between them, and access to the
+//! store.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -88,9 +89,9 @@ impl WorkerHandle {
     }
 }
 
-/// Returns true if `ours` is the node that is responsible for `key`, among the nodes in `alive`. This is
-/// rendezvous hashing: all nodes with the same list choose the same node, and when a node goes, only its keys
-/// move to others.
+/// Returns true if `ours` is the node that is responsible for `key`, among the nodes in `alive`.
+/// This is rendezvous hashing: all nodes with the same list choose the same node, and when a node
+/// goes, only its keys move to others.
 pub(super) fn is_chosen(ours: ReplicaId, alive: &[ReplicaId], key: &str) -> bool {
     let weight = |replica: ReplicaId| {
         let mut bytes = replica.as_bytes().to_vec();

@@ -1,6 +1,8 @@
-//! Publish and subscribe. A channel is a topic: a message that was published on one node reaches the subscribers on all.
+//! Publish and subscribe. A channel is a topic: a message that was published on one node reaches
+//! the subscribers on all.
 //!
-//! A client hears the messages that arrive while it is subscribed. One that reads too slowly is disconnected.
+//! A client hears the messages that arrive while it is subscribed. One that reads too slowly is
+//! disconnected.
 
 use std::sync::Arc;
 
@@ -28,7 +30,8 @@ fn topic(channel: &[u8]) -> Result<Topic, RedisError> {
     Topic::new(name).map_err(|error| ServiceError::from(error).into())
 }
 
-/// `PUBLISH channel message`. The reply is the number of clients that are subscribed to the channel on this node.
+/// `PUBLISH channel message`. The reply is the number of clients that are subscribed to the channel
+/// on this node.
 pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, RedisError> {
     let topic = topic(&arguments[1])?;
     let body = str::from_utf8(&arguments[2]);
@@ -99,7 +102,8 @@ impl Client {
     }
 }
 
-/// `UNSUBSCRIBE [channel...]` and `PUNSUBSCRIBE [pattern...]`. Without arguments, the client leaves all of them.
+/// `UNSUBSCRIBE [channel...]` and `PUNSUBSCRIBE [pattern...]`. Without arguments, the client leaves
+/// all of them.
 pub(super) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let by_pattern = arguments[0].eq_ignore_ascii_case(b"punsubscribe");
     let name = if by_pattern {

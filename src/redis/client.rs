@@ -25,7 +25,8 @@ const UNKNOWN: CommandLimits = CommandLimits {
     argument_bytes: 16_384,
     command_bytes: 65_536,
 };
-/// The maximum length in bytes of the name that a client gives itself. It is the author of its messages.
+/// The maximum length in bytes of the name that a client gives itself. It is the author of its
+/// messages.
 const MAX_NAME_BYTES: usize = 256;
 
 const NO_PASSWORD: RedisError = RedisError::new(
@@ -105,7 +106,8 @@ impl Client {
         }
     }
 
-    /// Returns true if anybody could be this client: it has no access token, or that of a public web page.
+    /// Returns true if anybody could be this client: it has no access token, or that of a public
+    /// web page.
     pub(super) fn is_public(&self) -> bool {
         self.caller().ok().is_none_or(Caller::is_public)
     }
@@ -238,7 +240,8 @@ impl Client {
         Ok(Reply::OK)
     }
 
-    /// Ends the connection of a browser. A web page can make it send commands here, in the body of a request.
+    /// Ends the connection of a browser. A web page can make it send commands here, in the body of
+    /// a request.
     pub(super) fn foreign(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
         tracing::warn!(client = %self.address, "an HTTP request came to the port for Redis clients; its connection is closed");
         self.has_ended = true;

@@ -1,4 +1,5 @@
-//! One connection: reads what arrives, answers it in order, and sends the messages of its subscriptions.
+//! One connection: reads what arrives, answers it in order, and sends the messages of its
+//! subscriptions.
 
 use std::{io, sync::Arc};
 
@@ -23,7 +24,8 @@ use super::{
 const MAX_GROUP: usize = 4_096;
 /// How much is read at once: at first, and at most.
 const READ_BYTES: [usize; 2] = [8 * 1_024, 256 * 1_024];
-/// A command that has begun to arrive counts as memory from this size on, and replies that wait for the client do.
+/// A command that has begun to arrive counts as memory from this size on, and replies that wait for
+/// the client do.
 const SMALL_BYTES: usize = 64 * 1_024;
 /// How long a client that must leave may still send.
 const LINGER: Duration = Duration::from_secs(1);
@@ -238,8 +240,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 }
 
-/// Ends a connection, and reads for a moment what the client still sends. Closing at once would destroy the last reply on
-/// its way.
+/// Ends a connection, and reads for a moment what the client still sends. Closing at once would
+/// destroy the last reply on its way.
 pub(super) async fn leave<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) -> io::Result<()> {
     stream.shutdown().await?;
     let _late = timeout(LINGER, copy(&mut stream, &mut sink())).await;

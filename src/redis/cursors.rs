@@ -22,8 +22,8 @@ struct CursorTable {
 }
 
 impl Default for Cursors {
-    /// Begins at a random number, so that a cursor of an earlier run is not taken for one of this run. All numbers are
-    /// exact in JavaScript.
+    /// Begins at a random number, so that a cursor of an earlier run is not taken for one of this
+    /// run. All numbers are exact in JavaScript.
     fn default() -> Self {
         Self(Mutex::new(CursorTable {
             first: (u64::from(rand::random::<u32>()) + 1) << 20,

@@ -2,8 +2,8 @@
 //!
 //! A command is an array of strings (RESP), or a line of words, as a person types it.
 //!
-//! Invariants: an announced length reserves nothing. A command that arrives in many pieces is not read again from its
-//! beginning. Nothing nests, so no input makes the reader recurse.
+//! Invariants: an announced length reserves nothing. A command that arrives in many pieces is not
+//! read again from its beginning. Nothing nests, so no input makes the reader recurse.
 
 use std::ops::Range;
 
@@ -13,7 +13,8 @@ use bytes::{Buf as _, Bytes, BytesMut};
 const MAX_LINE_BYTES: usize = 64 * 1_024;
 /// The maximum length of the line that announces a number, with its first character.
 const MAX_NUMBER_LINE_BYTES: usize = 32;
-/// The start of a command is moved to new memory before more is read, if it is not larger than this.
+/// The start of a command is moved to new memory before more is read, if it is not larger than
+/// this.
 const MOVED_BYTES: usize = 256 * 1_024;
 /// What an argument takes in memory beside its bytes, until its command is answered.
 const ARGUMENT_BYTES: usize = 256;
@@ -29,7 +30,8 @@ pub struct CommandLimits {
     pub command_bytes: usize,
 }
 
-/// The bytes of a client are no command. The connection ends, because the offset of the next command is unknown.
+/// The bytes of a client are no command. The connection ends, because the offset of the next
+/// command is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProtocolError {
@@ -95,7 +97,8 @@ impl Decoder {
         self.limits = limits;
     }
 
-    /// Returns the buffer, to which the connection adds the bytes that arrive. It has room for `bytes` more.
+    /// Returns the buffer, to which the connection adds the bytes that arrive. It has room for
+    /// `bytes` more.
     pub fn space(&mut self, bytes: usize) -> &mut BytesMut {
         if self.allocated == bytes && self.buffer.try_reclaim(bytes) {
             return &mut self.buffer;
@@ -119,7 +122,8 @@ impl Decoder {
         self.buffer.len() + arguments * ARGUMENT_BYTES
     }
 
-    /// Returns the next command: its name and its arguments. Returns `None` if it has not arrived completely.
+    /// Returns the next command: its name and its arguments. Returns `None` if it has not arrived
+    /// completely.
     pub fn next_command(&mut self) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         loop {
             if let Some(begun) = &mut self.begun {
@@ -239,8 +243,8 @@ impl PartialCommand {
     }
 }
 
-/// Reads the number in the line at `from`, after its first character. Returns the number, if it is one, and the offset
-/// after the line. Returns `None` if the line does not end within its limit.
+/// Reads the number in the line at `from`, after its first character. Returns the number, if it is
+/// one, and the offset after the line. Returns `None` if the line does not end within its limit.
 fn number(buffer: &[u8], from: usize) -> Option<(Option<i64>, usize)> {
     let line = &buffer[from..buffer.len().min(from + MAX_NUMBER_LINE_BYTES)];
     let end = line.windows(2).position(|pair| pair == b"\r\n")?;
@@ -258,8 +262,9 @@ pub(super) fn integer(text: &[u8]) -> Option<i64> {
     is_usual.then(|| str::from_utf8(text).ok()?.parse().ok())?
 }
 
-/// Splits a line into words. A word may be in quotes: between `"`, a backslash begins an escape such as `\n` or `\x00`;
-/// between `'`, only `\'` is one. Returns `None` if a quote is not closed, or if no space follows it.
+/// Splits a line into words. A word may be in quotes: between `"`, a backslash begins an escape
+/// such as `\n` or `\x00`; between `'`, only `\'` is one. Returns `None` if a quote is not closed,
+/// or if no space follows it.
 fn words(line: &[u8]) -> Option<Vec<Bytes>> {
     let mut words = Vec::new();
     let line = line.split(|byte| *byte == 0).next().unwrap_or_default();

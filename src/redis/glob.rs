@@ -1,7 +1,7 @@
 //! Patterns for names, as in `KEYS news.*`.
 
-/// Returns true if `text` matches `pattern`: `*` stands for any characters, `?` for one, `[ab]`, `[a-c]` and `[^a]` for
-/// one of a set. A backslash takes away the meaning of the next character.
+/// Returns true if `text` matches `pattern`: `*` stands for any characters, `?` for one, `[ab]`,
+/// `[a-c]` and `[^a]` for one of a set. A backslash takes away the meaning of the next character.
 ///
 /// The time is at most the product of both lengths.
 pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
@@ -28,7 +28,8 @@ pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// Matches one character. Returns the rest of the pattern, or `None` if the character does not match.
+/// Matches one character. Returns the rest of the pattern, or `None` if the character does not
+/// match.
 fn one(pattern: &[u8], byte: Option<u8>) -> Option<&[u8]> {
     let byte = byte?;
     match pattern {
@@ -47,7 +48,8 @@ fn one(pattern: &[u8], byte: Option<u8>) -> Option<&[u8]> {
     }
 }
 
-/// Returns whether a set has the character, and what follows the set. A set without its end goes on to the last character.
+/// Returns whether a set has the character, and what follows the set. A set without its end goes on
+/// to the last character.
 fn in_set(mut set: &[u8], byte: u8) -> (bool, &[u8]) {
     let mut found = false;
     loop {

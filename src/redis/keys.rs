@@ -1,6 +1,7 @@
 //! Commands on keys that hold a text, bytes or a number. Redis calls them strings.
 //!
-//! This reads the arguments, and forms the replies. The service decides the meaning of each command.
+//! This reads the arguments, and forms the replies. The service decides the meaning of each
+//! command.
 
 use std::vec;
 
@@ -331,7 +332,8 @@ pub(super) fn count_of(items: impl Iterator) -> Reply {
     Reply::count(items.count())
 }
 
-/// The reply with the time that is left in milliseconds: -1 if the key never expires, -2 if there is none.
+/// The reply with the time that is left in milliseconds: -1 if the key never expires, -2 if there
+/// is none.
 fn left(mut replies: Replies) -> Reply {
     match replies.next() {
         Some(KeyReply::Left(Some(ms))) => Reply::count(ms),

@@ -1,8 +1,9 @@
-//! The Redis protocol, RESP2 and RESP3, on top of the service: code that was written for Redis works with any node.
+//! The Redis protocol, RESP2 and RESP3, on top of the service: code that was written for Redis
+//! works with any node.
 //!
-//! `decoder` reads commands, `table` lists them, and `reply` writes the replies. `connection` puts the commands that have
-//! arrived together into a `pipeline`, which shares one read or one durable commit. `docs/redis.md` says which commands
-//! there are, and what merging means for them.
+//! `decoder` reads commands, `table` lists them, and `reply` writes the replies. `connection` puts
+//! the commands that have arrived together into a `pipeline`, which shares one read or one durable
+//! commit. `docs/redis.md` says which commands there are, and what merging means for them.
 //!
 //! This crate must not know how the store keeps data, or how cells merge.
 

@@ -1,6 +1,7 @@
 //! Counts commands and connections.
 //!
-//! Invariant: the number of series is bounded. A label is the name of a known command, or `unknown`.
+//! Invariant: the number of series is bounded. A label is the name of a known command, or
+//! `unknown`.
 
 use std::{
     sync::{

@@ -1,4 +1,5 @@
-//! Commands that have arrived together. They are answered in order, and share one read or one durable commit.
+//! Commands that have arrived together. They are answered in order, and share one read or one
+//! durable commit.
 
 use std::{collections::VecDeque, vec};
 
@@ -10,7 +11,8 @@ use grapevine_service::{
 
 use super::reply::{RedisError, Reply};
 
-/// Once the data and the replies of a read have this size, the replies are sent, and other clients get their turn.
+/// Once the data and the replies of a read have this size, the replies are sent, and other clients
+/// get their turn.
 const MAX_READ_BYTES: usize = 1_024 * 1_024;
 
 /// The index of a command in the table of all commands.
@@ -102,7 +104,8 @@ impl Pipeline {
             .push_back((Some(index), Step::Waiting(plan.render)));
     }
 
-    /// Runs as many commands as fit in one read or one commit, and returns their replies. The others stay.
+    /// Runs as many commands as fit in one read or one commit, and returns their replies. The
+    /// others stay.
     pub(super) async fn run_some(
         &mut self,
         service: &Service,
@@ -131,7 +134,8 @@ impl Pipeline {
         replies
     }
 
-    /// Gives other clients their turn after a large read. Send its replies first: until then, no limit counts their memory.
+    /// Gives other clients their turn after a large read. Send its replies first: until then, no
+    /// limit counts their memory.
     pub(super) async fn give_way(&mut self) {
         if std::mem::take(&mut self.has_read_much) {
             tokio::task::yield_now().await;

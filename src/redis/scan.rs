@@ -1,7 +1,9 @@
-//! Commands that list keys, or what is in them: `SCAN`, `KEYS`, `DBSIZE`, `HSCAN`, `SSCAN` and `SMEMBERS`.
+//! Commands that list keys, or what is in them: `SCAN`, `KEYS`, `DBSIZE`, `HSCAN`, `SSCAN` and
+//! `SMEMBERS`.
 //!
-//! The cursor of a `SCAN` is a number for clients, but the next page begins after a key. So the node remembers the keys
-//! of the last cursors. A connection can go on with the cursor of another one, but not on another node.
+//! The cursor of a `SCAN` is a number for clients, but the next page begins after a key. So the
+//! node remembers the keys of the last cursors. A connection can go on with the cursor of another
+//! one, but not on another node.
 
 use bytes::Bytes;
 use grapevine_model::{Collection, MAX_KEY_BYTES};
@@ -38,7 +40,8 @@ struct ScanOptions {
 }
 
 impl Client {
-    /// Returns a page of the keys that match `pattern`, and where the next page begins, if there is one.
+    /// Returns a page of the keys that match `pattern`, and where the next page begins, if there is
+    /// one.
     async fn page(
         &self,
         pattern: &Bytes,

@@ -10,7 +10,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{glob::matches, reply::Reply};
 
-/// How many messages wait for one client. The others wait in the feed of the node, which all clients share.
+/// How many messages wait for one client. The others wait in the feed of the node, which all
+/// clients share.
 const MAX_WAITING: usize = 1;
 
 /// What a client subscribes to: a channel, or all channels that match a pattern.

@@ -18,7 +18,8 @@ pub(super) struct Command {
     pub(super) arity: i8,
     /// What the command does with data.
     pub(super) access: Access,
-    /// The indices of the keys among the arguments: the first, the last (from the end, if it is negative) and the step.
+    /// The indices of the keys among the arguments: the first, the last (from the end, if it is
+    /// negative) and the step.
     pub(super) keys: [i8; 3],
     pub(super) run: Run,
 }
@@ -224,7 +225,8 @@ pub fn command_names() -> Vec<&'static str> {
     COMMANDS.iter().map(|command| command.name).collect()
 }
 
-/// `COMMAND`, `COMMAND COUNT`, `COMMAND INFO` and `COMMAND DOCS`. There are no texts for the last one.
+/// `COMMAND`, `COMMAND COUNT`, `COMMAND INFO` and `COMMAND DOCS`. There are no texts for the last
+/// one.
 fn command(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let Some(subcommand) = arguments.get(1) else {
         return Ok(Reply::Array(COMMANDS.iter().map(described).collect()));

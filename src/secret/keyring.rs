@@ -6,8 +6,8 @@ use tokio::sync::watch;
 
 use super::{Fingerprint, SecretKeys, Secrets};
 
-/// The current keys of a node. The first is used to send; `None` stands for messages without a secret. There
-/// is at least one entry. Cheap to clone; all clones change together.
+/// The current keys of a node. The first is used to send; `None` stands for messages without a
+/// secret. There is at least one entry. Cheap to clone; all clones change together.
 #[derive(Clone, Debug)]
 pub struct Keyring(watch::Receiver<Arc<[Option<SecretKeys>]>>);
 

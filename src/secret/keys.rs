@@ -1,8 +1,8 @@
 //! The keys that are derived from a cluster secret: one for each use and cluster.
 //!
-//! The derivation is `derive_key` of BLAKE3 (section 2.3 of its specification), a KDF like HKDF. The context
-//! names the use. The key material is the secret (32 bytes), followed by the name of the cluster. All secrets
-//! have the same length, so no two pairs give the same material.
+//! The derivation is `derive_key` of BLAKE3 (section 2.3 of its specification), a KDF like HKDF.
+//! The context names the use. The key material is the secret (32 bytes), followed by the name of
+//! the cluster. All secrets have the same length, so no two pairs give the same material.
 
 use core::fmt;
 
@@ -72,8 +72,8 @@ mod tests {
         hex.collect::<Vec<_>>().concat()
     }
 
-    /// Nodes of different versions must derive the same keys; otherwise an upgrade would split the cluster.
-    /// The values were computed with the Python package `blake3`.
+    /// Nodes of different versions must derive the same keys; otherwise an upgrade would split the
+    /// cluster. The values were computed with the Python package `blake3`.
     #[test]
     fn the_derived_keys_are_the_same_in_every_version() {
         let secret = Secret::from_bytes([7; 32]);

@@ -1,12 +1,13 @@
 //! The secret that the nodes of a cluster share, and the keys that are derived from it.
 //!
-//! Anyone with the secret can join the cluster: it seals gossip and the connections between peers. [`Secret`]
-//! is one secret and its text form. [`Secrets`] has the one or two secrets that a node was given.
-//! [`SecretKeys`] has the keys of one secret for one cluster. [`Keyring`] has the current keys of a running
-//! node, which may change.
+//! Anyone with the secret can join the cluster: it seals gossip and the connections between peers.
+//! [`Secret`] is one secret and its text form. [`Secrets`] has the one or two secrets that a node
+//! was given. [`SecretKeys`] has the keys of one secret for one cluster. [`Keyring`] has the
+//! current keys of a running node, which may change.
 //!
-//! Invariants: no `Debug`, error or log line shows a secret or a key, only the [`Fingerprint`]. The memory of
-//! a secret is wiped when it is dropped. A file or variable is checked completely before any of it is used.
+//! Invariants: no `Debug`, error or log line shows a secret or a key, only the [`Fingerprint`]. The
+//! memory of a secret is wiped when it is dropped. A file or variable is checked completely before
+//! any of it is used.
 //!
 //! This crate must not know what is sealed with the keys.
 

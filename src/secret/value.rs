@@ -87,7 +87,8 @@ impl Secret {
         Ok(secret)
     }
 
-    /// Returns true if a text contains something like a secret, so that it must not be repeated in messages.
+    /// Returns true if a text contains something like a secret, so that it must not be repeated in
+    /// messages.
     #[must_use]
     pub fn is_like(text: &str) -> bool {
         text.contains(PREFIX)

@@ -26,8 +26,8 @@ use super::{
     tls::{Tls, is_http2},
 };
 
-/// The maximum number of open connections of clients. To accept one more, the connection that has been idle longest is
-/// closed.
+/// The maximum number of open connections of clients. To accept one more, the connection that has
+/// been idle longest is closed.
 const MAX_CONNECTIONS: usize = 16_384;
 /// The least number of open files that a node keeps for itself. It needs about 20 without any peer.
 const MIN_OWN_FILES: usize = 48;
@@ -106,14 +106,15 @@ pub enum NegotiatedStream {
 }
 
 impl Server {
-    /// Serves until `shutdown` is ready. `serve` answers the requests of one connection. Then the server shuts down in
-    /// these steps:
+    /// Serves until `shutdown` is ready. `serve` answers the requests of one connection. Then the
+    /// server shuts down in these steps:
     ///
     /// 1. For [`DrainTimes::notice`], it serves as before.
-    /// 2. For [`DrainTimes::linger`], it accepts no new connections but still answers on the open ones. Closing a
-    ///    connection while its client sends would leave a request without a response.
-    /// 3. It calls `close`, which ends idle connections and requests that wait, and finishes the requests in progress.
-    ///    After [`DrainTimes::timeout`] it cuts off those that are left.
+    /// 2. For [`DrainTimes::linger`], it accepts no new connections but still answers on the open
+    ///    ones. Closing a connection while its client sends would leave a request without a
+    ///    response.
+    /// 3. It calls `close`, which ends idle connections and requests that wait, and finishes the
+    ///    requests in progress. After [`DrainTimes::timeout`] it cuts off those that are left.
     pub async fn run<F>(
         self,
         shutdown: impl Future<Output = ()>,
@@ -198,8 +199,9 @@ impl Server {
     }
 }
 
-/// Raises the limit on open files as far as the system allows, and returns how many connections clients may have. They
-/// leave a fifth of the files, and at least [`MIN_OWN_FILES`], to the store and the peers.
+/// Raises the limit on open files as far as the system allows, and returns how many connections
+/// clients may have. They leave a fifth of the files, and at least [`MIN_OWN_FILES`], to the store
+/// and the peers.
 pub fn max_connections() -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;

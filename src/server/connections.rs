@@ -1,7 +1,7 @@
 //! The connections of clients, up to a limit.
 //!
-//! When the limit is reached, the connection that has waited longest for a request, or for the rest of one,
-//! is closed. So idle clients cannot block new ones.
+//! When the limit is reached, the connection that has waited longest for a request, or for the rest
+//! of one, is closed. So idle clients cannot block new ones.
 
 use std::{
     collections::BTreeMap,
@@ -53,8 +53,8 @@ impl Connections {
         }
     }
 
-    /// Returns a slot for a connection that `cut_off` closes. Waits only if all other connections are busy
-    /// with a request.
+    /// Returns a slot for a connection that `cut_off` closes. Waits only if all other connections
+    /// are busy with a request.
     pub(crate) async fn enter(&self, cut_off: CancellationToken) -> ConnectionPermit {
         let slot = loop {
             if self.slots.available_permits() == 0 {

@@ -1,5 +1,5 @@
-//! What the servers of all protocols share: they accept connections, speak TLS, limit connections and memory,
-//! disconnect clients that read too slowly, and shut down without losing a response.
+//! What the servers of all protocols share: they accept connections, speak TLS, limit connections
+//! and memory, disconnect clients that read too slowly, and shut down without losing a response.
 //!
 //! This crate must not know what a request is.
 

@@ -1,8 +1,8 @@
 //! A connection that is closed if the client reads too slowly.
 //!
-//! A client that does not read its response keeps the response in memory and a connection open. So once a write has to
-//! wait, the client must read [`LEAST_TAKEN_BYTES`] in each period, until no write waits any more. If it reads less,
-//! the write fails, which ends the connection.
+//! A client that does not read its response keeps the response in memory and a connection open. So
+//! once a write has to wait, the client must read [`LEAST_TAKEN_BYTES`] in each period, until no
+//! write waits any more. If it reads less, the write fails, which ends the connection.
 
 use std::{
     io,
@@ -16,8 +16,8 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-/// The least that the client must read in each period. The operating system reports free space only when a
-/// large part of its own buffer is free again, so a slow link must carry at least this much.
+/// The least that the client must read in each period. The operating system reports free space only
+/// when a large part of its own buffer is free again, so a slow link must carry at least this much.
 pub(crate) const LEAST_TAKEN_BYTES: usize = 64 * 1_024;
 
 /// A connection that fails when the other side reads too slowly.

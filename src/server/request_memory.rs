@@ -1,7 +1,8 @@
-//! A limit on the memory that all requests take together, while they arrive and until they are answered.
+//! A limit on the memory that all requests take together, while they arrive and until they are
+//! answered.
 //!
-//! A request takes memory from the budget as its bytes arrive. An announced length alone reserves nothing. If the
-//! budget is used up for a while, the client is asked to retry.
+//! A request takes memory from the budget as its bytes arrive. An announced length alone reserves
+//! nothing. If the budget is used up for a while, the client is asked to retry.
 
 use std::{
     future::Future,
@@ -18,7 +19,8 @@ use tokio::{
 /// The maximum size in bytes of all requests of a server: 256 MiB.
 const MAX_REQUESTS_BYTES: usize = 256 * 1024 * 1024;
 
-/// The same for clients without an access token or with a public one. They cannot take the memory of the others.
+/// The same for clients without an access token or with a public one. They cannot take the memory
+/// of the others.
 const MAX_PUBLIC_BYTES: usize = 32 * 1024 * 1024;
 
 /// How long a request waits for memory.

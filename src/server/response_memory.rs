@@ -1,8 +1,8 @@
 //! Limits the memory of the responses that wait for their clients.
 //!
-//! A response counts until its last chunk is handed to the connection. When the limit is reached, the node
-//! closes the connections whose clients have read nothing for a while, so that it can answer the clients that
-//! do read.
+//! A response counts until its last chunk is handed to the connection. When the limit is reached,
+//! the node closes the connections whose clients have read nothing for a while, so that it can
+//! answer the clients that do read.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,8 @@ use std::{
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum size of all responses that are being sent: 256 MiB. Those that wait for memory may have as much again.
+/// The maximum size of all responses that are being sent: 256 MiB. Those that wait for memory may
+/// have as much again.
 const MAX_TOTAL_BYTES: usize = 256 * 1024 * 1024;
 /// The maximum size of all responses to clients without an access token.
 const MAX_STRANGERS_BYTES: usize = 32 * 1024 * 1024;
@@ -68,14 +69,15 @@ impl ResponseMemory {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// Returns the memory for clients without an access token. A new response does not wait: it replaces the oldest.
+    /// Returns the memory for clients without an access token. A new response does not wait: it
+    /// replaces the oldest.
     #[must_use]
     pub fn for_anonymous() -> Self {
         Self::new(MAX_STRANGERS_BYTES, Duration::ZERO)
     }
 
-    /// Reserves memory for a response of `bytes` bytes. `connection` is cancelled if the client is too slow and others
-    /// need the memory.
+    /// Reserves memory for a response of `bytes` bytes. `connection` is cancelled if the client is
+    /// too slow and others need the memory.
     pub async fn reserve(
         &self,
         bytes: usize,
@@ -98,7 +100,8 @@ impl ResponseMemory {
         }
     }
 
-    /// Counts a response that waits for memory, until the result is dropped. Such a response already takes memory.
+    /// Counts a response that waits for memory, until the result is dropped. Such a response
+    /// already takes memory.
     fn wait(&self, bytes: usize) -> Result<WaitGuard, OutOfResponseMemory> {
         let mut state = self.state();
         if state.waiting_bytes + bytes > state.max_bytes {
@@ -128,8 +131,8 @@ impl State {
         })
     }
 
-    /// Disconnects idle clients, the longest idle first, until `more` bytes fit. Spares the response
-    /// `except`. Returns false if they do not fit.
+    /// Disconnects idle clients, the longest idle first, until `more` bytes fit. Spares the
+    /// response `except`. Returns false if they do not fit.
     fn free_memory(&mut self, more: usize, except: Option<u64>) -> bool {
         while self.bytes + more > self.max_bytes {
             let others = self.by_number.iter().filter(|(it, _)| Some(**it) != except);

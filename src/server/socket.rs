@@ -29,8 +29,8 @@ pub(crate) fn refuse_new_connections(listener: &TcpListener) -> io::Result<()> {
     Ok(())
 }
 
-/// Closes `stream` if the client has acknowledged nothing for `silence`, also while there is nothing to send. By default,
-/// the system waits for about 15 minutes, or for ever.
+/// Closes `stream` if the client has acknowledged nothing for `silence`, also while there is
+/// nothing to send. By default, the system waits for about 15 minutes, or for ever.
 pub(crate) fn notice_lost_client(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     let socket = SockRef::from(stream);
     #[cfg(target_os = "linux")]

@@ -1,9 +1,9 @@
 //! TLS 1.2 and 1.3, by `rustls`. The certificate is read again when its files change.
 //!
-//! The files are read every few seconds and compared, not watched. This also works for symbolic links, and
-//! for file systems without reliable timestamps. Files that cannot be used (for example a new certificate
-//! with the old key, while only one of them is replaced) are logged once and change nothing. Open connections
-//! keep their certificate.
+//! The files are read every few seconds and compared, not watched. This also works for symbolic
+//! links, and for file systems without reliable timestamps. Files that cannot be used (for example
+//! a new certificate with the old key, while only one of them is replaced) are logged once and
+//! change nothing. Open connections keep their certificate.
 //!
 //! Invariant: no message contains a private key.
 
@@ -34,7 +34,8 @@ use tokio_util::either::Either;
 
 /// How often the files are read.
 const POLL_PERIOD: Duration = Duration::from_secs(2);
-/// How long a handshake may take. Handshakes run at the same time, so a silent client does not block others.
+/// How long a handshake may take. Handshakes run at the same time, so a silent client does not
+/// block others.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum size of each file in bytes.
 const MAX_FILE_BYTES: u64 = 1_024 * 1_024;
@@ -167,8 +168,8 @@ impl Tls {
         }
     }
 
-    /// Reads the files again. Returns true if there is a new certificate. Returns an error only once for each
-    /// change.
+    /// Reads the files again. Returns true if there is a new certificate. Returns an error only
+    /// once for each change.
     fn reload(&self) -> Result<bool, TlsError> {
         let mut seen = self.seen.lock().expect(NOT_POISONED);
         let files = match Files::read(&self.cert, &self.key) {

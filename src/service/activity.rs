@@ -14,8 +14,8 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// Records at `now_ms` whose writes have arrived since the last call, and forgets incarnations whose last
-    /// write arrived more than `for_ms` ago.
+    /// Records at `now_ms` whose writes have arrived since the last call, and forgets incarnations
+    /// whose last write arrived more than `for_ms` ago.
     pub fn note(&mut self, now: &State, now_ms: u64, for_ms: u64) {
         if let Some(before) = &self.before {
             for (partition, current) in now.partitions() {

@@ -1,10 +1,11 @@
 //! The audit log: who changed what, and from where, as events under the target `audit`.
 //!
-//! An entry has the operation, the collection and the key, the id and the role of the access token (`open` without
-//! one), the address of the client and of a trusted proxy, the id of the request and the outcome. It never has a token
-//! or a value.
+//! An entry has the operation, the collection and the key, the id and the role of the access token
+//! (`open` without one), the address of the client and of a trusted proxy, the id of the request
+//! and the outcome. It never has a token or a value.
 //!
-//! A refused request has an entry with the operation `access`, because it is refused before its operation begins.
+//! A refused request has an entry with the operation `access`, because it is refused before its
+//! operation begins.
 
 use grapevine_config::AuditLog;
 use grapevine_model::{EntityId, Role};
@@ -12,8 +13,8 @@ use grapevine_model::{EntityId, Role};
 use super::{Caller, RequestSource, ServiceError};
 use crate::access::Principal;
 
-/// An operation of a client, with its entry in the log. The entry is written when this value is dropped, so a cancelled
-/// request has one too.
+/// An operation of a client, with its entry in the log. The entry is written when this value is
+/// dropped, so a cancelled request has one too.
 #[derive(Debug)]
 pub(super) struct AuditEntry {
     /// `None` if the log does not record this operation.

@@ -73,7 +73,8 @@ impl Caller {
         self.limit().is_none_or(|limit| limit.takes(id))
     }
 
-    /// Refuses access to keys of `collection` that begin with `prefix`, unless the token allows all of them.
+    /// Refuses access to keys of `collection` that begin with `prefix`, unless the token allows all
+    /// of them.
     pub(crate) fn check_all(
         &self,
         collection: Collection,
@@ -108,8 +109,9 @@ impl Caller {
         Ok(())
     }
 
-    /// Narrows a list of `collection` to the keys that the token allows. `requested` is the prefix that the client asks
-    /// for. Returns the prefix to list, or `None` if the token allows none of these keys.
+    /// Narrows a list of `collection` to the keys that the token allows. `requested` is the prefix
+    /// that the client asks for. Returns the prefix to list, or `None` if the token allows none of
+    /// these keys.
     pub fn narrow(
         &self,
         collection: Collection,
@@ -140,8 +142,8 @@ impl Caller {
         }
     }
 
-    /// Returns a short digest of the id of the access token, or zeros without a token. Counters use it to tell writers
-    /// apart.
+    /// Returns a short digest of the id of the access token, or zeros without a token. Counters use
+    /// it to tell writers apart.
     #[must_use]
     pub fn writer(&self) -> [u8; 2] {
         match &self.principal {
@@ -162,7 +164,8 @@ impl Caller {
         self.refuse(id, detail)
     }
 
-    /// Returns the error for a request that the token does not allow. The audit log has an entry for each.
+    /// Returns the error for a request that the token does not allow. The audit log has an entry
+    /// for each.
     pub(super) fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
         audit::refused(self.audit, &self.source, Some(&self.principal), id);
         ServiceError::Forbidden(detail)

@@ -49,7 +49,8 @@ impl Service {
         })
     }
 
-    /// Waits until all live members hold the same data as this node, at most for `wait`. Returns those that do not.
+    /// Waits until all live members hold the same data as this node, at most for `wait`. Returns
+    /// those that do not.
     pub async fn disagreeing(
         &self,
         caller: &Caller,
@@ -82,7 +83,8 @@ impl Service {
         forgotten
     }
 
-    /// Makes this node leave its cluster. First waits, at most for `wait`, until the live members have all of its data.
+    /// Makes this node leave its cluster. First waits, at most for `wait`, until the live members
+    /// have all of its data.
     pub async fn leave_cluster(&self, caller: &Caller, wait: Duration) -> Result<(), ServiceError> {
         caller.require(Role::Admin)?;
         self.check_clock()?;
@@ -94,7 +96,8 @@ impl Service {
 
     async fn leave(&self, wait: Duration) -> Result<(), ServiceError> {
         let until = Instant::now() + wait;
-        // If another request already makes this node leave, `cluster.leave` returns an error that says so.
+        // If another request already makes this node leave, `cluster.leave` returns an error that
+        // says so.
         let _no_writes = if self.cluster.is_leaving() {
             None
         } else {

@@ -1,5 +1,5 @@
-//! The errors of the service. Every protocol translates them, and has no errors of its own for what the service
-//! decides.
+//! The errors of the service. Every protocol translates them, and has no errors of its own for what
+//! the service decides.
 
 use std::{convert::Infallible, io};
 
@@ -292,7 +292,8 @@ impl From<Infallible> for ServiceError {
 impl From<StoreError> for ServiceError {
     fn from(error: StoreError) -> Self {
         match error {
-            // A damaged row stays damaged. Other errors of the store may pass, and another node may not have them.
+            // A damaged row stays damaged. Other errors of the store may pass, and another node may
+            // not have them.
             StoreError::Row { .. } | StoreError::Codec(_) | StoreError::Key(_) => {
                 Self::internal(error)
             }

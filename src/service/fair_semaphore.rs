@@ -1,4 +1,5 @@
-//! Permits for requests that wait. A client gets at most as many as it leaves free, so no client takes them all.
+//! Permits for requests that wait. A client gets at most as many as it leaves free, so no client
+//! takes them all.
 
 use std::{
     collections::BTreeMap,
@@ -14,8 +15,9 @@ use crate::access::Principal;
 
 const NOT_POISONED: &str = "no holder of the lock panics";
 
-/// Returns the least time between two wake-ups of so many `clients` that wait for changes: a millisecond for every 32 of
-/// them. If each commit woke thousands, they would take the cores from the clients that write.
+/// Returns the least time between two wake-ups of so many `clients` that wait for changes: a
+/// millisecond for every 32 of them. If each commit woke thousands, they would take the cores from
+/// the clients that write.
 pub(super) const fn pause_for(clients: usize) -> Duration {
     Duration::from_millis(clients as u64 / 32)
 }

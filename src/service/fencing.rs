@@ -1,8 +1,8 @@
 //! Fenced writes: a write that names a lease takes effect only if no later holder has written.
 //!
-//! The first write that names a lease binds its key to this lease. From then on the key refuses every other write. The
-//! merge alone keeps the order, on nodes that know of no later holder too ([`Fence`]). The checks here only tell a client
-//! early that its write would be lost.
+//! The first write that names a lease binds its key to this lease. From then on the key refuses
+//! every other write. The merge alone keeps the order, on nodes that know of no later holder too
+//! ([`Fence`]). The checks here only tell a client early that its write would be lost.
 
 use grapevine_crdt::{Entity, Fence};
 use grapevine_model::{Collection, EntityId, Role};

@@ -38,13 +38,14 @@ pub enum LeaseEvent {
     Changed(LeaseState),
     /// Nothing changed.
     Heartbeat,
-    /// The end: the node stops, the access token is not valid any more, or too few voters can be reached.
+    /// The end: the node stops, the access token is not valid any more, or too few voters can be
+    /// reached.
     End,
 }
 
 impl Service {
-    /// Gives a lease to a holder, as soon as nobody else has it. `request` identifies the request: the same one gets
-    /// the same lease.
+    /// Gives a lease to a holder, as soon as nobody else has it. `request` identifies the request:
+    /// the same one gets the same lease.
     pub async fn acquire_lease(
         &self,
         caller: &Caller,

@@ -1,7 +1,7 @@
 //! The operations that clients can ask of a node, with their rules, for every protocol.
 //!
-//! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP or a status
-//! code.
+//! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP
+//! or a status code.
 
 pub mod access;
 mod activity;

@@ -30,7 +30,8 @@ impl Reader {
         .await
     }
 
-    /// Returns the values of a map that lost a merge, and that the writers of the shown values had not seen.
+    /// Returns the values of a map that lost a merge, and that the writers of the shown values had
+    /// not seen.
     pub fn lost_fields(&self, id: &EntityId) -> Result<Vec<LostField>, ServiceError> {
         self.map(id, |map| {
             let lost = map.conflicts().into_iter().map(|lost| LostField {

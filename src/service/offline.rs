@@ -1,5 +1,5 @@
-//! Merges the edits that clients made offline. Each edit merges as if a replica had made it at the time of the edit,
-//! based on what the client had read.
+//! Merges the edits that clients made offline. Each edit merges as if a replica had made it at the
+//! time of the edit, based on what the client had read.
 //!
 //! The edits are commands. They run in their order, in as many commits as they need.
 
@@ -20,15 +20,16 @@ use super::{
     Writes,
 };
 
-/// How much two nodes, or two requests of a client, may differ in the time of an edit, in milliseconds.
+/// How much two nodes, or two requests of a client, may differ in the time of an edit, in
+/// milliseconds.
 const MAX_AGE_ERROR_MS: u64 = 60 * 60 * 1_000;
-/// The maximum size in bytes of later edits in the results of one call. Further ones are left out, because even a small
-/// edit may lose to a large value.
+/// The maximum size in bytes of later edits in the results of one call. Further ones are left out,
+/// because even a small edit may lose to a large value.
 const MAX_LATER_BYTES: usize = 8 * 1_024 * 1_024;
 
 impl Service {
-    /// Merges the edits of an offline client, whose clock shows `client_now_ms`. Returns their results, and the new
-    /// session token.
+    /// Merges the edits of an offline client, whose clock shows `client_now_ms`. Returns their
+    /// results, and the new session token.
     pub async fn merge_offline(
         &self,
         caller: &Caller,
@@ -41,8 +42,8 @@ impl Service {
         let now_ms = self.clock.unix_ms();
         let ahead_ms = client_now_ms.saturating_sub_unsigned(now_ms);
         let (mut results, edits) = read_edits(caller, given);
-        // The versions that the client had read may still be on their way to this node. If they do not arrive, the
-        // client's own edit may be shown as a conflict.
+        // The versions that the client had read may still be on their way to this node. If they do
+        // not arrive, the client's own edit may be shown as a conflict.
         let _not_here = self
             .wait_until(caller, |snapshot| lacking(&edits, snapshot))
             .await;
@@ -50,8 +51,8 @@ impl Service {
         let partitions: BTreeSet<PartitionId> = partitions.collect();
         self.wait_for_writes(caller, &session, &partitions).await?;
 
-        // If deletions take too much space, they are forgotten earlier. The traces of edits of the same age are then
-        // forgotten too.
+        // If deletions take too much space, they are forgotten earlier. The traces of edits of the
+        // same age are then forgotten too.
         let forgotten = Rank::at(self.checkpoints.horizon()?.time);
         let good_for_ms = self.checkpoints.good_for_ms();
         let (mut indices, mut writes, mut own) = (Vec::new(), Vec::new(), BTreeMap::new());
@@ -117,8 +118,8 @@ impl Service {
     }
 }
 
-/// Returns a result for each edit, and the edits that `caller` may make, with their indices. The results of these have no
-/// status yet.
+/// Returns a result for each edit, and the edits that `caller` may make, with their indices. The
+/// results of these have no status yet.
 fn read_edits(caller: &Caller, given: &[Value]) -> (Vec<MergeResult>, Vec<(usize, OfflineEdit)>) {
     let mut results = vec![MergeResult::default(); given.len()];
     let (mut edits, mut ids) = (Vec::new(), BTreeSet::new());
@@ -142,7 +143,8 @@ fn read_edits(caller: &Caller, given: &[Value]) -> (Vec<MergeResult>, Vec<(usize
     (results, edits)
 }
 
-/// Counts the writes that the client had read before its edits and that this node does not hold yet.
+/// Counts the writes that the client had read before its edits and that this node does not hold
+/// yet.
 fn lacking(edits: &[(usize, OfflineEdit)], snapshot: &Snapshot) -> u64 {
     let lacking = edits.iter().map(|(_, edit)| {
         let partition = snapshot.state().partition(edit.target.partition());
@@ -151,7 +153,8 @@ fn lacking(edits: &[(usize, OfflineEdit)], snapshot: &Snapshot) -> u64 {
     lacking.fold(0, u64::saturating_add)
 }
 
-/// Completes the result of an edit. `later_bytes` is the size of the later edits in the results so far.
+/// Completes the result of an edit. `later_bytes` is the size of the later edits in the results so
+/// far.
 fn set_reply(result: &mut MergeResult, reply: Reply, later_bytes: &mut usize) {
     let has_space = *later_bytes < MAX_LATER_BYTES;
     *later_bytes += reply.bytes();

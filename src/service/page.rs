@@ -1,8 +1,9 @@
 //! Lists: pages in key order.
 //!
-//! Four limits end a page: the number of items asked for, the bytes of the response, the number of entities read, and
-//! the bytes of values read. So neither many deleted entities nor large values can keep a request busy. A page may
-//! therefore be short or even empty and still have a next page; only a page without `next` ends a list.
+//! Four limits end a page: the number of items asked for, the bytes of the response, the number of
+//! entities read, and the bytes of values read. So neither many deleted entities nor large values
+//! can keep a request busy. A page may therefore be short or even empty and still have a next page;
+//! only a page without `next` ends a list.
 
 use std::ops::ControlFlow;
 
@@ -14,8 +15,8 @@ use super::ServiceError;
 pub const MAX_PAGE_LIMIT: usize = 1_000;
 /// The maximum number of entities that are read for one page, hidden ones included.
 pub(crate) const MAX_SCANNED_PER_PAGE: usize = 20_000;
-/// The maximum size in bytes of stored values that are read for one page, hidden ones included. The entity that reaches
-/// this limit is the last.
+/// The maximum size in bytes of stored values that are read for one page, hidden ones included. The
+/// entity that reaches this limit is the last.
 const MAX_READ_BYTES_PER_PAGE: usize = 64 * 1_024 * 1_024;
 /// The maximum size in bytes of the items of a page. The item that reaches this limit is the last.
 pub(crate) const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
@@ -69,8 +70,8 @@ impl PageBuilder {
         }
     }
 
-    /// Adds the item at `cursor` if the page is not full. `render` returns its bytes, or `None` if it is hidden. Breaks
-    /// when the page is complete.
+    /// Adds the item at `cursor` if the page is not full. `render` returns its bytes, or `None` if
+    /// it is hidden. Breaks when the page is complete.
     pub(crate) fn take(
         &mut self,
         cursor: &str,

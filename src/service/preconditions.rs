@@ -103,8 +103,8 @@ impl Preconditions {
         self.if_match.is_none() && self.if_none_match.is_none() && self.lease.is_none()
     }
 
-    /// Checks the preconditions of a write. `current` returns the tag of the stored entity, or `None` if there is none.
-    /// It is called only if there are preconditions.
+    /// Checks the preconditions of a write. `current` returns the tag of the stored entity, or
+    /// `None` if there is none. It is called only if there are preconditions.
     pub(crate) fn check_write(
         &self,
         current: impl FnOnce() -> Result<Option<Tag>, ServiceError>,
@@ -129,7 +129,8 @@ impl Preconditions {
         }
     }
 
-    /// Returns true if the entity has a tag that it must not have. A reader that sent the tag has the entity already.
+    /// Returns true if the entity has a tag that it must not have. A reader that sent the tag has
+    /// the entity already.
     #[must_use]
     pub fn is_unchanged(&self, current: Option<&Tag>) -> bool {
         let tags = self.if_none_match.as_ref();

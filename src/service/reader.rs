@@ -17,8 +17,8 @@ use tokio::{
 
 use super::{Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session};
 
-/// Long reads run a few at a time. One core stays free for writes, peers and short requests, however many lists
-/// are requested at once.
+/// Long reads run a few at a time. One core stays free for writes, peers and short requests,
+/// however many lists are requested at once.
 static LONG_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
     Arc::new(Semaphore::new(processors.saturating_sub(1).max(1)))
@@ -47,7 +47,8 @@ pub struct Reader {
 }
 
 impl Service {
-    /// Waits until this node holds what the session has written and read, and returns what it holds then.
+    /// Waits until this node holds what the session has written and read, and returns what it holds
+    /// then.
     pub async fn read(&self, caller: &Caller, session: &Session) -> Result<Reader, ServiceError> {
         caller.require(Role::Read)?;
         self.wait_for_session(caller, session).await?;

@@ -38,8 +38,8 @@ pub struct ServiceOptions {
     pub checkpoints: Option<Arc<Checkpoints>>,
     /// The leases, if the program keeps any.
     pub leasing: Option<Leasing>,
-    /// The cluster secrets, of which peers must have one. If peers need no secret, nobody can create the first access
-    /// token.
+    /// The cluster secrets, of which peers must have one. If peers need no secret, nobody can
+    /// create the first access token.
     pub peers: Option<Keyring>,
     /// Whether requests need no token until the first one is created.
     pub is_open: bool,
@@ -47,7 +47,8 @@ pub struct ServiceOptions {
     pub audit: AuditLog,
     /// The region whose format is assumed for phone numbers without a country code.
     pub region: Option<Region>,
-    /// Whether edits of address book programs are merged if they had read an earlier version of the card.
+    /// Whether edits of address book programs are merged if they had read an earlier version of the
+    /// card.
     pub merges_cards: bool,
     /// The language for sorting names if a request gives none.
     pub sort_locale: SortLocale,
@@ -104,7 +105,8 @@ pub struct Service {
     pub(crate) audit: AuditLog,
     /// The region whose format is assumed for phone numbers without a country code.
     pub(crate) region: Option<Region>,
-    /// Whether edits of address book programs are merged if they had read an earlier version of the card.
+    /// Whether edits of address book programs are merged if they had read an earlier version of the
+    /// card.
     pub(super) merges_cards: bool,
     /// The language for sorting names if a request gives none.
     pub(crate) sort_locale: SortLocale,
@@ -128,8 +130,8 @@ pub struct Service {
     pub(super) bundle_imports: Semaphore,
     /// Allows one backup at a time, because each pins a snapshot.
     pub(super) backups: Arc<Semaphore>,
-    /// Writes in progress hold it for reading. A node that leaves its cluster holds it for writing, so no write is
-    /// acknowledged that the others do not get.
+    /// Writes in progress hold it for reading. A node that leaves its cluster holds it for writing,
+    /// so no write is acknowledged that the others do not get.
     pub(super) writing: RwLock<()>,
     /// Cancelled when waiting requests must end.
     pub(crate) closing: CancellationToken,
@@ -245,8 +247,9 @@ impl Service {
         })
     }
 
-    /// Begins writes. Refuses them while the clock is wrong, or if this node is leaving its cluster. Keep the returned
-    /// guard until the writes are durable: the node does not leave before.
+    /// Begins writes. Refuses them while the clock is wrong, or if this node is leaving its
+    /// cluster. Keep the returned guard until the writes are durable: the node does not leave
+    /// before.
     pub(super) fn begin_writing(&self) -> Result<RwLockReadGuard<'_, ()>, ServiceError> {
         self.check_clock()?;
         match self.writing.try_read() {
@@ -271,7 +274,8 @@ impl Service {
         self.closing.cancel();
     }
 
-    /// Waits for `waiting`. If this node shuts down first, the error tells the client to ask another node.
+    /// Waits for `waiting`. If this node shuts down first, the error tells the client to ask
+    /// another node.
     pub async fn unless_closing<T>(
         &self,
         waiting: impl Future<Output = T>,

@@ -5,9 +5,9 @@
 //! read is refused. Every write waits too, but only for the partition of its entity. So it observes
 //! the earlier writes of its session, and gets a later timestamp. Without a token, nothing waits.
 //!
-//! A token has at most 500 characters. If a write would make it longer, the token names one *moment* instead: a commit
-//! of this node, which stands for everything that the node has at that time. Other nodes learn from this node's next
-//! checkpoint what the moment includes.
+//! A token has at most 500 characters. If a write would make it longer, the token names one
+//! *moment* instead: a commit of this node, which stands for everything that the node has at that
+//! time. Other nodes learn from this node's next checkpoint what the moment includes.
 
 use std::{
     collections::BTreeSet,
@@ -24,8 +24,8 @@ use super::{Caller, Service, ServiceError, Writes, fair_semaphore::FairSemaphore
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";
-/// The maximum number of characters that a token may use for writes that this node lacks. The rest is space for the
-/// moment that stands for everything else.
+/// The maximum number of characters that a token may use for writes that this node lacks. The rest
+/// is space for the moment that stands for everything else.
 const MAX_CHARS_LACKING: usize = 440;
 /// The maximum number of requests that may wait at once for writes of their sessions.
 const MAX_WAITING_REQUESTS: usize = 512;
@@ -82,7 +82,8 @@ const fn behind(detail: String) -> ServiceError {
 }
 
 impl Service {
-    /// Waits until no write is missing, for a limited time. `lacking` counts the missing writes in a snapshot.
+    /// Waits until no write is missing, for a limited time. `lacking` counts the missing writes in
+    /// a snapshot.
     pub(crate) async fn wait_until(
         &self,
         caller: &Caller,
@@ -158,9 +159,10 @@ impl Service {
         self.make_space(caller, session, partitions.len()).await
     }
 
-    /// Makes sure that the token of the response will not be too long. The token names the writes that this node lacks.
-    /// It also needs space for a moment, which stands for all other writes, including the new ones to `written`
-    /// partitions. If there is not enough space, this waits for the missing writes.
+    /// Makes sure that the token of the response will not be too long. The token names the writes
+    /// that this node lacks. It also needs space for a moment, which stands for all other writes,
+    /// including the new ones to `written` partitions. If there is not enough space, this waits for
+    /// the missing writes.
     async fn make_space(
         &self,
         caller: &Caller,
@@ -186,16 +188,16 @@ impl Service {
         .await
     }
 
-    /// Returns 1 if the token has a moment that this node does not fully hold, or does not know yet. The first such
-    /// moment ends the search, because a forged token can have many.
+    /// Returns 1 if the token has a moment that this node does not fully hold, or does not know
+    /// yet. The first such moment ends the search, because a forged token can have many.
     fn lacking_moments(&self, token: &SessionToken, snapshot: &Snapshot) -> u64 {
         let positions = self.checkpoints.positions();
         let lacks = |moment: Moment| !positions.holds(snapshot, moment).unwrap_or(false);
         u64::from(token.moments().any(lacks))
     }
 
-    /// Returns the token of the session after `writes`. If it gets too long, one moment stands for everything that this
-    /// node holds now.
+    /// Returns the token of the session after `writes`. If it gets too long, one moment stands for
+    /// everything that this node holds now.
     pub(crate) fn token_after(&self, session: Session, writes: Writes) -> String {
         let mut token = session.0.unwrap_or_default();
         for (partition, dot) in writes.into_dots() {

@@ -129,8 +129,8 @@ pub(super) fn first_members(
 }
 
 impl Service {
-    /// Removes all members of a set that this node holds now. A large set takes several commits. Returns the new session
-    /// token.
+    /// Removes all members of a set that this node holds now. A large set takes several commits.
+    /// Returns the new session token.
     pub async fn delete_set(
         &self,
         caller: &Caller,

@@ -24,7 +24,8 @@ impl Service {
         created(caller, self.grants.make(draft, now_ms)).await
     }
 
-    /// Creates the first access token. It has the role `admin`, and from then on every request needs a token.
+    /// Creates the first access token. It has the role `admin`, and from then on every request
+    /// needs a token.
     pub async fn create_first_token(&self, caller: &Caller) -> Result<NewToken, ServiceError> {
         caller.require(Role::Admin)?;
         let _writing = self.begin_writing()?;

@@ -83,7 +83,8 @@ impl Reader {
         Ok(Retention::read(&self.entity(&topic.settings_id())?).to_api(topic))
     }
 
-    /// Lists the topics. The number of messages that are read for a page is limited, hidden ones included.
+    /// Lists the topics. The number of messages that are read for a page is limited, hidden ones
+    /// included.
     pub async fn topics(
         self,
         request: PageRequest,
@@ -112,8 +113,8 @@ impl Reader {
     }
 }
 
-/// Returns the message that is stored as `entity`. Returns `None` if it is none, or if the record of its idempotency
-/// key names another message.
+/// Returns the message that is stored as `entity`. Returns `None` if it is none, or if the record
+/// of its idempotency key names another message.
 pub(super) fn listed_message(
     snapshot: &Snapshot,
     id: &EntityId,
@@ -134,7 +135,8 @@ pub(super) fn listed_message(
     Ok(Some(draft.to_api(&topic, id)))
 }
 
-/// Returns true if anything in a topic is visible. Also returns true if finding out would take too long.
+/// Returns true if anything in a topic is visible. Also returns true if finding out would take too
+/// long.
 fn is_visible(
     snapshot: &Snapshot,
     topic: &Topic,

@@ -6,7 +6,8 @@ use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq};
 use grapevine_model::{EntityId, PartitionId};
 use grapevine_store::Edit;
 
-/// The same as [`WriteReceipt`], added up for many writes. The memory is bounded, however many writes there are.
+/// The same as [`WriteReceipt`], added up for many writes. The memory is bounded, however many
+/// writes there are.
 #[derive(Debug, Default)]
 pub struct Writes {
     /// The writes themselves.
@@ -60,9 +61,9 @@ impl WriteReceipt {
         }
     }
 
-    /// Returns what `edit` writes to `id` with `cells`. If the write changes only a part of the entity, or
-    /// nothing because the entity already has the wanted value, the result also depends on the older writes
-    /// that it kept.
+    /// Returns what `edit` writes to `id` with `cells`. If the write changes only a part of the
+    /// entity, or nothing because the entity already has the wanted value, the result also depends
+    /// on the older writes that it kept.
     #[must_use]
     pub fn new(id: &EntityId, edit: &Edit<'_>, cells: &[FieldCell]) -> Self {
         let retained = if id.collection().rules().has_fields || cells.is_empty() {

@@ -4,7 +4,8 @@ use std::{io::ErrorKind, path::PathBuf};
 
 use grapevine_util::codec::CodecError;
 
-/// The reason why the store could not do what was asked. Unless a variant says otherwise, no state changed.
+/// The reason why the store could not do what was asked. Unless a variant says otherwise, no state
+/// changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
@@ -75,8 +76,8 @@ pub enum StoreError {
         /// The store id in `data.redb`.
         data: uuid::Uuid,
     },
-    /// A group that follows `data.redb` is missing in the write-ahead log or cannot be read, but a later one
-    /// can.
+    /// A group that follows `data.redb` is missing in the write-ahead log or cannot be read, but a
+    /// later one can.
     #[error(
         "group {expected} cannot be read from wal.log, but group {found} can: the file is damaged at byte {offset}, \
          or it was copied at another time than data.redb"
@@ -92,8 +93,8 @@ pub enum StoreError {
     /// The header of the write-ahead log cannot be read.
     #[error("wal.log is damaged at byte 0: its header cannot be read")]
     WalHeader,
-    /// The groups of the write-ahead log were not written on top of the state in `data.redb`. The files are
-    /// copies of different moments, and the store went on separately from each.
+    /// The groups of the write-ahead log were not written on top of the state in `data.redb`. The
+    /// files are copies of different moments, and the store went on separately from each.
     #[error(
         "group {group} of the write-ahead log does not follow from data.redb: the files were copied at different times"
     )]
@@ -125,8 +126,9 @@ pub enum StoreError {
     /// A group commit failed. It is unknown whether its writes are stored.
     #[error("the commit failed: {0}")]
     Commit(String),
-    /// The storage is full: the disk is full, a quota is reached, or a file may not grow. It is unknown
-    /// whether a write in progress is stored. The store accepts writes again as soon as there is space.
+    /// The storage is full: the disk is full, a quota is reached, or a file may not grow. It is
+    /// unknown whether a write in progress is stored. The store accepts writes again as soon as
+    /// there is space.
     #[error("the storage is full: {0}")]
     NoSpace(String),
     /// The storage failed and is not open again yet. Reads still work where possible.
@@ -146,8 +148,8 @@ pub enum StoreError {
     /// A rejoin came without dots and times for the cells that must be rewritten.
     #[error("the rejoin has no dots for the cells that it rewrites")]
     NotIssued,
-    /// The sender of a delta has garbage-collected writes that this node has never received. No state
-    /// changed.
+    /// The sender of a delta has garbage-collected writes that this node has never received. No
+    /// state changed.
     #[error("partition {partition} is behind the GC frontier of the peer that sent the delta")]
     BelowFrontier {
         /// The partition.

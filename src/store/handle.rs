@@ -29,8 +29,8 @@ use super::{
     },
 };
 
-/// The reason why a local write did not happen. No state changed, except as [`StoreError::Closed`] and
-/// [`StoreError::Commit`] say.
+/// The reason why a local write did not happen. No state changed, except as [`StoreError::Closed`]
+/// and [`StoreError::Commit`] say.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError<E> {
     /// The closure that decides the write rejected it.
@@ -46,13 +46,14 @@ pub enum WriteError<E> {
 pub enum CommitThread {
     /// The writer thread. The calling thread is free meanwhile.
     Writer,
-    /// The calling thread, if the writer thread is idle, the disk is fast and the memtable has space. Otherwise the writer
-    /// thread. This is faster, but the calling thread waits for the disk: it must not be one that serves peers.
+    /// The calling thread, if the writer thread is idle, the disk is fast and the memtable has
+    /// space. Otherwise the writer thread. This is faster, but the calling thread waits for the
+    /// disk: it must not be one that serves peers.
     Caller,
 }
 
-/// An open store. Cheap to clone; all clones are one store. The store closes soon after the last clone is
-/// dropped. [`Store::close`] waits until it is closed.
+/// An open store. Cheap to clone; all clones are one store. The store closes soon after the last
+/// clone is dropped. [`Store::close`] waits until it is closed.
 #[derive(Clone, Debug)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -72,8 +73,8 @@ struct Inner {
 }
 
 impl Store {
-    /// Opens the store in `options.directory`, or creates one there. This reads and writes files, so do not
-    /// call it on a thread of the async executor.
+    /// Opens the store in `options.directory`, or creates one there. This reads and writes files,
+    /// so do not call it on a thread of the async executor.
     pub fn open(options: StoreOptions, clock: Arc<dyn WallClock>) -> Result<Self, StoreError> {
         Self::open_on(options, clock, Box::new(FileSystem))
     }
@@ -193,8 +194,8 @@ impl Store {
         self.inner.queue.is_closed()
     }
 
-    /// Returns the reason why writes are refused now, if they are: the disk is full, a file failed, or the
-    /// store is closed.
+    /// Returns the reason why writes are refused now, if they are: the disk is full, a file failed,
+    /// or the store is closed.
     #[must_use]
     pub fn write_fault(&self) -> Option<String> {
         if self.has_ended() {
@@ -203,12 +204,12 @@ impl Store {
         self.inner.publication.write_fault()
     }
 
-    /// Makes one local write and waits until it is durable. `edit` runs on the writer's thread, against the
-    /// current state. It returns the cells to write, and a value for the caller. Without cells, nothing is
-    /// written.
+    /// Makes one local write and waits until it is durable. `edit` runs on the writer's thread,
+    /// against the current state. It returns the cells to write, and a value for the caller.
+    /// Without cells, nothing is written.
     ///
-    /// All cells must carry the dot that `edit` receives. Once the write is in the writer's queue it happens,
-    /// even if the future is dropped.
+    /// All cells must carry the dot that `edit` receives. Once the write is in the writer's queue
+    /// it happens, even if the future is dropped.
     ///
     /// Returns [`StoreError::Overloaded`] if the writer's queue stays full for too long.
     pub async fn write<T, E, F>(&self, id: EntityId, edit: F) -> Result<T, WriteError<E>>
@@ -221,9 +222,10 @@ impl Store {
             .await?
     }
 
-    /// Makes several local writes that share one group commit, and waits until it is durable. Either all of
-    /// them become durable, or none does. `build` runs on the writer's thread and makes them one after
-    /// another. Each write sees the earlier ones. The value that `build` returns goes to the caller.
+    /// Makes several local writes that share one group commit, and waits until it is durable.
+    /// Either all of them become durable, or none does. `build` runs on the writer's thread and
+    /// makes them one after another. Each write sees the earlier ones. The value that `build`
+    /// returns goes to the caller.
     ///
     /// As with [`Self::write`], the writes happen even if the future is dropped.
     pub async fn write_batch<T, F>(&self, build: F) -> Result<T, StoreError>
@@ -277,9 +279,9 @@ impl Store {
         Ok(())
     }
 
-    /// Puts an operation of a peer into the writer's queue, in the order of the calls. It waits only for a
-    /// slot in the queue. The receiver gets the result when the operation is durable. `announced` is the
-    /// clock of the sender.
+    /// Puts an operation of a peer into the writer's queue, in the order of the calls. It waits
+    /// only for a slot in the queue. The receiver gets the result when the operation is durable.
+    /// `announced` is the clock of the sender.
     pub async fn enqueue(
         &self,
         op: Op,
@@ -291,9 +293,9 @@ impl Store {
         Ok(outcome)
     }
 
-    /// Ends the incarnation under which this store writes. The next write begins a new one. Nothing happens
-    /// if the store gave up an incarnation a moment ago, or if the writer's queue is full: the caller will
-    /// ask again.
+    /// Ends the incarnation under which this store writes. The next write begins a new one. Nothing
+    /// happens if the store gave up an incarnation a moment ago, or if the writer's queue is full:
+    /// the caller will ask again.
     pub fn begin_new_incarnation(&self) {
         let _full = self
             .inner
@@ -301,23 +303,23 @@ impl Store {
             .try_send(Job::QueuedWrite(Box::new(EndIncarnation)));
     }
 
-    /// Checks whether the time of day has jumped against the monotonic clock, as it does after the machine
-    /// was restored to a snapshot. If so, the next write begins a new incarnation. Every write checks it too.
-    /// Call this often, so that a slow drift does not look like a jump.
+    /// Checks whether the time of day has jumped against the monotonic clock, as it does after the
+    /// machine was restored to a snapshot. If so, the next write begins a new incarnation. Every
+    /// write checks it too. Call this often, so that a slow drift does not look like a jump.
     pub fn watch_clock(&self) {
         self.inner.clock.sample();
     }
 
-    /// Returns a channel with the local writes of all later commits. At most `capacity` commits wait in it,
-    /// and further ones are not delivered (peers find them by anti-entropy).
+    /// Returns a channel with the local writes of all later commits. At most `capacity` commits
+    /// wait in it, and further ones are not delivered (peers find them by anti-entropy).
     #[must_use]
     pub fn subscribe(&self, capacity: usize) -> mpsc::Receiver<Arc<[CommitRecord]>> {
         self.inner.publication.subscribe(capacity)
     }
 
-    /// Returns a channel with all later commits, local or not. At most `capacity` of them wait in it. If the
-    /// receiver is too slow, the channel closes. It also closes when the files were reopened after a failure,
-    /// because the store may then have changes that were not reported.
+    /// Returns a channel with all later commits, local or not. At most `capacity` of them wait in
+    /// it. If the receiver is too slow, the channel closes. It also closes when the files were
+    /// reopened after a failure, because the store may then have changes that were not reported.
     #[must_use]
     pub fn watch(&self, capacity: usize) -> mpsc::Receiver<Commit> {
         self.inner.publication.watch(capacity)
@@ -329,8 +331,8 @@ impl Store {
         self.inner.publication.changes()
     }
 
-    /// Closes the store: refuses new writes, answers those in the queue, writes everything to `data.redb`,
-    /// and closes the files. Snapshots cannot be read after that.
+    /// Closes the store: refuses new writes, answers those in the queue, writes everything to
+    /// `data.redb`, and closes the files. Snapshots cannot be read after that.
     pub async fn close(&self) {
         let _closing = self.inner.queue.send(Job::Close).await;
         let mut closed = self.inner.closed.clone();

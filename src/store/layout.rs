@@ -1,4 +1,5 @@
-//! The encoding of rows. Keys sort in the order in which they are read, and values begin with a format byte.
+//! The encoding of rows. Keys sort in the order in which they are read, and values begin with a
+//! format byte.
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
@@ -20,8 +21,8 @@ pub(super) fn entity_key(partition: PartitionId, id: &EntityId) -> Bytes {
     collection_key(partition, id.collection(), id.key())
 }
 
-/// Encodes the key (partition, collection, key). `key` can be any text, because scans use the result as a
-/// bound.
+/// Encodes the key (partition, collection, key). `key` can be any text, because scans use the
+/// result as a bound.
 pub(super) fn collection_key(partition: PartitionId, collection: Collection, key: &str) -> Bytes {
     let mut bytes = Vec::with_capacity(2 + key.len());
     bytes.push(partition.get());
@@ -30,7 +31,8 @@ pub(super) fn collection_key(partition: PartitionId, collection: Collection, key
     bytes.into()
 }
 
-/// Returns the key of the size of the group that an entity belongs to, if the collection counts its groups.
+/// Returns the key of the size of the group that an entity belongs to, if the collection counts its
+/// groups.
 pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Bytes> {
     let Partitioning::Groups {
         separator,
@@ -72,8 +74,8 @@ pub(super) fn log_key(partition: PartitionId, dot: Dot) -> Bytes {
     bytes.into()
 }
 
-/// Returns the exclusive end of a partition's rows. It is empty for the last partition, which means no upper
-/// bound.
+/// Returns the exclusive end of a partition's rows. It is empty for the last partition, which means
+/// no upper bound.
 pub(super) fn partition_end(partition: PartitionId) -> Vec<u8> {
     partition
         .get()
@@ -111,8 +113,8 @@ pub(super) fn parse_log_value(
     }
 }
 
-/// Encodes the key (entity key, 0, number). No entity key has a zero byte, so the versions of an entity are
-/// adjacent.
+/// Encodes the key (entity key, 0, number). No entity key has a zero byte, so the versions of an
+/// entity are adjacent.
 pub(super) fn history_key(partition: PartitionId, id: &EntityId, number: u64) -> Bytes {
     let mut bytes = entity_key(partition, id).to_vec();
     bytes.push(0);
@@ -236,8 +238,8 @@ pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
     })
 }
 
-/// Like [`decode_entity`], but returns `None` for a damaged row: it cannot be read, or its cells do not match
-/// its hash.
+/// Like [`decode_entity`], but returns `None` for a damaged row: it cannot be read, or its cells do
+/// not match its hash.
 pub(super) fn decode_sound(id: &EntityId, row: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
     let Ok(stored) = decode_entity(row) else {
         return Ok(None);
@@ -273,8 +275,8 @@ pub fn read_entity<R: Rows + ?Sized>(
         .transpose()
 }
 
-/// Returns the share of an entity in the digest of its partition: 0 if it is hidden, otherwise the first 16
-/// bytes of BLAKE3 over its id, its fence and the cells of [`Entity::digested`].
+/// Returns the share of an entity in the digest of its partition: 0 if it is hidden, otherwise the
+/// first 16 bytes of BLAKE3 over its id, its fence and the cells of [`Entity::digested`].
 pub fn entity_hash(id: &EntityId, entity: &Entity) -> Result<u128, StoreError> {
     let mut bytes = Vec::with_capacity(256);
     let mut any = false;

@@ -1,16 +1,17 @@
 //! The store holds the data of a node. A crash loses no acknowledged write.
 //!
-//! The *kernel* (`kernel`, `layout`, `reading`, `maintenance::check`, `maintenance::clock_watch`) is pure. It computes what a
-//! write changes in rows, log, vectors and digests, over anything that implements [`Rows`]. The shell around it
-//! stores the rows in redb (`files`), commits groups of writes (`writing`) and publishes snapshots
-//! (`writing::publication`, the only place that does). The simulation runs the same kernel over rows in memory.
+//! The *kernel* (`kernel`, `layout`, `reading`, `maintenance::check`, `maintenance::clock_watch`)
+//! is pure. It computes what a write changes in rows, log, vectors and digests, over anything that
+//! implements [`Rows`]. The shell around it stores the rows in redb (`files`), commits groups of
+//! writes (`writing`) and publishes snapshots (`writing::publication`, the only place that does).
+//! The simulation runs the same kernel over rows in memory.
 //!
-//! Invariants: rows and version vector change together. The record of a group in the write-ahead log determines
-//! everything that the group changes. The index `log` has a row for exactly the dots that some stored cell
-//! carries.
+//! Invariants: rows and version vector change together. The record of a group in the write-ahead
+//! log determines everything that the group changes. The index `log` has a row for exactly the dots
+//! that some stored cell carries.
 //!
-//! The store must not know peers, HTTP, or what the bytes in a cell mean. It names no collection: the
-//! [`CollectionRules`](grapevine_model::CollectionRules) say what is special about one.
+//! The store must not know peers, HTTP, or what the bytes in a cell mean. It names no collection:
+//! the [`CollectionRules`](grapevine_model::CollectionRules) say what is special about one.
 
 pub mod bundle;
 mod error;

@@ -16,24 +16,26 @@ pub struct StoreOptions {
     pub schema: &'static Schema,
     /// The cache of `data.redb` in bytes. Default 64 MiB.
     pub cache_bytes: usize,
-    /// The number of rows that one transaction writes to `data.redb`. The memtable holds about twice as many.
-    /// At least 1. Default 192,000.
+    /// The number of rows that one transaction writes to `data.redb`. The memtable holds about
+    /// twice as many. At least 1. Default 192,000.
     pub batch_rows: usize,
     /// The number of bytes that one transaction writes to `data.redb`, if they are reached before
     /// `batch_rows`. Default 64 MiB.
     pub batch_bytes: usize,
     /// The length of the writer's queue. At least 1. Default 4,096.
     pub queue_length: usize,
-    /// How long a local write waits for a slot in the writer's queue before it is refused, in milliseconds.
-    /// Writes of peers wait without a limit, which slows the peers down. Default 1,000.
+    /// How long a local write waits for a slot in the writer's queue before it is refused, in
+    /// milliseconds. Writes of peers wait without a limit, which slows the peers down. Default
+    /// 1,000.
     pub queue_wait_ms: u64,
-    /// The time without a commit after which a smaller batch is written to `data.redb`, in milliseconds.
-    /// Default 500.
+    /// The time without a commit after which a smaller batch is written to `data.redb`, in
+    /// milliseconds. Default 500.
     pub idle_apply_after_ms: u64,
-    /// How long writes are refused before failed files are opened again, in milliseconds. Default 1,000.
+    /// How long writes are refused before failed files are opened again, in milliseconds. Default
+    /// 1,000.
     pub reopen_period_ms: u64,
-    /// Whether a start compacts `data.redb` when more than half of it is free. Compaction copies all data,
-    /// and the node serves nothing until it is done. Default false.
+    /// Whether a start compacts `data.redb` when more than half of it is free. Compaction copies
+    /// all data, and the node serves nothing until it is done. Default false.
     pub compact_at_start: bool,
     /// The limits of the history of contacts. Default 20 versions of each contact, 30 days.
     pub history: HistoryLimits,

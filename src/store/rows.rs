@@ -1,4 +1,5 @@
-//! Rows: sorted keys and values in a few tables. The layers above see only rows, wherever they are stored.
+//! Rows: sorted keys and values in a few tables. The layers above see only rows, wherever they are
+//! stored.
 
 use std::{
     cmp::Ordering,
@@ -10,18 +11,19 @@ use bytes::Bytes;
 
 use super::StoreError;
 
-/// The tables whose rows go through the memtable. `docs/storage.md` describes the key and the value of each.
+/// The tables whose rows go through the memtable. `docs/storage.md` describes the key and the value
+/// of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Table {
     /// (partition, collection, key) -> entity.
     Entities,
     /// (partition, replica, seq) -> entity id. Deltas are read from this index, in order.
     Log,
-    /// (partition, collection, key): the entities with deleted data that can be garbage-collected as soon as
-    /// every node knows of the deletion.
+    /// (partition, collection, key): the entities with deleted data that can be garbage-collected
+    /// as soon as every node knows of the deletion.
     Garbage,
-    /// (partition, collection, key) -> number of bytes: the entities with a deletion that must be remembered
-    /// ([`Deleted`](grapevine_model::Deleted)).
+    /// (partition, collection, key) -> number of bytes: the entities with a deletion that must be
+    /// remembered ([`Deleted`](grapevine_model::Deleted)).
     Remembered,
     /// (partition, collection, key): the entities with an attribute that stores a conflict.
     Conflicts,
@@ -33,7 +35,8 @@ pub enum Table {
     History,
     /// (time, key in [`Table::History`]): the versions of all entities, the oldest first.
     HistoryTimes,
-    /// (partition, collection, group) -> number of visible entities, for the collections that count them.
+    /// (partition, collection, group) -> number of visible entities, for the collections that count
+    /// them.
     Sizes,
 }
 
@@ -51,8 +54,8 @@ impl Table {
         Self::Sizes,
     ];
 
-    /// Returns the index of the table in an array with one entry for each table. It is also in the keys of
-    /// `long_values_v1`.
+    /// Returns the index of the table in an array with one entry for each table. It is also in the
+    /// keys of `long_values_v1`.
     pub(super) const fn index(self) -> usize {
         match self {
             Self::Entities => 0,
@@ -141,8 +144,8 @@ pub trait Rows {
     /// Returns the value of one row.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
-    /// Calls `visit` for the rows with `from <= key` (`from < key` if `exclusive`) and `key < to`, in the
-    /// order of their keys, until it breaks. An empty `to` means no upper bound.
+    /// Calls `visit` for the rows with `from <= key` (`from < key` if `exclusive`) and `key < to`,
+    /// in the order of their keys, until it breaks. An empty `to` means no upper bound.
     fn scan(
         &self,
         table: Table,
@@ -152,7 +155,8 @@ pub trait Rows {
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError>;
 
-    /// Like [`Self::scan`], but may pass an empty value instead of a long one, which it need not read then.
+    /// Like [`Self::scan`], but may pass an empty value instead of a long one, which it need not
+    /// read then.
     fn scan_short(
         &self,
         table: Table,

@@ -1,7 +1,7 @@
 //! A snapshot: everything that the node stores at one moment.
 //!
-//! A look-up reads the active generation of the memtable, then the frozen one, then `data.redb`. A scan
-//! merges the three. A reader cannot tell where a row comes from.
+//! A look-up reads the active generation of the memtable, then the frozen one, then `data.redb`. A
+//! scan merges the three. A reader cannot tell where a row comes from.
 
 use std::{
     borrow::Cow,
@@ -29,8 +29,9 @@ use super::{
 
 /// Everything that the node stores at one moment. Reads of a snapshot never wait for writes.
 ///
-/// A live snapshot keeps old pages of `data.redb` in use, so take a new one every few seconds. If the store
-/// closes, or reopens its files after an error, older snapshots return [`StoreError::Closed`].
+/// A live snapshot keeps old pages of `data.redb` in use, so take a new one every few seconds. If
+/// the store closes, or reopens its files after an error, older snapshots return
+/// [`StoreError::Closed`].
 #[derive(Debug)]
 pub struct Snapshot {
     /// The last group that this snapshot includes.
@@ -50,20 +51,22 @@ impl Snapshot {
         &self.state
     }
 
-    /// Returns the number of the last group in the snapshot. In one open store, a later snapshot has a
-    /// greater number.
+    /// Returns the number of the last group in the snapshot. In one open store, a later snapshot
+    /// has a greater number.
     #[must_use]
     pub const fn group(&self) -> u64 {
         self.group
     }
 
-    /// Returns the number of the last group that changed data of users, from local or remote writes.
+    /// Returns the number of the last group that changed data of users, from local or remote
+    /// writes.
     #[must_use]
     pub const fn changed(&self) -> u64 {
         self.changed
     }
 
-    /// Returns the approximate number of rows that are not in `data.redb` yet. Each version of a row counts.
+    /// Returns the approximate number of rows that are not in `data.redb` yet. Each version of a
+    /// row counts.
     #[must_use]
     pub fn memtable_rows(&self) -> usize {
         let frozen = self.frozen.as_ref();
@@ -83,8 +86,8 @@ impl Snapshot {
         read_history(self, id)
     }
 
-    /// Calls `visit` for the entities of a listing in the order of their keys, hidden ones too, until it
-    /// breaks.
+    /// Calls `visit` for the entities of a listing in the order of their keys, hidden ones too,
+    /// until it breaks.
     pub fn list(
         &self,
         listing: &Listing<'_>,
@@ -93,8 +96,9 @@ impl Snapshot {
         list_entities(self, listing, visit)
     }
 
-    /// Calls `visit` for the entities of `collection` that may have conflicts and whose keys are above `after`, in
-    /// the order of the keys, until it breaks. The model of the collection decides whether one really has conflicts.
+    /// Calls `visit` for the entities of `collection` that may have conflicts and whose keys are
+    /// above `after`, in the order of the keys, until it breaks. The model of the collection
+    /// decides whether one really has conflicts.
     pub fn list_conflicting(
         &self,
         collection: Collection,
@@ -134,8 +138,9 @@ impl Snapshot {
         read_sound_delta(self, partition, state, base, cursor, budget, damaged)
     }
 
-    /// Calls `visit` for the rows with `from <= key` (`from < key` if `exclusive`) and `key < to` in `order`,
-    /// until it breaks. A long value of `data.redb` is read only if `reads_long` is true; otherwise it is empty.
+    /// Calls `visit` for the rows with `from <= key` (`from < key` if `exclusive`) and `key < to`
+    /// in `order`, until it breaks. A long value of `data.redb` is read only if `reads_long` is
+    /// true; otherwise it is empty.
     pub(super) fn walk(
         &self,
         table: Table,
@@ -248,8 +253,8 @@ impl Rows for Snapshot {
     }
 }
 
-/// Merges two sequences of rows in the same order. Of two rows with the same key it returns the one from
-/// `over`. Rows are read only when they are needed.
+/// Merges two sequences of rows in the same order. Of two rows with the same key it returns the one
+/// from `over`. Rows are read only when they are needed.
 struct MergedScan<A: Iterator<Item = ScannedRow>, B: Iterator<Item = ScannedRow>> {
     order: Order,
     over: Peekable<A>,

@@ -1,5 +1,5 @@
-//! The state that is kept in memory: one state for each partition, the root digest, and the high-water mark
-//! of the clock.
+//! The state that is kept in memory: one state for each partition, the root digest, and the
+//! high-water mark of the clock.
 
 use std::{
     array,
@@ -9,7 +9,8 @@ use std::{
 use grapevine_crdt::Timestamp;
 use grapevine_model::{Cut, PARTITIONS, PartitionId, PartitionState, Root, root_term};
 
-/// The number of partitions in a block. A change of one partition copies only its block and the list of blocks.
+/// The number of partitions in a block. A change of one partition copies only its block and the
+/// list of blocks.
 const BLOCK: usize = 16;
 
 type Block = [Arc<PartitionState>; BLOCK];
@@ -85,7 +86,8 @@ impl State {
         self.root.take();
     }
 
-    /// Sets the clock's high-water mark back. Only for a closed store that was written under a wrong clock.
+    /// Sets the clock's high-water mark back. Only for a closed store that was written under a
+    /// wrong clock.
     pub(super) const fn rewind_clock(&mut self, time: Timestamp) {
         self.clock = time;
     }

@@ -74,8 +74,8 @@ pub struct StoreStats {
     pub waits_for_space: u64,
     /// The number of times that the files were reopened after an error.
     pub recoveries: u64,
-    /// Cells of peers that differ from a stored cell with the same dot. More than 0 is an alarm: there is a
-    /// bug, a damaged file, or two processes that wrote under one replica id.
+    /// Cells of peers that differ from a stored cell with the same dot. More than 0 is an alarm:
+    /// there is a bug, a damaged file, or two processes that wrote under one replica id.
     pub clashes: u64,
     /// The deleted data that was garbage-collected.
     pub collected: GcStats,

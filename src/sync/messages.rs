@@ -1,8 +1,8 @@
 //! All messages between peers.
 //!
-//! On the wire, a frame is a length (4 bytes, big-endian, at most [`MAX_FRAME_BYTES`]) and a [`Message`]
-//! encoded with [`codec`](grapevine_util::codec). The first message in each direction is [`Message::Hello`]. It is not
-//! sent again.
+//! On the wire, a frame is a length (4 bytes, big-endian, at most [`MAX_FRAME_BYTES`]) and a
+//! [`Message`] encoded with [`codec`](grapevine_util::codec). The first message in each direction
+//! is [`Message::Hello`]. It is not sent again.
 
 use bytes::Bytes;
 use grapevine_crdt::{Rank, ReplicaId, Timestamp};
@@ -16,14 +16,16 @@ use uuid::Uuid;
 /// The version of this protocol. Peers with another version are refused.
 pub const PROTOCOL_VERSION: u16 = 6;
 
-/// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one frame, because an
-/// entity is never split. Its size is limited by [`MAX_MERGED_BYTES`](grapevine_store::MAX_MERGED_BYTES).
+/// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
+/// frame, because an entity is never split. Its size is limited by
+/// [`MAX_MERGED_BYTES`](grapevine_store::MAX_MERGED_BYTES).
 pub const MAX_FRAME_BYTES: usize = 112 * 1024 * 1024;
 
 /// Frames longer than this, 1 MiB, share [`MAX_LARGE_FRAMES_BYTES`] while they are received.
 pub const LARGE_FRAME_BYTES: usize = 1024 * 1024;
 
-/// Maximum number of bytes of large frames that a node receives at once: two frames of the greatest length.
+/// Maximum number of bytes of large frames that a node receives at once: two frames of the greatest
+/// length.
 pub const MAX_LARGE_FRAMES_BYTES: usize = 2 * MAX_FRAME_BYTES;
 
 /// How a node introduces itself.
@@ -56,8 +58,8 @@ pub struct Terms {
     pub frontier: u128,
     /// True if it holds the vector of an earlier page of the same transfer.
     pub seen: bool,
-    /// True if it could not decode a response. The next response then encodes its vector relative to the vector
-    /// in the request, and contains the whole GC frontier.
+    /// True if it could not decode a response. The next response then encodes its vector relative
+    /// to the vector in the request, and contains the whole GC frontier.
     pub whole: bool,
 }
 
@@ -85,7 +87,8 @@ pub struct CompactDelta {
     pub frontier: Option<CompactFrontier>,
 }
 
-/// A page of the whole state of a partition ([`StatePage`](grapevine_model::StatePage)), with compact vectors.
+/// A page of the whole state of a partition ([`StatePage`](grapevine_model::StatePage)), with
+/// compact vectors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactState {
     /// Ordered by their keys in the store.
@@ -121,8 +124,8 @@ pub enum Message {
         /// One summary for each partition, in order.
         partitions: Vec<PartitionSummary>,
     },
-    /// Asks for a page of the cells that `base` does not cover. Answered by [`Self::Delta`], [`Self::Behind`]
-    /// or [`Self::Unknown`]. It also reports the sender's `vector`.
+    /// Asks for a page of the cells that `base` does not cover. Answered by [`Self::Delta`],
+    /// [`Self::Behind`] or [`Self::Unknown`]. It also reports the sender's `vector`.
     Pull {
         /// The sender's id for this pull. The responses repeat it.
         pull: u64,
@@ -132,14 +135,14 @@ pub enum Message {
         partition: PartitionId,
         /// The sender's own vector.
         vector: CompactVector,
-        /// True if the sender held cells that its vector does not cover when the pull began. The receiver
-        /// then pulls from the sender too. False if the sender had another pull of the partition, or if this
-        /// pull is itself the response to such cells at the receiver.
+        /// True if the sender held cells that its vector does not cover when the pull began. The
+        /// receiver then pulls from the sender too. False if the sender had another pull of the
+        /// partition, or if this pull is itself the response to such cells at the receiver.
         open: bool,
         /// True if the sender holds cells now that its vector does not cover.
         unclaimed: bool,
-        /// True if the partition was empty at the sender when the pull began, and has received data from this
-        /// pull only. Then it has no old data whose deletion it could have missed.
+        /// True if the partition was empty at the sender when the pull began, and has received data
+        /// from this pull only. Then it has no old data whose deletion it could have missed.
         fresh: bool,
         /// The writes that need not be sent.
         base: CompactVector,
@@ -163,8 +166,8 @@ pub enum Message {
         /// The page.
         delta: CompactDelta,
     },
-    /// The vector in the request does not cover the sender's GC frontier. A delta is not enough then, because
-    /// it does not show what was garbage-collected.
+    /// The vector in the request does not cover the sender's GC frontier. A delta is not enough
+    /// then, because it does not show what was garbage-collected.
     Behind {
         /// The pull that it answers.
         pull: u64,
@@ -177,7 +180,8 @@ pub enum Message {
         /// The sender's GC frontier.
         frontier: CompactFrontier,
     },
-    /// Asks for a page of the whole state of the partition. Answered by [`Self::State`] or [`Self::Unknown`].
+    /// Asks for a page of the whole state of the partition. Answered by [`Self::State`] or
+    /// [`Self::Unknown`].
     RejoinPull {
         /// The sender's id for this transfer. The responses repeat it.
         pull: u64,
@@ -185,16 +189,16 @@ pub enum Message {
         page: u32,
         /// The partition.
         partition: PartitionId,
-        /// The sender's own vector. For the writes that it covers, the response has only the dots, not the
-        /// cells.
+        /// The sender's own vector. For the writes that it covers, the response has only the dots,
+        /// not the cells.
         vector: CompactVector,
         /// The entity after which the page starts.
         cursor: Option<EntityId>,
         /// What the sender knows already, so that the response can be short.
         terms: Terms,
     },
-    /// The sender knows no vector with the hash in the request. The request must be repeated, relative to
-    /// `table`.
+    /// The sender knows no vector with the hash in the request. The request must be repeated,
+    /// relative to `table`.
     Unknown {
         /// The pull that it answers.
         pull: u64,
@@ -264,8 +268,8 @@ pub enum Message {
         partition: PartitionId,
         /// The sender's clock. No timestamp in the cells is greater.
         clock: Timestamp,
-        /// The number of requested entities that this message answers, from the first one on. Entities that
-        /// the sender does not have are included in this number.
+        /// The number of requested entities that this message answers, from the first one on.
+        /// Entities that the sender does not have are included in this number.
         handled: u32,
         /// The entities, with all their cells, in order.
         entities: Vec<EntityCells>,

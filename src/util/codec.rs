@@ -1,14 +1,16 @@
-//! The only encoding of Grapevine, on disk and between peers: bincode 2.0.1 with serde, always with a size
-//! limit.
+//! The only encoding of Grapevine, on disk and between peers: bincode 2.0.1 with serde, always with
+//! a size limit.
 //!
-//! bincode gets no more releases, so its version is pinned. Golden vectors in `crdt/tests` and `tests` record
-//! the bytes, so that a compatible replacement stays possible. No other module uses bincode.
+//! bincode gets no more releases, so its version is pinned. Golden vectors in `crdt/tests` and
+//! `tests` record the bytes, so that a compatible replacement stays possible. No other module uses
+//! bincode.
 
 use bincode::config::{Configuration, Limit};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The greatest size of one decoded value: 256 MiB. Frames and rows have lower limits of their own. This one is far above
-/// them, because bincode counts a number with its full width, however short its encoding is.
+/// The greatest size of one decoded value: 256 MiB. Frames and rows have lower limits of their own.
+/// This one is far above them, because bincode counts a number with its full width, however short
+/// its encoding is.
 pub(crate) const MAX_ENCODED_BYTES: usize = 256 * 1024 * 1024;
 
 const CONFIG: Configuration<

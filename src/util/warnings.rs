@@ -1,7 +1,7 @@
 //! Limits warnings that a peer or client could cause as often as it likes.
 //!
-//! Invariant: at most [`MAX_REMEMBERED`] different warnings are logged within [`REPEATED_AFTER`]. This module
-//! must not know what the warnings say.
+//! Invariant: at most [`MAX_REMEMBERED`] different warnings are logged within [`REPEATED_AFTER`].
+//! This module must not know what the warnings say.
 
 use std::{
     collections::BTreeMap,
@@ -28,8 +28,8 @@ impl Warnings {
         self.due(warning).is_some()
     }
 
-    /// If `warning` is to be logged now, returns how many times it was skipped since the last time. Otherwise
-    /// returns `None`.
+    /// If `warning` is to be logged now, returns how many times it was skipped since the last time.
+    /// Otherwise returns `None`.
     pub fn due(&self, warning: &str) -> Option<u64> {
         let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();

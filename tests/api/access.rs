@@ -1,5 +1,6 @@
-//! Access tokens: a request without a valid token is refused, a token gives no more rights than its role and
-//! its limit, every node requires tokens once the first exists, and an operator can always get in.
+//! Access tokens: a request without a valid token is refused, a token gives no more rights than its
+//! role and its limit, every node requires tokens once the first exists, and an operator can always
+//! get in.
 
 mod bad_tokens;
 mod first_token;

@@ -1,5 +1,5 @@
-//! Tests of the client library: it uses other nodes when one is down, never writes something twice after a
-//! lost response, and reports correctly whether a write may have happened.
+//! Tests of the client library: it uses other nodes when one is down, never writes something twice
+//! after a lost response, and reports correctly whether a write may have happened.
 
 use std::time::Duration;
 

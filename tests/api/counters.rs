@@ -168,7 +168,8 @@ async fn a_count_that_is_retried_with_its_key_counts_once() {
     )
     .await;
     assert_eq!(expect(other, 200).await["value"], 6);
-    // After a reset a retry counts nothing, and after a deletion it does not bring the counter back.
+    // After a reset a retry counts nothing, and after a deletion it does not bring the counter
+    // back.
     count(&server, "/v1/counters/k/reset", &json!({})).await;
     let retry = keyed(&server, up, "first", &five).await;
     assert_eq!(expect(retry, 200).await["value"], 0);

@@ -1,4 +1,5 @@
-//! A key that is bound to a lease: only the holder of the lease can write to it, whatever the protocol and the operation.
+//! A key that is bound to a lease: only the holder of the lease can write to it, whatever the
+//! protocol and the operation.
 
 use std::{net::SocketAddr, time::Duration};
 

@@ -1,5 +1,5 @@
-//! Raw bytes to a real node: ambiguous lengths do not smuggle a request, a compressed body is not unpacked,
-//! endless headers and silence are bounded, and every client gets its own answers.
+//! Raw bytes to a real node: ambiguous lengths do not smuggle a request, a compressed body is not
+//! unpacked, endless headers and silence are bounded, and every client gets its own answers.
 
 use grapevine_node::Node;
 use tokio::{
@@ -41,8 +41,8 @@ const SMUGGLED: &str =
 async fn a_request_with_an_ambiguous_length_smuggles_nothing() {
     let (node, _directory) = node().await;
     let heads = [
-        // Both lengths, in either order: the bytes after the chunks might belong to another request, so the
-        // node answers none.
+        // Both lengths, in either order: the bytes after the chunks might belong to another
+        // request, so the node answers none.
         "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n",
         "Transfer-Encoding: chunked\r\nContent-Length: 5\r\n",
         "Content-Length: 5\r\nTransfer-Encoding: xchunked\r\n",

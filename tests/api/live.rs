@@ -1,5 +1,5 @@
-//! Live events: a client that reconnects, to any node, misses nothing, and a client that reads too slowly is
-//! disconnected alone.
+//! Live events: a client that reconnects, to any node, misses nothing, and a client that reads too
+//! slowly is disconnected alone.
 
 use std::time::{Duration, Instant};
 
@@ -224,8 +224,8 @@ async fn listeners_above_the_limit_are_refused() {
     server.stop().await;
 }
 
-/// Reconnects as an `EventSource` does, which gives up for good at any status but 200. Returns the stream
-/// that stays open.
+/// Reconnects as an `EventSource` does, which gives up for good at any status but 200. Returns the
+/// stream that stays open.
 async fn browser(server: &TestServer) -> Response {
     loop {
         let request = server.request("GET", "/v1/watch");
@@ -309,7 +309,8 @@ async fn a_listener_that_reads_too_slowly_does_not_hold_up_the_others() {
     let mut head = [0; 15];
     slow.read_exact(&mut head).await.expect("a response");
     assert_eq!(&head, b"HTTP/1.1 200 OK");
-    // Send more than the node queues for a listener, and more than the buffers of the connection take.
+    // Send more than the node queues for a listener, and more than the buffers of the connection
+    // take.
     let text = "x".repeat(60_000);
     for _ in 0..450 {
         let message = post(&server, "news", &text).await;

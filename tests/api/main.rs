@@ -1,5 +1,5 @@
-//! The HTTP API of a node, over a real connection: every status, every limit, every kind of bad input, and who
-//! may do what.
+//! The HTTP API of a node, over a real connection: every status, every limit, every kind of bad
+//! input, and who may do what.
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,4 +1,5 @@
-//! Redis clients: the replies are those of Redis, the data is that of the other protocols, and bad clients harm nobody.
+//! Redis clients: the replies are those of Redis, the data is that of the other protocols, and bad
+//! clients harm nobody.
 
 use std::net::SocketAddr;
 

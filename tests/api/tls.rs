@@ -1,5 +1,6 @@
-//! TLS: only secure versions are accepted, a new certificate needs no restart, a broken one changes nothing,
-//! silent connections hold no permit, and a client trusts only the authority that it is given.
+//! TLS: only secure versions are accepted, a new certificate needs no restart, a broken one changes
+//! nothing, silent connections hold no permit, and a client trusts only the authority that it is
+//! given.
 
 use std::{
     fs,
@@ -107,7 +108,8 @@ impl TlsNode {
         format!("https://localhost:{}", self.node.http_addr().port())
     }
 
-    /// The response to `GET /ping`, for a client that trusts only `authority` and supports `versions`.
+    /// The response to `GET /ping`, for a client that trusts only `authority` and supports
+    /// `versions`.
     async fn ping(
         &self,
         authority: &Authority,
@@ -141,7 +143,8 @@ impl TlsNode {
     }
 }
 
-/// Connects with TLS, as a client that trusts only `authority`, supports `versions` and offers `protocols`.
+/// Connects with TLS, as a client that trusts only `authority`, supports `versions` and offers
+/// `protocols`.
 async fn connect(
     address: SocketAddr,
     authority: &Authority,
@@ -187,8 +190,8 @@ async fn tls_1_2_and_1_3_are_accepted_and_nothing_older() {
         );
         assert!(response.ends_with("pong"), "{response}");
     }
-    // The client hello of TLS 1.1, with cipher suites that every version knows and the extensions that 1.2
-    // requires.
+    // The client hello of TLS 1.1, with cipher suites that every version knows and the extensions
+    // that 1.2 requires.
     let mut hello = vec![3, 2];
     hello.extend([7; 32]);
     hello.extend([0, 0, 4, 0xc0, 0x13, 0xc0, 0x2f, 1, 0]);
@@ -220,7 +223,8 @@ async fn tls_1_2_and_1_3_are_accepted_and_nothing_older() {
     assert_eq!(response.get(5), Some(&2));
 }
 
-/// A browser opens at most six connections to a node with HTTP/1.1, which as many tabs with a live stream would use up.
+/// A browser opens at most six connections to a node with HTTP/1.1, which as many tabs with a live
+/// stream would use up.
 #[tokio::test]
 async fn live_streams_and_requests_share_an_http2_connection() {
     let authority = Authority::new("ours");
@@ -349,8 +353,8 @@ async fn a_new_certificate_needs_no_restart_and_a_broken_one_changes_nothing() {
         .ping(&new, &versions)
         .await
         .expect_err("the new authority has issued no certificate in use");
-    // A new certificate without its key, and an invalid one: the node may read them or not, and keeps the old
-    // certificate.
+    // A new certificate without its key, and an invalid one: the node may read them or not, and
+    // keeps the old certificate.
     let (cert, key) = new.issue();
     fs::write(&served.cert, &cert).expect("the file can be written");
     served

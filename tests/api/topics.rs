@@ -1,4 +1,5 @@
-//! Topics: messages are posted, listed in one order and removed, and a topic keeps a limited number of them.
+//! Topics: messages are posted, listed in one order and removed, and a topic keeps a limited number
+//! of them.
 
 use grapevine_crdt::{FieldKey, LwwMap};
 use serde_json::{Value, json};
@@ -316,7 +317,8 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
     let message = json!({"author": "ada", "body": "one"});
     let first = send(request.header("Idempotency-Key", "k").json(&message)).await;
     let first = expect(first, 201).await;
-    // Another node stored the message `second` under the same key, and its record wins the merge with ours.
+    // Another node stored the message `second` under the same key, and its record wins the merge
+    // with ours.
     let record = "news/~";
     let snapshot = server.store.snapshot();
     let mut found = None;
@@ -336,7 +338,8 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
         Ok::<_, std::convert::Infallible>((LwwMap::new(edit.entity).remove(edit.dot), ()))
     });
     removed.await.expect("the removal is written");
-    // Without a record both messages would be listed. With a record, only the message that it names.
+    // Without a record both messages would be listed. With a record, only the message that it
+    // names.
     assert_eq!(bodies(&server, "/v1/topics/news/messages").await, ["one"]);
     let other = grapevine_model::PostRecord {
         id: grapevine_model::MessageId::new(grapevine_crdt::Timestamp::from_unix_ms(1), 1),

@@ -1,5 +1,5 @@
-//! Tests of the commands for a closed store: `verify` finds damage, and no command touches a store that a
-//! node is using.
+//! Tests of the commands for a closed store: `verify` finds damage, and no command touches a store
+//! that a node is using.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Tests of the client commands: correct results, output that programs can read, other nodes when one is
-//! down, and exit codes that scripts can use.
+//! Tests of the client commands: correct results, output that programs can read, other nodes when
+//! one is down, and exit codes that scripts can use.
 
 use std::{fs, process::Stdio};
 

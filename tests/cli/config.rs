@@ -1,4 +1,5 @@
-//! Tests of the settings: a wrong setting never starts a node, and the error message says how to correct it.
+//! Tests of the settings: a wrong setting never starts a node, and the error message says how to
+//! correct it.
 
 use std::{ffi::OsString, fs, path::Path};
 

@@ -1,5 +1,5 @@
-//! Tests of `grapevine contacts`: flags set all fields, an import reports every rejected value, and an
-//! incomplete export leaves no file.
+//! Tests of `grapevine contacts`: flags set all fields, an import reports every rejected value, and
+//! an incomplete export leaves no file.
 
 use std::{fs, process::Stdio};
 

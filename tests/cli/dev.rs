@@ -1,5 +1,5 @@
-//! Tests of `grapevine dev`: the nodes serve when it says so, the next run has the same data, and the error
-//! for a port in use names the flag that changes it.
+//! Tests of `grapevine dev`: the nodes serve when it says so, the next run has the same data, and
+//! the error for a port in use names the flag that changes it.
 
 use std::{
     net::TcpListener,

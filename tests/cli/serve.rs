@@ -1,4 +1,5 @@
-//! Tests of `grapevine serve` under a supervisor: the ready line, the end after SIGTERM, and the log format.
+//! Tests of `grapevine serve` under a supervisor: the ready line, the end after SIGTERM, and the
+//! log format.
 
 use std::fs;
 

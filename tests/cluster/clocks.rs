@@ -1,5 +1,5 @@
-//! A node whose clock is wrong, by a century, by an hour or by a growing drift, does not spoil the timestamps
-//! of the others, and its writes do not win over every later edit.
+//! A node whose clock is wrong, by a century, by an hour or by a growing drift, does not spoil the
+//! timestamps of the others, and its writes do not win over every later edit.
 
 use std::{
     sync::{
@@ -51,7 +51,8 @@ async fn start(config: NodeConfig, clock: &Arc<MovedClock>) -> Node {
     started.expect("the node starts")
 }
 
-/// Writes as a client does. Returns the status, the header `Retry-After`, and the problem if there is one.
+/// Writes as a client does. Returns the status, the header `Retry-After`, and the problem if there
+/// is one.
 async fn client_put(node: &Node, key: &str) -> (StatusCode, Option<String>, Value) {
     let url = format!("http://{}/v1/kv/{key}", node.http_addr());
     let request = reqwest::Client::new().put(url).body("value");
@@ -164,8 +165,8 @@ impl ThreeNodes {
     }
 }
 
-/// Moves the clock of a running node. The others refuse the node, the node itself stops writing, and
-/// everything recovers with the clock.
+/// Moves the clock of a running node. The others refuse the node, the node itself stops writing,
+/// and everything recovers with the clock.
 async fn a_clock_jumps(offset_ms: i64) {
     let three = ThreeNodes::start().await;
     let ThreeNodes {
@@ -285,8 +286,8 @@ async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
     let carol = start(site.config("carol", &[&ann]), &clock).await;
     refused(&ann, "carol").await;
     refused(&bob, "carol").await;
-    // The clock is right again, but the timestamps that the node wrote are not: it stays refused. No other
-    // node is refused.
+    // The clock is right again, but the timestamps that the node wrote are not: it stays refused.
+    // No other node is refused.
     clock.move_to(0);
     eventually(
         "the node is refused for the timestamps that it wrote",
@@ -315,8 +316,8 @@ async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
     }
 }
 
-/// A leap within the skew that peers tolerate. A logical clock never goes back, and peers refuse one that is
-/// far ahead.
+/// A leap within the skew that peers tolerate. A logical clock never goes back, and peers refuse
+/// one that is far ahead.
 const LEAP_MS: i64 = 30_000;
 
 #[tokio::test(flavor = "multi_thread")]

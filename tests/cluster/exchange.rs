@@ -1,7 +1,7 @@
-//! Measures the bytes and the time that two nodes need to agree, after few of many entities changed and after
-//! a long partition under load. It asserts nothing about time. Run it by hand: `cargo test --release --test
-//! cluster exchange:: -- --ignored --nocapture`. The variables `ENTITIES`, `DIFFERENT`, `CUT_SECONDS` and
-//! `WRITES_PER_SECOND` change the load.
+//! Measures the bytes and the time that two nodes need to agree, after few of many entities changed
+//! and after a long partition under load. It asserts nothing about time. Run it by hand:
+//! `cargo test --release --test cluster exchange:: -- --ignored --nocapture`. The variables
+//! `ENTITIES`, `DIFFERENT`, `CUT_SECONDS` and `WRITES_PER_SECOND` change the load.
 
 use std::{
     collections::BTreeSet,
@@ -73,8 +73,8 @@ impl Pair {
         root(&self.one) == root(&self.other)
     }
 
-    /// Links the two stores until they agree. Returns the time since the handshake and the bytes that were
-    /// sent.
+    /// Links the two stores until they agree. Returns the time since the handshake and the bytes
+    /// that were sent.
     async fn exchange(&self) -> (Duration, u64) {
         let network = MemoryNetwork::default();
         let drivers = self.start(&network);

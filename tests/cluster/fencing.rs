@@ -1,4 +1,5 @@
-//! Writes under leases on both sides of a network partition: what an earlier holder writes never stands over what a later one wrote.
+//! Writes under leases on both sides of a network partition: what an earlier holder writes never
+//! stands over what a later one wrote.
 
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
@@ -54,7 +55,8 @@ async fn an_earlier_holder_changes_nothing_that_a_later_one_wrote_on_the_other_s
         accepted(under(ann, 5, "DELETE", path)).await;
     }
     accepted(patch(ann, 5, json!({"page": 2}))).await;
-    // The first holder was paused. It wakes up on the other side, where nobody knows of the second one.
+    // The first holder was paused. It wakes up on the other side, where nobody knows of the second
+    // one.
     for path in ["/v1/kv/state", "/v1/kv/done", "/v1/kv/never"] {
         accepted(put(bob, 4, path, "late")).await;
     }
@@ -85,7 +87,8 @@ async fn an_earlier_holder_changes_nothing_that_a_later_one_wrote_on_the_other_s
             .expect("the map exists");
         let job: Value = serde_json::from_str(&job).expect("a map is JSON");
         assert_eq!(job, json!({"page": 2, "of": 9}), "on {at}");
-        // From now on, every node refuses the first holder, for keys that nobody has written yet too.
+        // From now on, every node refuses the first holder, for keys that nobody has written yet
+        // too.
         for path in ["/v1/kv/state", "/v1/kv/done", "/v1/kv/untouched"] {
             assert_eq!(
                 status(put(node, 4, path, "late")).await,

@@ -1,5 +1,5 @@
-//! Gossip that does not fit into a datagram, because the cluster is large or a member names many nodes, goes
-//! over TCP, so that every node still knows which members are alive.
+//! Gossip that does not fit into a datagram, because the cluster is large or a member names many
+//! nodes, goes over TCP, so that every node still knows which members are alive.
 
 use std::net::SocketAddr;
 

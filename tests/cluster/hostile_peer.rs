@@ -1,4 +1,5 @@
-//! A peer that sends garbage, or nothing, does not keep a node from working and from reporting the truth.
+//! A peer that sends garbage, or nothing, does not keep a node from working and from reporting the
+//! truth.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,8 @@
-//! The cost of earlier incarnations, for a write, a start, the size of the file and an exchange, with 10,000
-//! of them in each partition and with 10. The test asserts only the cost of an exchange. The rest is measured
-//! by hand: `cargo test --test cluster incarnations:: -- --ignored --nocapture`. The variable `INCARNATIONS=10000,10`
-//! sets the numbers.
+//! The cost of earlier incarnations, for a write, a start, the size of the file and an exchange,
+//! with 10,000 of them in each partition and with 10. The test asserts only the cost of an
+//! exchange. The rest is measured by hand:
+//! `cargo test --test cluster incarnations:: -- --ignored --nocapture`. The variable
+//! `INCARNATIONS=10000,10` sets the numbers.
 
 mod exchange;
 
@@ -19,8 +20,8 @@ type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
 const UNIX_MS: u64 = 1_700_000_000_000;
 const WRITES: u32 = 2_000;
 
-/// Returns an id like a real one: it begins with a timestamp, which many ids share, and goes on with random
-/// bytes.
+/// Returns an id like a real one: it begins with a timestamp, which many ids share, and goes on
+/// with random bytes.
 fn incarnation(number: u64) -> ReplicaId {
     let mut bytes = [0; 16];
     bytes[..6].copy_from_slice(&(UNIX_MS + number * 8_640_000).to_be_bytes()[2..]);
@@ -102,7 +103,8 @@ fn exchanges(incarnations: u64) -> TestResult<Vec<(&'static str, Traffic)>> {
         vector,
         ..Frontier::default()
     };
-    // A GC frontier with as many incarnations and other sequence numbers, so that no vector equals it.
+    // A GC frontier with as many incarnations and other sequence numbers, so that no vector equals
+    // it.
     let half = past
         .iter()
         .map(|(of, seq)| (of, Seq::new(1 + seq.get() / 2)));
@@ -180,7 +182,8 @@ fn earlier_incarnations_do_not_make_an_exchange_larger() -> TestResult {
     for ((case, few), (_, many)) in few.iter().zip(&many) {
         println!("{case}: {few:?} with few incarnations, {many:?} with many");
     }
-    // In the first cases the vectors differ in a few entries, however many incarnations both nodes know.
+    // In the first cases the vectors differ in a few entries, however many incarnations both nodes
+    // know.
     for ((case, few), (_, many)) in few.iter().zip(&many).take(3) {
         assert!(many.bytes < few.bytes + 8_000, "{case}");
     }

@@ -1,5 +1,6 @@
-//! A peer that sends valid frames with impossible contents, or the same frames again, late and out of order.
-//! An impossible frame is dropped and counted, and its link is closed. Neither kind changes the data.
+//! A peer that sends valid frames with impossible contents, or the same frames again, late and out
+//! of order. An impossible frame is dropped and counted, and its link is closed. Neither kind
+//! changes the data.
 
 use grapevine_cluster::transport::PREFACE_BYTES;
 use grapevine_crdt::{
@@ -95,7 +96,8 @@ fn pull(vector: &VersionVector) -> Message {
     }
 }
 
-/// Frames with impossible contents, from a peer that writes as `eve` to a node that writes as `ours`.
+/// Frames with impossible contents, from a peer that writes as `eve` to a node that writes as
+/// `ours`.
 fn lies(eve: ReplicaId, ours: ReplicaId, now: Timestamp) -> Vec<(&'static str, Message)> {
     let far = Timestamp::from_unix_ms(now.unix_ms() + 2 * MAX_CLOCK_AHEAD_MS);
     let ahead = Timestamp::from_unix_ms(now.unix_ms() + 1_000);
@@ -180,8 +182,8 @@ fn lies(eve: ReplicaId, ours: ReplicaId, now: Timestamp) -> Vec<(&'static str, M
                 partitions: vec![PartitionSummary::default(); PARTITIONS],
             },
         ),
-        // This frame makes the node begin a new incarnation, as another process may write under the old one.
-        // So it comes last.
+        // This frame makes the node begin a new incarnation, as another process may write under the
+        // old one. So it comes last.
         (
             "a vector with writes that the node never made",
             pull(&vector(&[(ours, 1_000_000)])),

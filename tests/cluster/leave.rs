@@ -1,5 +1,5 @@
-//! A node that leaves for good first hands over everything that it alone holds. Then no node waits for it,
-//! and it can come back.
+//! A node that leaves for good first hands over everything that it alone holds. Then no node waits
+//! for it, and it can come back.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Several nodes in one process: gossip, synchronization, secrets, sessions, clocks that the test controls, and
-//! peers that lie or do harm.
+//! Several nodes in one process: gossip, synchronization, secrets, sessions, clocks that the test
+//! controls, and peers that lie or do harm.
 
 #[path = "../support/mod.rs"]
 mod support;

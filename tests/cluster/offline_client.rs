@@ -1,5 +1,5 @@
-//! Offline edits: each takes effect once, with the time at which it was made, even if the client's clock is
-//! wrong, a response was lost, or the client comes back to another node.
+//! Offline edits: each takes effect once, with the time at which it was made, even if the client's
+//! clock is wrong, a response was lost, or the client comes back to another node.
 
 use std::collections::BTreeMap;
 
@@ -136,8 +136,8 @@ async fn edits_from_a_clock_that_is_a_year_off_are_ordered_by_when_they_were_mad
         client.fetch(ann, 1).await;
         let cached = &client.cached[&("contacts".to_owned(), "ada".to_owned())];
         assert_eq!(cached, &contact(ann, "ada").await);
-        // Other clients make edits that this client has not seen. They are later than its edit of the title,
-        // and earlier than its edit of the note.
+        // Other clients make edits that this client has not seen. They are later than its edit of
+        // the title, and earlier than its edit of the note.
         write(
             ann,
             "PATCH",
@@ -159,7 +159,8 @@ async fn edits_from_a_clock_that_is_a_year_off_are_ordered_by_when_they_were_mad
                         &json!({ "title": "Mine", "organization": "Mine" }),
                     ),
                     client.put("unseen", 60_000, "mine"),
-                    // The client has seen this value. So its edit is newer, however old it claims to be.
+                    // The client has seen this value. So its edit is newer, however old it claims
+                    // to be.
                     client.put("seen", HOUR_MS, "mine"),
                 ],
             )
@@ -245,7 +246,8 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
         first.iter().all(|result| result["status"] == "applied"),
         "{first:?}"
     );
-    // The response was lost. The client asks the same node again, and then a node that does not know the edits.
+    // The response was lost. The client asks the same node again, and then a node that does not
+    // know the edits.
     let again = client.merge(ann, &edits).await;
     assert!(
         again
@@ -335,8 +337,8 @@ async fn a_deleted_contact_comes_back_only_by_an_edit_that_the_deletion_had_not_
     let unseen = client.merge(ann, &[edit]).await;
     assert_eq!(unseen[0]["status"], "applied");
     assert_eq!(contact(ann, "bea").await["revived"], true);
-    // An edit by a client that knew of the deletion does not, and an edit of a missing contact creates
-    // nothing.
+    // An edit by a client that knew of the deletion does not, and an edit of a missing contact
+    // creates nothing.
     client.fetch(ann, 100).await;
     let results = client
         .merge(
@@ -402,8 +404,8 @@ async fn a_client_can_go_on_at_any_node_that_holds_what_it_has_seen() {
     client.fetch(bob, 7).await;
     assert_eq!(client.cached.len(), 1, "the client gets only new changes");
     assert!(client.cached[&("kv".to_owned(), "3".to_owned())].is_null());
-    // A node that lacks writes which the client has seen cannot serve it, and no member is known that could
-    // send them. An edit based on those writes is accepted, and wins on every node.
+    // A node that lacks writes which the client has seen cannot serve it, and no member is known
+    // that could send them. An edit based on those writes is accepted, and wins on every node.
     archipelago.cut(0, 1);
     write(bob, "PUT", "/v1/kv/3", &json!("again")).await;
     client.fetch(bob, 7).await;

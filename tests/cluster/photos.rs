@@ -1,4 +1,5 @@
-//! Two photos that are set on separated nodes become one photo and one conflict, and all nodes show the same.
+//! Two photos that are set on separated nodes become one photo and one conflict, and all nodes show
+//! the same.
 
 use serde_json::{Value, json};
 

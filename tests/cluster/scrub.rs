@@ -1,4 +1,5 @@
-//! A row that rots on one disk is found although nothing was written, and the repair takes the good copy.
+//! A row that rots on one disk is found although nothing was written, and the repair takes the good
+//! copy.
 
 use std::{net::SocketAddr, path::Path};
 
@@ -65,7 +66,8 @@ async fn stop(nodes: [Node; 2]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bit_rot_on_one_disk_is_found_and_repaired() {
-    // The order of the values must not decide: one bad value sorts below the good one, the other above it.
+    // The order of the values must not decide: one bad value sorts below the good one, the other
+    // above it.
     for bad in [b"evil content", b"zero content"] {
         let site = Site::new();
         let bob = site.start("bob", &[]).await;

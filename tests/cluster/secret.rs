@@ -275,8 +275,8 @@ async fn garbage_and_frames_that_are_too_large_do_no_harm_to_a_node_with_a_secre
     let received = read_until_closed(&mut stream).await;
     assert_eq!(received, preface(PROTOCOL_VERSION, 1, 2));
     refuses(&ann, "another cluster secret").await;
-    // After the handshake, with the secret: sealed messages of impossible lengths, and messages that cannot
-    // be decrypted.
+    // After the handshake, with the secret: sealed messages of impossible lengths, and messages
+    // that cannot be decrypted.
     let many = vec![0xff; 70_000];
     let wrong: [&[u8]; 4] = [
         &many,

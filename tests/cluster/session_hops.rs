@@ -1,5 +1,5 @@
-//! A client that moves between nodes, some of them cut off, never reads data that is older than its own
-//! writes, and its writes never depend on such data.
+//! A client that moves between nodes, some of them cut off, never reads data that is older than its
+//! own writes, and its writes never depend on such data.
 
 use serde_json::json;
 
@@ -26,7 +26,8 @@ impl Client {
         self.token = Some(token(&response));
     }
 
-    /// Returns what it reads, or `None` if the node refuses because it lacks writes that the token names.
+    /// Returns what it reads, or `None` if the node refuses because it lacks writes that the token
+    /// names.
     async fn read(&self, island: &Island, path: &str) -> Option<String> {
         let mut request = island.request("GET", path);
         if let Some(token) = &self.token {
@@ -137,7 +138,8 @@ async fn an_edit_is_seen_together_with_the_fields_that_it_left_unchanged() {
     let archipelago = Archipelago::start(&["ann", "bob", "cid"]).await;
     let islands = &archipelago.islands;
     archipelago.settle().await;
-    // Bob's writes reach Cid only when Cid pulls from Ann. Ann pushes her own writes to Cid at once.
+    // Bob's writes reach Cid only when Cid pulls from Ann. Ann pushes her own writes to Cid at
+    // once.
     archipelago.cut(1, 2);
     for round in 0..10 {
         let path = format!("/v1/contacts/ada{round}");
@@ -192,8 +194,8 @@ async fn cut_off(writes: &[(&str, &str, &str)]) -> (Archipelago, Client) {
     (archipelago, client)
 }
 
-/// Sends a request to the node that lacks the client's writes, and checks that the node refuses it. Sends it
-/// again when the nodes are linked.
+/// Sends a request to the node that lacks the client's writes, and checks that the node refuses it.
+/// Sends it again when the nodes are linked.
 async fn refused_then_done(
     archipelago: &Archipelago,
     client: &mut Client,

@@ -23,7 +23,8 @@ const VALUE_BYTES: usize = 200;
 /// Maximum bytes of pushes that may wait for one peer: far less than the test writes.
 const MAX_PUSH_BYTES: usize = 1024 * 1024;
 
-/// Maximum bytes of other messages that may wait for one peer. Eve still compares her data with Ann's, and the responses wait.
+/// Maximum bytes of other messages that may wait for one peer. Eve still compares her data with
+/// Ann's, and the responses wait.
 const MAX_REPLY_BYTES: usize = 512 * 1024;
 
 /// Connects within a network. The test can hold back everything that is sent to one address.

@@ -1,5 +1,5 @@
-//! No input makes a node panic. Every fuzz target reads every seed of every target, and each of its own seeds
-//! cut short, with one changed bit, and twice in a row.
+//! No input makes a node panic. Every fuzz target reads every seed of every target, and each of its
+//! own seeds cut short, with one changed bit, and twice in a row.
 
 #[path = "../../fuzz/targets/mod.rs"]
 mod targets;

@@ -1,4 +1,5 @@
-//! What others rely on: the layers of the code, the API description, and that no input makes a node panic.
+//! What others rely on: the layers of the code, the API description, and that no input makes a node
+//! panic.
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,5 +1,5 @@
-//! The API description against running nodes: every documented operation exists and no other, and every
-//! example works and gets a documented response.
+//! The API description against running nodes: every documented operation exists and no other, and
+//! every example works and gets a documented response.
 
 use std::collections::BTreeMap;
 
@@ -38,8 +38,8 @@ impl Operation<'_> {
             .flatten()
     }
 
-    /// Builds the request from the examples of its parameters. `known` has the values that only the nodes can
-    /// know.
+    /// Builds the request from the examples of its parameters. `known` has the values that only the
+    /// nodes can know.
     fn request(
         &self,
         client: &Client,
@@ -117,8 +117,8 @@ fn operations(description: &Value) -> Vec<Operation<'_>> {
             })
         })
         .collect();
-    // The first token comes first, because every later request needs one. Operations that remove data come
-    // last.
+    // The first token comes first, because every later request needs one. Operations that remove
+    // data come last.
     all.sort_by_key(|operation| {
         (
             operation.name() != "createFirstToken",
@@ -209,8 +209,8 @@ async fn conflict(client: &Client, node: &str) {
     assert!(merged.is_success(), "{merged}");
 }
 
-/// Creates the data that the examples name. Returns the values that only the nodes can know, by the name of
-/// the parameter.
+/// Creates the data that the examples name. Returns the values that only the nodes can know, by the
+/// name of the parameter.
 async fn seed(client: &Client, node: &str) -> BTreeMap<String, String> {
     let send = async |method: &str, path: &str, body: Value| {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");

@@ -1,5 +1,5 @@
-//! The log and the audit log: no log, answer or error contains a secret, and the audit log shows who changed
-//! what.
+//! The log and the audit log: no log, answer or error contains a secret, and the audit log shows
+//! who changed what.
 
 use std::{fs, path::Path};
 

@@ -1,5 +1,5 @@
-//! A node that is restored from a backup after its cluster has moved on: no write is lost, no increment
-//! counts twice, and no deleted data comes back.
+//! A node that is restored from a backup after its cluster has moved on: no write is lost, no
+//! increment counts twice, and no deleted data comes back.
 
 use std::{fs, path::Path, process::Output, time::Instant};
 
@@ -255,8 +255,9 @@ async fn a_damaged_backup_is_refused_and_a_directory_in_use_is_kept() {
     );
 }
 
-/// Measures the speed of a backup and its effect on writers: `cargo test --release --test process backup::
-/// -- --ignored --nocapture`. `BACKUP_CONTACTS` sets the number of contacts (1,000,000).
+/// Measures the speed of a backup and its effect on writers:
+/// `cargo test --release --test process backup:: -- --ignored --nocapture`. `BACKUP_CONTACTS` sets
+/// the number of contacts (1,000,000).
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it measures, for a minute or more"]
 async fn the_speed_of_a_backup_under_load_is_measured() {

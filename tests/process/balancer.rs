@@ -1,5 +1,6 @@
-//! Three nodes behind nginx, with the settings in `deploy/nginx`. If a node dies, only the requests in flight
-//! on it may fail, a retry by the balancer takes effect once, and live events arrive without a delay.
+//! Three nodes behind nginx, with the settings in `deploy/nginx`. If a node dies, only the requests
+//! in flight on it may fail, a retry by the balancer takes effect once, and live events arrive
+//! without a delay.
 //!
 //! These tests need nginx, and one needs Chromium. `.ci/balancer` runs them.
 
@@ -39,7 +40,8 @@ const REQUESTS: u64 = 4_000;
 struct Load {
     stop: AtomicBool,
     completed: AtomicU64,
-    /// Increments without an idempotency key: those that were acknowledged, and those with an unknown result.
+    /// Increments without an idempotency key: those that were acknowledged, and those with an
+    /// unknown result.
     counted: AtomicI64,
     doubtful: AtomicI64,
 }
@@ -107,8 +109,8 @@ async fn a_node_that_dies_fails_only_the_requests_in_flight_on_it() {
     }
 }
 
-/// Puts, reads and counts through nginx until `load` says to stop. Returns the key that it wrote last with
-/// its value, and its increments with a key.
+/// Puts, reads and counts through nginx until `load` says to stop. Returns the key that it wrote
+/// last with its value, and its increments with a key.
 async fn client(
     number: i64,
     url: String,

@@ -1,5 +1,5 @@
-//! Bundles between sites without a network: late, twice, out of order or damaged, they lose nothing, count
-//! nothing twice, and are applied completely or not at all.
+//! Bundles between sites without a network: late, twice, out of order or damaged, they lose
+//! nothing, count nothing twice, and are applied completely or not at all.
 
 use std::{fs, path::Path, process::Output};
 

@@ -1,5 +1,5 @@
-//! Edits of one field on separated nodes: no edit vanishes, every node lists the same conflicts, and a
-//! settled conflict does not come back.
+//! Edits of one field on separated nodes: no edit vanishes, every node lists the same conflicts,
+//! and a settled conflict does not come back.
 
 use reqwest::Method;
 use serde_json::{Value, json};

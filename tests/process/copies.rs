@@ -1,5 +1,5 @@
-//! Copies of a data directory: with an old copy that is put back after the cluster moved on, and with two
-//! processes on one directory, no increment is lost or repeated.
+//! Copies of a data directory: with an old copy that is put back after the cluster moved on, and
+//! with two processes on one directory, no increment is lost or repeated.
 
 use std::fs;
 

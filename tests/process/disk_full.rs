@@ -1,5 +1,5 @@
-//! A full disk: no acknowledged write is lost, reads still work, and writes work again without a restart once
-//! there is space.
+//! A full disk: no acknowledged write is lost, reads still work, and writes work again without a
+//! restart once there is space.
 
 use std::{
     fs::{self, File},
@@ -49,7 +49,8 @@ async fn put(node: &NodeClient, key: &str) -> (StatusCode, Option<Value>) {
     (status, problem)
 }
 
-/// Writes until the disk has no space even when everything is flushed. Returns the acknowledged keys.
+/// Writes until the disk has no space even when everything is flushed. Returns the acknowledged
+/// keys.
 async fn write_until_full(node: &NodeClient) -> Vec<String> {
     let mut acknowledged = Vec::new();
     loop {

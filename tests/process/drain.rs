@@ -1,5 +1,5 @@
-//! A node that is stopped answers every request that it accepted, passes on its acknowledged writes, and ends
-//! in time.
+//! A node that is stopped answers every request that it accepted, passes on its acknowledged
+//! writes, and ends in time.
 
 use std::{
     path::Path,
@@ -152,8 +152,8 @@ async fn clients_that_follow_readiness_see_no_failure_when_a_node_stops() {
     drop(ann);
 }
 
-/// Counts with POST requests, which must not be repeated, at any node that accepts them, until `end` is set.
-/// Returns the number of acknowledged requests.
+/// Counts with POST requests, which must not be repeated, at any node that accepts them, until
+/// `end` is set. Returns the number of acknowledged requests.
 async fn count_until(client: Client, nodes: [String; 2], end: Arc<AtomicBool>) -> i64 {
     let (mut counted, mut at) = (0, 0);
     while !end.load(Ordering::Relaxed) {

@@ -1,4 +1,5 @@
-//! Hostile clients and users cannot take the memory, the open files or the secret of a node unnoticed.
+//! Hostile clients and users cannot take the memory, the open files or the secret of a node
+//! unnoticed.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 

@@ -1,5 +1,5 @@
-//! A node that dies by `kill -9` in the middle of writes: no acknowledged write is lost, the other nodes do
-//! not fail, and no increment counts twice when the node comes back.
+//! A node that dies by `kill -9` in the middle of writes: no acknowledged write is lost, the other
+//! nodes do not fail, and no increment counts twice when the node comes back.
 
 use std::{
     collections::BTreeSet,
@@ -172,8 +172,8 @@ enum Target {
     Victim,
 }
 
-/// Writes until the load stops. If the killed node does not answer a request, the request is in doubt: it may
-/// have taken effect or not.
+/// Writes until the load stops. If the killed node does not answer a request, the request is in
+/// doubt: it may have taken effect or not.
 async fn write_to(target: Target, name: String, load: Arc<Load>) -> Tally {
     let mut tally = Tally::default();
     let counter = if matches!(target, Target::Steady(_)) {

@@ -1,5 +1,5 @@
-//! Leases when holders and voters are killed, paused and copied: there is one holder at a time, a healthy one keeps its
-//! lease, and only one group of voters ever begins.
+//! Leases when holders and voters are killed, paused and copied: there is one holder at a time, a
+//! healthy one keeps its lease, and only one group of voters ever begins.
 
 use std::{
     fs,

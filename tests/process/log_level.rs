@@ -1,4 +1,5 @@
-//! The log level can be changed while a node runs, so that a problem can be examined without a restart.
+//! The log level can be changed while a node runs, so that a problem can be examined without a
+//! restart.
 
 use std::fs;
 

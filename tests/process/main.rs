@@ -1,4 +1,5 @@
-//! Nodes as real processes: killed, cut off, copied, out of disk space, backed up, and behind a balancer.
+//! Nodes as real processes: killed, cut off, copied, out of disk space, backed up, and behind a
+//! balancer.
 //!
 //! The tests of `balancer` and `nemesis` need more than a compiler, and scripts in `.ci` run them.
 

@@ -1,5 +1,5 @@
-//! The metrics of a running cluster, and whether the dashboard, the alerts and the documentation name the
-//! same ones.
+//! The metrics of a running cluster, and whether the dashboard, the alerts and the documentation
+//! name the same ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -91,7 +91,8 @@ fn expressions(value: &Value, found: &mut Vec<String>) {
     }
 }
 
-/// Starts the nodes `ann`, `bob` and `cyd`. Ann also serves Redis clients, so that she has their metrics.
+/// Starts the nodes `ann`, `bob` and `cyd`. Ann also serves Redis clients, so that she has their
+/// metrics.
 fn three_nodes(directory: &Path) -> Vec<NodeProcess> {
     let mut first = Start::new("ann", directory, &[]);
     first.more = ["--redis", "127.0.0.1:0"].map(Into::into).to_vec();

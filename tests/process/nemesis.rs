@@ -1,10 +1,10 @@
-//! Five real nodes on a network that is cut, delayed and lossy, killed and paused under load. No acknowledged
-//! write is lost, no increment counts twice, no session reads older data than it wrote, and all nodes agree
-//! in the end.
+//! Five real nodes on a network that is cut, delayed and lossy, killed and paused under load. No
+//! acknowledged write is lost, no increment counts twice, no session reads older data than it
+//! wrote, and all nodes agree in the end.
 //!
-//! This test needs network namespaces and takes minutes: `.ci/nemesis` runs it. It checks the histories of
-//! the clients, and the data on every node after the last fault. The tests of the checker run with the
-//! others.
+//! This test needs network namespaces and takes minutes: `.ci/nemesis` runs it. It checks the
+//! histories of the clients, and the data on every node after the last fault. The tests of the
+//! checker run with the others.
 
 mod checker;
 mod checker_tests;
@@ -39,8 +39,8 @@ use workers::{LED, LeaseTenure, LockMethod, Worker, judge, judge_data};
 
 use crate::support::{client::NodeClient, cluster::all_see_all};
 
-/// The longest time until all nodes agree after the last fault. Gossip takes some seconds to see that a node
-/// is back.
+/// The longest time until all nodes agree after the last fault. Gossip takes some seconds to see
+/// that a node is back.
 const CONVERGES_WITHIN: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -165,8 +165,8 @@ fn setting<T: FromStr>(name: &str) -> Option<T> {
     Some(value)
 }
 
-/// Waits until every node sees all others and reports that all agree. Otherwise returns the state of the
-/// nodes.
+/// Waits until every node sees all others and reports that all agree. Otherwise returns the state
+/// of the nodes.
 async fn converge(nodes: &[NodeClient], healed: Instant) -> Option<String> {
     loop {
         let mut seen = Vec::new();

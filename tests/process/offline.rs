@@ -1,5 +1,5 @@
-//! Two sites that counted and edited the same things while they were separated: when they meet, nothing is
-//! lost or counted twice, and every node shows the same.
+//! Two sites that counted and edited the same things while they were separated: when they meet,
+//! nothing is lost or counted twice, and every node shows the same.
 
 use std::path::Path;
 

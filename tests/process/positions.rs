@@ -1,5 +1,5 @@
-//! Positions: a client that was away goes on where it stopped and misses nothing, although nodes were
-//! restarted, left or joined, and other clients deleted what it holds.
+//! Positions: a client that was away goes on where it stopped and misses nothing, although nodes
+//! were restarted, left or joined, and other clients deleted what it holds.
 
 use std::{
     collections::BTreeMap,
@@ -100,7 +100,8 @@ impl OfflineClient {
     }
 }
 
-/// Watches all changes, and reconnects to the next node when a stream ends. Keeps its data in `copies`.
+/// Watches all changes, and reconnects to the next node when a stream ends. Keeps its data in
+/// `copies`.
 async fn watch(urls: Arc<Mutex<Vec<String>>>, copies: Arc<Mutex<Copies>>) {
     let http = reqwest::Client::builder().no_proxy().build();
     let http = http.expect("the client can be built");
@@ -245,8 +246,8 @@ async fn clients_go_on_without_a_gap_while_nodes_restart_leave_and_join() {
     watcher.abort();
 }
 
-/// Measures the length of positions and session tokens, with few and many nodes, and after few and many
-/// restarts: `cargo test --release --test process positions:: -- --ignored --nocapture`.
+/// Measures the length of positions and session tokens, with few and many nodes, and after few and
+/// many restarts: `cargo test --release --test process positions:: -- --ignored --nocapture`.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "measures, and restarts nodes for minutes"]
 async fn the_length_of_positions_and_session_tokens_is_measured() {

@@ -1,5 +1,5 @@
-//! Counters on separated nodes: an increment that is retried through another node counts once, and a reset or
-//! a deletion subtracts exactly what it had seen, once.
+//! Counters on separated nodes: an increment that is retried through another node counts once, and
+//! a reset or a deletion subtracts exactly what it had seen, once.
 
 use crate::support::{
     cluster::{all_agree, clients, joined, same_bytes, three},
@@ -49,8 +49,9 @@ async fn an_increment_that_is_retried_through_another_node_counts_once() {
             .await
             .expect("the write is acknowledged");
     }
-    // cat and bob reset one counter. Both have seen the earlier counts, and bob has also seen newer ones.
-    // Then cat deletes another counter, and bob retries an increment that the deletion had seen.
+    // cat and bob reset one counter. Both have seen the earlier counts, and bob has also seen newer
+    // ones. Then cat deletes another counter, and bob retries an increment that the deletion had
+    // seen.
     cat.reset("reset").await.expect("the write is acknowledged");
     bob.increment_keyed("reset", "order 2", 3)
         .await
@@ -77,11 +78,11 @@ async fn an_increment_that_is_retried_through_another_node_counts_once() {
     for node in &clients {
         let value = async |counter| node.counter(counter).await.expect("the node answers");
         assert_eq!(value("once").await, 5 + 12 + 1);
-        // cat's reset subtracts 100 and an external count of 10. bob's reset subtracts the same, and also
-        // order 1, one more of the external count, the increment by 1, and order 2.
+        // cat's reset subtracts 100 and an external count of 10. bob's reset subtracts the same,
+        // and also order 1, one more of the external count, the increment by 1, and order 2.
         assert_eq!(value("reset").await, (12 - 11) + 20);
-        // cat's deletion subtracts 100 and an external count of 10. It had not seen order 1, the last 2 of
-        // the external count, and the increment by 1.
+        // cat's deletion subtracts 100 and an external count of 10. It had not seen order 1, the
+        // last 2 of the external count, and the increment by 1.
         assert_eq!(value("deleted").await, 5 + 2 + 1);
     }
     same_bytes(&clients, "/v1/counters").await;

@@ -1,5 +1,5 @@
-//! Absent members: the status names them and says since when they are absent, and a replacement takes the
-//! place of a lost node.
+//! Absent members: the status names them and says since when they are absent, and a replacement
+//! takes the place of a lost node.
 
 use std::{fs, path::Path};
 
@@ -14,7 +14,8 @@ use crate::support::{
     wait::until,
 };
 
-/// Returns a node that has deleted something, while another member died before it heard of the deletion.
+/// Returns a node that has deleted something, while another member died before it heard of the
+/// deletion.
 async fn left_behind(directory: &Path) -> (NodeProcess, NodeClient, Start) {
     let mut nodes = joined(directory, &["ann", "bob"]).await;
     let of_nodes = clients(&nodes);

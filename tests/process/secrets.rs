@@ -1,5 +1,5 @@
-//! The secrets of a running cluster can be changed without a lost write or a separated node, and no output of
-//! a node contains a secret.
+//! The secrets of a running cluster can be changed without a lost write or a separated node, and no
+//! output of a node contains a secret.
 
 use std::{
     fs,
@@ -81,8 +81,8 @@ async fn write(node: NodeClient, name: &'static str, stop: Arc<AtomicBool>) -> V
     written
 }
 
-/// Checks again and again whether a node sees all members alive, until `stop` is set. Returns the number of
-/// checks and every other state that it saw.
+/// Checks again and again whether a node sees all members alive, until `stop` is set. Returns the
+/// number of checks and every other state that it saw.
 async fn watch(node: NodeClient, stop: Arc<AtomicBool>) -> (usize, Vec<String>) {
     let (mut polls, mut missed) = (0, Vec::new());
     while !stop.load(Ordering::Relaxed) {
@@ -182,7 +182,8 @@ async fn changing_the_secrets_of_one_node_after_another_loses_no_write_and_no_me
     assert_the_old_secret_is_refused(directory, nodes, &to, &old).await;
 }
 
-/// Restarts the third node with the old secret, which is refused. Then damages the file of the first node.
+/// Restarts the third node with the old secret, which is refused. Then damages the file of the
+/// first node.
 async fn assert_the_old_secret_is_refused(
     directory: &Path,
     mut nodes: Vec<NodeProcess>,
@@ -234,7 +235,8 @@ async fn assert_the_old_secret_is_refused(
     until_there(&to[1], "still").await;
 }
 
-/// Every form in which a program might print the secret: its text, and its bytes in several formats.
+/// Every form in which a program might print the secret: its text, and its bytes in several
+/// formats.
 fn traces(secret: &str) -> Vec<String> {
     let body = secret.strip_prefix("gvsecret1_").expect("a secret");
     let decoded = base64_bytes(body);

@@ -1,5 +1,5 @@
-//! A connection that breaks during a large transfer: the node does not claim the incomplete data, does not
-//! start again from the beginning, and completes the transfer.
+//! A connection that breaks during a large transfer: the node does not claim the incomplete data,
+//! does not start again from the beginning, and completes the transfer.
 
 use tokio::task::JoinSet;
 

@@ -1,5 +1,5 @@
-//! Traces: a write can be followed from its request to the nodes that receive it, no span contains written
-//! data, and an absent collector does not slow a node down. `.ci/otlp` runs these tests.
+//! Traces: a write can be followed from its request to the nodes that receive it, no span contains
+//! written data, and an absent collector does not slow a node down. `.ci/otlp` runs these tests.
 
 use std::{
     collections::BTreeMap,
@@ -70,8 +70,8 @@ impl Collector {
         .await
     }
 
-    /// Follows a request in the trace of the test, from its span on `node` through its commits to the span in
-    /// which `other` applies them.
+    /// Follows a request in the trace of the test, from its span on `node` through its commits to
+    /// the span in which `other` applies them.
     async fn follow(&self, node: &str, name: &str, other: &str) {
         let request = self
             .span(node, "a span of the request", |span| {
@@ -215,8 +215,8 @@ async fn an_absent_collector_does_not_hold_a_node_up() {
         "http://{}",
         nobody.local_addr().expect("the socket is bound")
     );
-    // The collector accepts connections and never answers, and the node makes more spans than its queue
-    // holds.
+    // The collector accepts connections and never answers, and the node makes more spans than its
+    // queue holds.
     let ann = start("ann", directory.path(), &[], &address).await;
     let node = NodeClient::new(ann.url());
     for number in 0..1_200 {

@@ -1,4 +1,5 @@
-//! Clients that read nothing, or finish no request, take neither the memory nor the connections of a node.
+//! Clients that read nothing, or finish no request, take neither the memory nor the connections of
+//! a node.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -76,7 +77,8 @@ async fn get(node: &NodeProcess, path: &str, headers: &str) -> TcpStream {
     narrow(node.http, request.as_bytes()).await
 }
 
-/// Reads up to one of the texts `ends`, well before the node would close stalled connections anyway.
+/// Reads up to one of the texts `ends`, well before the node would close stalled connections
+/// anyway.
 async fn read_to(stream: &mut TcpStream, ends: &[&str]) -> Vec<u8> {
     let mut read = Vec::new();
     while !ends.iter().any(|end| read.ends_with(end.as_bytes())) {

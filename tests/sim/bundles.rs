@@ -26,7 +26,8 @@ pub(crate) struct Bundle {
 }
 
 impl World {
-    /// A random node exports what another lacks, or everything, and the bundle is carried to random nodes.
+    /// A random node exports what another lacks, or everything, and the bundle is carried to random
+    /// nodes.
     pub(crate) fn send_bundle(&mut self) {
         let from = self.rng.random_range(0..self.nodes.len());
         let to = self.rng.random_range(0..self.nodes.len());
@@ -86,8 +87,8 @@ impl World {
         })
     }
 
-    /// Imports a bundle into a node, or refuses it as a whole. Returns true if the bundle is accepted; its
-    /// data then waits for the writer.
+    /// Imports a bundle into a node, or refuses it as a whole. Returns true if the bundle is
+    /// accepted; its data then waits for the writer.
     pub(crate) fn import(&mut self, number: usize, bundle: &Bundle) -> bool {
         let node = &self.nodes[number];
         if !node.up {

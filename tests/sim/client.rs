@@ -135,8 +135,8 @@ fn settle(rng: &mut dyn Rng) -> Change {
     }
 }
 
-/// The key and the content of the request with this number, always the same. Every other request can be forgotten after
-/// a part of the run.
+/// The key and the content of the request with this number, always the same. Every other request
+/// can be forgotten after a part of the run.
 fn request(number: u32) -> (RequestKey, KeyedCount) {
     let mut name = [0; 14];
     name[..4].copy_from_slice(&number.to_be_bytes());
@@ -167,7 +167,8 @@ impl Change {
         let clears = fault != Some(Fault::MakesWithoutClearing) && !edit.entity.is_visible();
         let map = LwwMap::new(edit.entity);
         let counter = PnCounter::new(edit.entity);
-        // If a node shows nothing of an entity, it cannot know which collected cells other nodes still hold.
+        // If a node shows nothing of an entity, it cannot know which collected cells other nodes
+        // still hold.
         let mut cells = match self {
             Self::Set(..) | Self::Rewrite(_) | Self::Put(_) if clears => {
                 map.clear(&edit.frontier.vector, edit.dot)

@@ -1,5 +1,6 @@
-//! No edit vanishes unseen: each is shown, or listed as a conflict, or a writer who knew of it replaced it.
-//! This check uses the simulation's own record of what each writer knew, not what the cells say.
+//! No edit vanishes unseen: each is shown, or listed as a conflict, or a writer who knew of it
+//! replaced it. This check uses the simulation's own record of what each writer knew, not what the
+//! cells say.
 
 use grapevine_contacts::{Conflict, conflicts::conflicts};
 use grapevine_crdt::{Dot, Entity, FieldKey, Value};
@@ -62,8 +63,8 @@ impl World {
         Ok(())
     }
 
-    /// Returns true if a writer who knew of the write `dot` to the attribute `name` replaced it, or removed
-    /// the entity.
+    /// Returns true if a writer who knew of the write `dot` to the attribute `name` replaced it, or
+    /// removed the entity.
     fn is_superseded(&self, id: &EntityId, dot: Dot, name: &str) -> bool {
         let partition = id.partition();
         let written = &self.history.partitions[&partition].entities[id];

@@ -1,6 +1,6 @@
-//! The expected values of counters: the sum of all increments, each request once, without what a reset had
-//! seen. They follow from the requests of clients and from what each reset had seen, not from slots or
-//! baselines.
+//! The expected values of counters: the sum of all increments, each request once, without what a
+//! reset had seen. They follow from the requests of clients and from what each reset had seen, not
+//! from slots or baselines.
 
 use std::collections::{BTreeMap, BTreeSet};
 

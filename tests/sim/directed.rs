@@ -60,8 +60,8 @@ impl World {
         self.take_packets(|packet| packet.from == from && packet.to == to)
     }
 
-    /// Connects two nodes and lets `puller` begin to pull: the first page has arrived, and the second is
-    /// requested.
+    /// Connects two nodes and lets `puller` begin to pull: the first page has arrived, and the
+    /// second is requested.
     pub(crate) fn begin_pull(&mut self, server: usize, puller: usize) {
         self.connect(server, puller);
         while self.deliver(server, puller) || self.deliver(puller, server) {}
@@ -77,8 +77,8 @@ impl World {
         self.disconnect(other, incarnations.0);
     }
 
-    /// Gives a node a cell of a replica whose id is below all others, as part of a delta that is never
-    /// completed.
+    /// Gives a node a cell of a replica whose id is below all others, as part of a delta that is
+    /// never completed.
     pub(crate) fn plant_unclaimed(&mut self, number: usize, id: &EntityId) {
         let replica = ReplicaId::from_bytes([0; 16]);
         let time = self.nodes[number].state.clock();
@@ -179,8 +179,9 @@ impl World {
     }
 }
 
-/// Node 1 pulls the writes of node 2 from node 0, in pages of one entity. The first page has arrived, and the
-/// second is requested. The log of node 0 has its own writes before those of node 2.
+/// Node 1 pulls the writes of node 2 from node 0, in pages of one entity. The first page has
+/// arrived, and the second is requested. The log of node 0 has its own writes before those of
+/// node 2.
 fn cut_between_pages() -> (World, Vec<EntityId>) {
     let mut world = world(3, None);
     let ids = ids_in_one_partition(Collection::Kv, 3);
@@ -198,8 +199,8 @@ fn cut_between_pages() -> (World, Vec<EntityId>) {
 #[test]
 fn a_cell_that_is_overwritten_behind_the_cursor_of_a_pull_still_arrives() {
     let (mut world, ids) = cut_between_pages();
-    // The write of node 0 has a smaller dot than the cells of the second page, so the cursor is already past
-    // it.
+    // The write of node 0 has a smaller dot than the cells of the second page, so the cursor is
+    // already past it.
     world.write_durably(0, &ids[1], Change::Put(2));
     let pushed = world.intercept(0, 1);
     assert_eq!(
@@ -218,9 +219,9 @@ fn a_cell_that_is_overwritten_behind_the_cursor_of_a_pull_still_arrives() {
     world.converge();
 }
 
-/// Node 2 pulls the writes of node 1 from node 0. Between two pages, node 0 gets a cell of another replica as
-/// part of an incomplete delta. The cell overwrites what the second page would have shown, lies behind the
-/// cursor, and does not change the vector of node 0.
+/// Node 2 pulls the writes of node 1 from node 0. Between two pages, node 0 gets a cell of another
+/// replica as part of an incomplete delta. The cell overwrites what the second page would have
+/// shown, lies behind the cursor, and does not change the vector of node 0.
 fn overwritten_without_a_claim(fault: Option<Fault>) -> World {
     let mut world = world(3, fault);
     let ids = ids_in_one_partition(Collection::Kv, 3);

@@ -20,7 +20,8 @@ struct Fixture {
     unchanged: EntityId,
 }
 
-/// Node 2 was away and edited a contact. Nodes 0 and 1 evicted it, deleted entities and collected garbage.
+/// Node 2 was away and edited a contact. Nodes 0 and 1 evicted it, deleted entities and collected
+/// garbage.
 fn away_for_long() -> (World, Fixture) {
     let mut world = world(3, None);
     world.gather();
@@ -87,14 +88,15 @@ struct Entities {
     contact: EntityId,
     /// Deleted while node 2 was away, after node 2 had put it.
     key: EntityId,
-    /// Node 2 wrote one of its fields. Later another node deleted the field without having seen that write.
+    /// Node 2 wrote one of its fields. Later another node deleted the field without having seen
+    /// that write.
     field: EntityId,
     /// Removed, and not changed by node 2.
     gone: EntityId,
 }
 
-/// Node 2 was away. Node 0 has collected the deleted entities, and node 1 has not. Node 2 then meets only
-/// `first`, and after that both.
+/// Node 2 was away. Node 0 has collected the deleted entities, and node 1 has not. Node 2 then
+/// meets only `first`, and after that both.
 fn away_from_one(fault: Option<Fault>, first: usize, restarts: bool) -> (World, Entities) {
     let mut world = world(3, fault);
     world.gather();
@@ -262,7 +264,8 @@ fn two_halves_that_evicted_each_other_keep_edits_and_revive_nothing() {
     }
     world.agree();
     world.cut_off(&[2, 3]);
-    // Each half deletes two entities: one that the other half edits, and one that it does not change.
+    // Each half deletes two entities: one that the other half edits, and one that it does not
+    // change.
     for (here, there, [by_us, ours, _]) in [(0, [2, 3], [0, 1, 2]), (2, [0, 1], [2, 3, 0])] {
         world.write_durably(here, &ids[by_us], Change::Remove);
         world.write_durably(here, &ids[ours], Change::Remove);
@@ -289,9 +292,9 @@ fn two_halves_that_evicted_each_other_keep_edits_and_revive_nothing() {
     assert_eq!(world.repairs, 0, "no repair was needed");
 }
 
-/// Node 1 evicted node 2. Node 2 has edited a contact, and gets the data of node 0. Before node 2 has
-/// completed its rejoin, node 0, which lacks the edit, removes the contact, and node 1 learns of the removal.
-/// Node 1 then goes on without the other two.
+/// Node 1 evicted node 2. Node 2 has edited a contact, and gets the data of node 0. Before node 2
+/// has completed its rejoin, node 0, which lacks the edit, removes the contact, and node 1 learns
+/// of the removal. Node 1 then goes on without the other two.
 #[test]
 fn a_node_that_collects_without_a_rejoining_member_ends_the_same() {
     for fellow in [0, 2] {
@@ -343,8 +346,8 @@ fn a_node_that_collects_without_a_rejoining_member_ends_the_same() {
     }
 }
 
-/// Each node evicted one node of the other half. One node of each half has collected what the other half
-/// edits.
+/// Each node evicted one node of the other half. One node of each half has collected what the other
+/// half edits.
 #[test]
 fn halves_that_removed_each_other_one_by_one_end_the_same() {
     let mut world = world(4, None);

@@ -1,5 +1,5 @@
-//! Directed schedules of garbage collection, with other writes to the collected entities, before, during and
-//! after it.
+//! Directed schedules of garbage collection, with other writes to the collected entities, before,
+//! during and after it.
 
 use grapevine_model::{Collection, EntityId};
 
@@ -10,7 +10,8 @@ use crate::{
     world::World,
 };
 
-/// A contact was removed everywhere. Node 0 has collected it, and node 1 has not. Then node 0 puts it again.
+/// A contact was removed everywhere. Node 0 has collected it, and node 1 has not. Then node 0 puts
+/// it again.
 pub(crate) fn put_after_collection_on_one_side(fault: Option<Fault>) -> (World, EntityId) {
     let mut world = world(2, fault);
     world.gather();

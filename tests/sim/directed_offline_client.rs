@@ -17,8 +17,8 @@ use crate::{
 };
 
 impl World {
-    /// Sends an edit of `id` to a node. A client that had seen `seen` made it when the node's clock showed
-    /// `at_ms`.
+    /// Sends an edit of `id` to a node. A client that had seen `seen` made it when the node's clock
+    /// showed `at_ms`.
     fn bring_in(
         &mut self,
         number: usize,
@@ -87,8 +87,8 @@ fn an_edit_that_brings_a_contact_back_shows_the_same_where_it_was_collected() {
     let seen = world.read(0, &id);
     world.write_durably(0, &id, Change::Remove);
     world.agree();
-    // Node 0 collects the removed contact. Node 1 still holds it, and the client has not heard of the
-    // removal.
+    // Node 0 collects the removed contact. Node 1 still holds it, and the client has not heard of
+    // the removal.
     world.collect_at(0);
     assert!(world.stored(0, &id).is_empty() && !world.stored(1, &id).is_empty());
     let at_ms = world.true_ms();

@@ -1,5 +1,5 @@
-//! Directed schedules of stores that lack a part of their own past: old copies, copies of another node, and
-//! machines that go back to a snapshot.
+//! Directed schedules of stores that lack a part of their own past: old copies, copies of another
+//! node, and machines that go back to a snapshot.
 
 use grapevine_model::{Collection, EntityId};
 
@@ -119,8 +119,8 @@ fn a_machine_that_goes_back_to_a_snapshot_loses_no_count() {
     }
 }
 
-/// Node 2 counted and wrote after the snapshot, goes back to it a minute later, and writes before it hears
-/// from a peer.
+/// Node 2 counted and wrote after the snapshot, goes back to it a minute later, and writes before
+/// it hears from a peer.
 fn writes_at_once(fault: Option<Fault>) -> (World, [EntityId; 3]) {
     let mut world = world(3, fault);
     world.gather();

@@ -52,7 +52,8 @@ pub(crate) enum Fault {
     RejoinsWithoutIssuing,
     /// A rejoin writes edits again with their old timestamps.
     IssuesWithoutFreshTimes,
-    /// A machine that went back to a snapshot writes on under its old incarnation although the clock leapt.
+    /// A machine that went back to a snapshot writes on under its old incarnation although the
+    /// clock leapt.
     IgnoresLeaps,
     /// A node that creates an entity of which it holds nothing writes no clearing.
     MakesWithoutClearing,
@@ -71,8 +72,8 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// Returns true if nodes do not remember deletions for clients. If they did, a run would be too short to
-    /// show that a node did not wait for a member.
+    /// Returns true if nodes do not remember deletions for clients. If they did, a run would be too
+    /// short to show that a node did not wait for a member.
     pub(crate) fn forgets_at_once(fault: Option<Self>) -> bool {
         matches!(
             fault,

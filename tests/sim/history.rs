@@ -122,8 +122,8 @@ impl History {
         }
     }
 
-    /// Records that a node went back from `now` to `then`: its writes in between, and everything else it had
-    /// received, may be on no disk any more.
+    /// Records that a node went back from `now` to `then`: its writes in between, and everything
+    /// else it had received, may be on no disk any more.
     pub(crate) fn lose(&mut self, now: &State, then: &State) {
         for (partition, writes) in &self.partitions {
             let (had, has) = (now.partition(*partition), then.partition(*partition));
@@ -156,8 +156,9 @@ impl History {
     }
 }
 
-/// Returns the writes to the same field that had seen `cell`, and so replace it. Merging all cells would not
-/// find them: the context of a write need not include the context of an earlier write that was collected.
+/// Returns the writes to the same field that had seen `cell`, and so replace it. Merging all cells
+/// would not find them: the context of a write need not include the context of an earlier write
+/// that was collected.
 pub(crate) fn seen_by<'a>(
     written: &'a BTreeMap<Dot, Vec<FieldCell>>,
     cell: &'a FieldCell,

@@ -1,4 +1,5 @@
-//! The member list as nodes keep it in their stores: who is a member, who joins, and who is removed.
+//! The member list as nodes keep it in their stores: who is a member, who joins, and who is
+//! removed.
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
@@ -141,7 +142,8 @@ impl World {
         store.is_some_and(|store| evictions.iter().any(|(_, who, _)| *who == store))
     }
 
-    /// Returns true if a node's member list has every node, in any of its incarnations, or its eviction.
+    /// Returns true if a node's member list has every node, in any of its incarnations, or its
+    /// eviction.
     pub(crate) fn knows_all(&self, number: usize) -> bool {
         let members = self.members(number);
         let known: BTreeSet<_> = members
@@ -206,7 +208,8 @@ impl World {
         }
         for (other, of) in members {
             let alive = self.nodes[number].sees.contains_key(&other);
-            // The node now runs on another directory: its operator reports that the old one is gone.
+            // The node now runs on another directory: its operator reports that the old one is
+            // gone.
             let was_this = self.owners.get(&other) == Some(&number);
             if (of == store || was_this) && other != incarnation && !alive {
                 if of != store && of != DELETING {

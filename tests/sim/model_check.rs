@@ -1,8 +1,9 @@
-//! A model check of push, pull, claim and garbage collection: it searches every interleaving of a few writes
-//! on three replicas.
+//! A model check of push, pull, claim and garbage collection: it searches every interleaving of a
+//! few writes on three replicas.
 //!
-//! The model is small and does not share code with the product, so it finds mistakes in the design. The
-//! simulation also finds mistakes in the code. Each rule is switched off once, and the check must then fail.
+//! The model is small and does not share code with the product, so it finds mistakes in the design.
+//! The simulation also finds mistakes in the code. Each rule is switched off once, and the check
+//! must then fail.
 //!
 //! `cargo test --test sim model_check -- --ignored` searches further, for some minutes.
 
@@ -175,7 +176,8 @@ fn a_collection_before_the_reports_are_covered_is_found() {
     assert_fails(protocol);
 }
 
-/// An entity is created again where it was collected, while another replica still holds the removed one.
+/// An entity is created again where it was collected, while another replica still holds the removed
+/// one.
 #[test]
 fn a_new_entity_without_a_clearing_is_found() {
     let mut protocol = collecting();

@@ -1,6 +1,6 @@
-//! Faults: nodes crash and restart, the network splits and heals, clocks jump, and connections are reset.
-//! Nodes also go back to an old copy of their disk, start from a copy of another node's disk, or are evicted
-//! while they are away.
+//! Faults: nodes crash and restart, the network splits and heals, clocks jump, and connections are
+//! reset. Nodes also go back to an old copy of their disk, start from a copy of another node's
+//! disk, or are evicted while they are away.
 
 use grapevine_store::CLOCK_LEAP_MS;
 use rand::RngExt;
@@ -98,8 +98,8 @@ impl World {
         }
     }
 
-    /// A machine goes on from an old snapshot, and its clock leaps. Runs are short, so the clock leaps
-    /// further than the snapshot is old.
+    /// A machine goes on from an old snapshot, and its clock leaps. Runs are short, so the clock
+    /// leaps further than the snapshot is old.
     fn put_machine_back(&mut self, number: usize) {
         let node = &self.nodes[number];
         if let (true, Some(mut machine)) = (node.up, node.machine.clone()) {

@@ -142,7 +142,8 @@ impl World {
         }
     }
 
-    /// Connects two nodes, unless they are connected already, do not reach each other, or refuse each other.
+    /// Connects two nodes, unless they are connected already, do not reach each other, or refuse
+    /// each other.
     pub(crate) fn connect(&mut self, one: usize, other: usize) {
         let (here, there) = (&self.nodes[one], &self.nodes[other]);
         let connected = here.sees.contains_key(&there.incarnation)

@@ -1,5 +1,5 @@
-//! A simulated node: the real engine and the real kernel, a writer with group commit, and a disk that keeps
-//! only what was synced.
+//! A simulated node: the real engine and the real kernel, a writer with group commit, and a disk
+//! that keeps only what was synced.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -152,7 +152,8 @@ pub(crate) struct Node {
     pub(crate) serial: u64,
     /// Compares the time of day with the monotonic clock.
     pub(crate) clock: ClockWatch,
-    /// How far the monotonic clock is behind the world's, because the machine went back to a snapshot.
+    /// How far the monotonic clock is behind the world's, because the machine went back to a
+    /// snapshot.
     pub(crate) behind_ms: u64,
     /// The offset of the wall clock.
     pub(crate) skew_ms: i64,
@@ -224,8 +225,8 @@ impl Node {
         }
     }
 
-    /// Decides the next group on top of the published state. If the group needs a sync, it is staged. Returns
-    /// the completions that need no sync.
+    /// Decides the next group on top of the published state. If the group needs a sync, it is
+    /// staged. Returns the completions that need no sync.
     pub(crate) fn stage(
         &mut self,
         size: usize,

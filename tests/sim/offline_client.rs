@@ -1,5 +1,5 @@
-//! Offline clients: they fetch changes from any node, edit with timestamps of their own, and send their edits
-//! to any node, again and again until they get a response.
+//! Offline clients: they fetch changes from any node, edit with timestamps of their own, and send
+//! their edits to any node, again and again until they get a response.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

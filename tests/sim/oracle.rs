@@ -1,5 +1,6 @@
-//! The expected contents of every node at the end: the merge of all durable writes, without the kernel and
-//! without garbage collection. So a difference shows that something was collected that is still needed.
+//! The expected contents of every node at the end: the merge of all durable writes, without the
+//! kernel and without garbage collection. So a difference shows that something was collected that
+//! is still needed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -151,8 +152,9 @@ impl World {
                     written.is_some_and(|written| was_removed(written, cell.cell.dot))
                 };
                 let mut missing = should.iter().filter(|cell| !is.contains(cell));
-                // A removal had seen this cell. An edit by a writer who did not know of the removal, or a new
-                // contact under the same id, brings the cell back where it is still held.
+                // A removal had seen this cell. An edit by a writer who did not know of the
+                // removal, or a new contact under the same id, brings the cell back where it is
+                // still held.
                 let excused = self.disturbed
                     && is.iter().all(|cell| should.contains(cell))
                     && missing.all(removed);

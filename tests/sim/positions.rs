@@ -104,7 +104,8 @@ impl World {
         let users = Cut::from_vectors(users);
         let last = node.checkpointed.last.as_ref();
         let last = last.and_then(|id| read_entity(&node.rows, id).expect("rows can be read"));
-        // A node that believes that this incarnation is over removes the checkpoints of this incarnation.
+        // A node that believes that this incarnation is over removes the checkpoints of this
+        // incarnation.
         let is_stored = last.map(|last| Checkpoint::read(&last).is_some());
         let is_ours = node.checkpointed.incarnation == Some(node.incarnation);
         if is_ours && is_stored == Some(true) {
@@ -137,8 +138,8 @@ impl World {
         horizon(&self.nodes[number].rows).expect("rows in memory can be read")
     }
 
-    /// Returns the position of a client that has received everything on a node. Returns `None` if the node
-    /// has no checkpoint yet.
+    /// Returns the position of a client that has received everything on a node. Returns `None` if
+    /// the node has no checkpoint yet.
     pub(crate) fn position(&self, number: usize) -> Option<Position> {
         let node = &self.nodes[number];
         let moment = Moment {

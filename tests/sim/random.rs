@@ -22,9 +22,10 @@ const SEEDS_PER_NOTE: u64 = 1_000;
 const MAX_FAILURES: usize = 20;
 /// The number of characters that are printed of a failure at once.
 const MAX_PRINTED_CHARS: usize = 400;
-/// The longest time in which nodes must agree once all faults are over. In the slowest runs a page has one
-/// entity, the next page is requested only when it is durable, a message takes 120 ms, and one in five is
-/// lost. So the 300 checkpoints of a run, which are all in one partition, take a minute and a half.
+/// The longest time in which nodes must agree once all faults are over. In the slowest runs a page
+/// has one entity, the next page is requested only when it is durable, a message takes 120 ms, and
+/// one in five is lost. So the 300 checkpoints of a run, which are all in one partition, take a
+/// minute and a half.
 const MAX_HEALING_MS: u64 = 180_000;
 /// The longest time until the nodes also know that they agree.
 const MAX_ASKING_MS: u64 = 2_000;
@@ -54,7 +55,8 @@ pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
         }
         let deadline_ms = world.now_ms + MAX_ASKING_MS;
         while !world.convergence_is_known() && world.step(deadline_ms) {}
-        // Restarted nodes must add themselves to the member list, and every node must learn of them.
+        // Restarted nodes must add themselves to the member list, and every node must learn of
+        // them.
         let calm = world.converged() && world.convergence_is_known();
         if calm || world.now_ms + MAX_ASKING_MS >= until_ms || world.is_broken() {
             break;
@@ -123,8 +125,8 @@ fn number(name: &str) -> Option<u64> {
     Some(text.parse().expect("SEED, FROM and SEEDS are numbers"))
 }
 
-/// Runs seeds on one thread for each core. Returns the messages of the failed seeds, and the longest time
-/// until all nodes agreed.
+/// Runs seeds on one thread for each core. Returns the messages of the failed seeds, and the
+/// longest time until all nodes agreed.
 fn run_all(first: u64, count: u64) -> (BTreeMap<u64, String>, u64) {
     let next = AtomicU64::new(first);
     let slowest_ms = AtomicU64::new(0);
@@ -143,7 +145,8 @@ fn run_all(first: u64, count: u64) -> (BTreeMap<u64, String>, u64) {
                         let begun_s = begun.elapsed().as_secs();
                         println!("{} seeds are begun after {begun_s} s", seed - first);
                     }
-                    // A failed assertion in a run is a failure of that seed, and does not stop the others.
+                    // A failed assertion in a run is a failure of that seed, and does not stop the
+                    // others.
                     let ended = catch_unwind(|| run(seed));
                     match ended.unwrap_or_else(|_| Err("a panic, printed above".to_owned())) {
                         Ok(took_ms) => {

@@ -1,5 +1,5 @@
-//! The rules of garbage collection and rejoin. For each rule there is a schedule that ends well with it and
-//! does harm without it. In the last test, random runs find such harm.
+//! The rules of garbage collection and rejoin. For each rule there is a schedule that ends well
+//! with it and does harm without it. In the last test, random runs find such harm.
 
 use grapevine_model::{Collection, Cut, EntityId};
 use grapevine_sync::Message;
@@ -20,9 +20,9 @@ const MAX_SEEDS: u64 = 120;
 /// A schedule: it returns the world at its end, and the entity to check.
 type Schedule = fn(Option<Fault>) -> (World, EntityId);
 
-/// Checks that a rule is needed. With it, all nodes end with `expected` and no invariant is violated. With
-/// `fault` in its place, some node ends with something else, or an invariant is violated although repair
-/// follows.
+/// Checks that a rule is needed. With it, all nodes end with `expected` and no invariant is
+/// violated. With `fault` in its place, some node ends with something else, or an invariant is
+/// violated although repair follows.
 fn assert_needed(fault: Fault, schedule: Schedule, expected: &[(&str, u32)]) {
     let (mut world, id) = schedule(None);
     world.reunite();
@@ -64,7 +64,8 @@ pub(crate) fn all_have_the_removal(fault: Option<Fault>) -> (World, EntityId) {
     world.write_durably(2, &id, Change::Set("note", 7));
     world.write_durably(0, &id, Change::Remove);
     world.agree();
-    // From node 1, so that the first report of node 2 to node 0 already includes the removal and the edit.
+    // From node 1, so that the first report of node 2 to node 0 already includes the removal and
+    // the edit.
     world.disconnect_both(0, 1);
     world.network.join();
     world.connect(1, 2);
@@ -86,8 +87,8 @@ fn a_collector_has_to_cover_the_reports_in_full() {
     assert_needed(Fault::CollectsWhatAllHave, all_have_the_removal, &whole);
 }
 
-/// Node 0 has received the member list entry of node 1 and has not read it. Node 1 has a removal, and an edit
-/// that it made before, which node 0 lacks.
+/// Node 0 has received the member list entry of node 1 and has not read it. Node 1 has a removal,
+/// and an edit that it made before, which node 0 lacks.
 fn one_is_not_read(fault: Option<Fault>) -> (World, EntityId) {
     let mut world = world(2, fault);
     world.connect(0, 1);
@@ -123,8 +124,8 @@ fn a_collector_has_to_read_the_member_list_first() {
     assert_needed(Fault::CollectsBeforeReading, one_is_not_read, &whole);
 }
 
-/// Node 3 has collected a removed contact. Node 1 created the contact again. Only node 0 has received that,
-/// and it edits the contact.
+/// Node 3 has collected a removed contact. Node 1 created the contact again. Only node 0 has
+/// received that, and it edits the contact.
 fn edited_beside_what_others_lack(fault: Option<Fault>) -> (World, EntityId) {
     let (mut world, id) = with_a_contact(4, fault);
     world.write_durably(0, &id, Change::Remove);
@@ -225,8 +226,8 @@ fn a_rejoin_has_to_drop_what_the_other_side_has_dropped() {
     assert_needed(Fault::RejoinsWithoutDropping, deleted_meanwhile, &[]);
 }
 
-/// Node 2 restarts from an old copy and meets node 0, which has collected what node 2 holds. Node 2 edits it
-/// before its rejoin is complete. Node 1 has not collected it.
+/// Node 2 restarts from an old copy and meets node 0, which has collected what node 2 holds. Node 2
+/// edits it before its rejoin is complete. Node 1 has not collected it.
 fn edited_below_the_frontier(fault: Option<Fault>) -> (World, EntityId) {
     let (mut world, id) = with_a_contact(3, fault);
     let copy = world.nodes[2].disk.clone();
@@ -255,8 +256,8 @@ fn a_push_has_to_check_the_gc_frontier() {
     );
 }
 
-/// Node 1 went back to a snapshot from before a removal, and edits the removed contact under the same
-/// incarnation.
+/// Node 1 went back to a snapshot from before a removal, and edits the removed contact under the
+/// same incarnation.
 fn rolled_back(fault: Option<Fault>) -> (World, EntityId) {
     let (mut world, id) = with_a_contact(2, fault);
     let snapshot = world.snapshot(1);
@@ -275,8 +276,8 @@ fn a_new_report_has_to_replace_the_old_one() {
     assert_needed(Fault::JoinsReports, rolled_back, &whole);
 }
 
-/// Node 2 comes back to node 0 with an edit. Node 0 has collected the later tombstone, and node 1 still holds
-/// it.
+/// Node 2 comes back to node 0 with an edit. Node 0 has collected the later tombstone, and node 1
+/// still holds it.
 fn edited_before_it_was_deleted(fault: Option<Fault>) -> (World, EntityId) {
     let mut world = world(3, fault);
     world.gather();
@@ -327,9 +328,9 @@ fn a_new_entity_has_to_clear_what_was_collected() {
     );
 }
 
-/// Node 3 is away and edits a contact. Node 0 removes the contact and evicts node 3. Node 2 collects the
-/// contact, and node 1 does not. Then node 0 evicts nodes 1 and 2 as well. They learn of it, and the three
-/// evicted nodes meet.
+/// Node 3 is away and edits a contact. Node 0 removes the contact and evicts node 3. Node 2
+/// collects the contact, and node 1 does not. Then node 0 evicts nodes 1 and 2 as well. They learn
+/// of it, and the three evicted nodes meet.
 fn three_outside(fault: Option<Fault>) -> (World, EntityId) {
     let (mut world, id) = with_a_contact(4, fault);
     world.cut_off(&[3]);
@@ -364,16 +365,16 @@ fn evicted_nodes_have_to_stay_apart() {
     assert_needed(Fault::MeetsAmongTheEvicted, three_outside, &alone);
 }
 
-/// Node 2 restarted twice while it was away, and edits something that was removed. Node 0 has received only a
-/// part of node 2's changes to the member list: it knows that the first incarnation is over, but not that
-/// there is another.
+/// Node 2 restarted twice while it was away, and edits something that was removed. Node 0 has
+/// received only a part of node 2's changes to the member list: it knows that the first incarnation
+/// is over, but not that there is another.
 fn removed_in_part(fault: Option<Fault>) -> (World, EntityId) {
     let (mut world, id) = with_a_contact(3, fault);
     world.cut_off(&[2]);
     world.write_durably(0, &id, Change::Remove);
     world.agree();
-    // Deltas are in the order of incarnations: the removal of the first must come before the entry of the
-    // second.
+    // Deltas are in the order of incarnations: the removal of the first must come before the entry
+    // of the second.
     for is_fit in [|byte| byte < 0x40, |byte: u8| byte > 0xc0] {
         let incarnation = world.nodes[2].incarnation;
         loop {
@@ -421,8 +422,8 @@ fn a_deletion_on_the_member_list_has_to_arrive_completely_before_it_counts() {
     assert_needed(Fault::CountsWhatIsNotWhole, removed_in_part, &whole);
 }
 
-/// Node 2 was evicted long ago. Node 0 has collected what node 2 edited, and node 1 has not. Then node 1 gets
-/// a bundle of node 2.
+/// Node 2 was evicted long ago. Node 0 has collected what node 2 edited, and node 1 has not. Then
+/// node 1 gets a bundle of node 2.
 fn brought_by_the_evicted(fault: Option<Fault>) -> (World, EntityId) {
     let (mut world, id) = with_a_contact(3, fault);
     world.cut_off(&[2]);
@@ -475,8 +476,8 @@ fn an_import_has_to_check_the_base_of_a_bundle() {
     );
 }
 
-/// Tests all rules except those of [`Fault::CollectsBeforeReading`] and [`Fault::TakesWithoutTheRest`]. These
-/// two faults harm only one random run in thousands.
+/// Tests all rules except those of [`Fault::CollectsBeforeReading`] and
+/// [`Fault::TakesWithoutTheRest`]. These two faults harm only one random run in thousands.
 #[test]
 #[ignore = "searches many seeds"]
 fn random_runs_fail_without_each_rule() {

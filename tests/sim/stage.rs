@@ -1,5 +1,5 @@
-//! Steps for directed schedules of members, absence and garbage collection. No node collects garbage, reads
-//! the member list or connects unless a schedule says so.
+//! Steps for directed schedules of members, absence and garbage collection. No node collects
+//! garbage, reads the member list or connects unless a schedule says so.
 
 use grapevine_crdt::FieldKey;
 use grapevine_model::{EntityId, PartitionId};
@@ -56,7 +56,8 @@ impl World {
         }
     }
 
-    /// Lets all nodes probe each other, and runs every event that follows, except those that `keeps` selects.
+    /// Lets all nodes probe each other, and runs every event that follows, except those that
+    /// `keeps` selects.
     pub(crate) fn agree_but(&mut self, keeps: impl Fn(&SimEvent) -> bool) {
         for number in 0..self.nodes.len() {
             self.feed(number, Event::ProbeAll);
@@ -119,8 +120,8 @@ impl World {
         }
     }
 
-    /// A node goes on from this snapshot, under the incarnation of that moment. Its clock shows the right
-    /// time.
+    /// A node goes on from this snapshot, under the incarnation of that moment. Its clock shows the
+    /// right time.
     pub(crate) fn roll_back(&mut self, number: usize, machine: Machine) {
         self.disturbed = true;
         let Machine {

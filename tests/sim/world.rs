@@ -70,9 +70,9 @@ pub(crate) struct World {
     pub(crate) offline_clients: Vec<OfflineClient>,
     pub(crate) network: Network,
     pub(crate) history: History,
-    /// Whether some node lost a part of its past, or two clusters met after each had collected garbage
-    /// without the other. Then, until the last fault is over, a member may have collected what another still
-    /// holds, and repair must follow. An eviction alone does not set this.
+    /// Whether some node lost a part of its past, or two clusters met after each had collected
+    /// garbage without the other. Then, until the last fault is over, a member may have collected
+    /// what another still holds, and repair must follow. An eviction alone does not set this.
     pub(crate) disturbed: bool,
     /// Whether clients write and faults happen.
     pub(crate) chaos: bool,
@@ -177,8 +177,8 @@ impl World {
         self.pending_events.insert((at_ms, self.serial), sim_event);
     }
 
-    /// Runs the next event, unless it is later than `until_ms` or a check has failed. Returns true if it ran
-    /// one.
+    /// Runs the next event, unless it is later than `until_ms` or a check has failed. Returns true
+    /// if it ran one.
     pub(crate) fn step(&mut self, until_ms: u64) -> bool {
         let due = self
             .pending_events
@@ -199,8 +199,8 @@ impl World {
         !self.violations.is_empty() || !self.complaints.is_empty()
     }
 
-    /// For directed schedules: runs the first event that `choose` accepts, whatever its time. Returns false
-    /// if there is none.
+    /// For directed schedules: runs the first event that `choose` accepts, whatever its time.
+    /// Returns false if there is none.
     pub(crate) fn pick(&mut self, choose: impl Fn(&SimEvent) -> bool) -> bool {
         let key = self.pending_events.iter().find(|(_, what)| choose(what));
         let Some(key) = key.map(|(key, _)| *key) else {

@@ -1,4 +1,5 @@
-//! The writer of each node: it takes jobs in groups, syncs them, publishes them, and sends the completions.
+//! The writer of each node: it takes jobs in groups, syncs them, publishes them, and sends the
+//! completions.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -89,8 +90,8 @@ impl World {
         }
     }
 
-    /// Returns true if a node that is about to write finds that the clock leapt. On a machine that never went
-    /// back to a snapshot, a new incarnation would be harmless, and is left out.
+    /// Returns true if a node that is about to write finds that the clock leapt. On a machine that
+    /// never went back to a snapshot, a new incarnation would be harmless, and is left out.
     fn leaps(&mut self, number: usize) -> bool {
         let wall_ms = self.wall_ms(number);
         let node = &mut self.nodes[number];
@@ -116,8 +117,8 @@ impl World {
         }
     }
 
-    /// The disk fails in the middle of a commit. No write is acknowledged, the store is opened again, and a
-    /// new incarnation begins. The group may be on the disk or not.
+    /// The disk fails in the middle of a commit. No write is acknowledged, the store is opened
+    /// again, and a new incarnation begins. The group may be on the disk or not.
     fn reopen(&mut self, number: usize, staged: StagedGroup) {
         if self.rng.random_bool(0.5) {
             self.durable(number, &staged.group, &staged.edits);
@@ -182,8 +183,8 @@ impl World {
         } = staged;
         let collects = |op: &Op| matches!(op.claim, Claim::Collect { .. });
         if group.ops.iter().any(collects) && !self.knows_all(number) {
-            // Two clusters that never met are about to meet, and each has collected garbage without the
-            // other.
+            // Two clusters that never met are about to meet, and each has collected garbage without
+            // the other.
             self.disturbed = true;
         }
         let before = self.before(number, &group);
@@ -232,8 +233,8 @@ impl World {
         }
     }
 
-    /// Records what the rejoins of a group wrote again. The operations do not say it, so they are applied
-    /// once more.
+    /// Records what the rejoins of a group wrote again. The operations do not say it, so they are
+    /// applied once more.
     fn remember_issued(&mut self, number: usize, group: &CommitGroup) {
         let rejoins = group.ops.iter().filter_map(|op| match &op.claim {
             Claim::Rejoin(rejoin) => Some((op.partition, rejoin.issue?.replica)),

@@ -1,5 +1,5 @@
-//! A record of what the writer of a write had seen. The simulation keeps it apart from the cells, so that its
-//! checks do not depend on what the cells say.
+//! A record of what the writer of a write had seen. The simulation keeps it apart from the cells,
+//! so that its checks do not depend on what the cells say.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,8 +42,8 @@ impl WriterContext {
         self.vector.covers(dot) || self.stored.values().any(|dots| dots.contains(&dot))
     }
 
-    /// Returns true if the writer knew the count of the write `dot` in the slot of its replica. Later counts
-    /// in the slot include it.
+    /// Returns true if the writer knew the count of the write `dot` in the slot of its replica.
+    /// Later counts in the slot include it.
     pub(crate) fn counted(&self, slot: &FieldKey, dot: Dot) -> bool {
         let later = |stored: &Dot| stored.replica == dot.replica && stored.seq >= dot.seq;
         self.vector.covers(dot)

@@ -48,8 +48,8 @@ pub(crate) async fn all_see_all(nodes: &[NodeClient]) {
     }
 }
 
-/// Waits until every node sees all others and reports that they agree. Convergence alone is not enough,
-/// because a node that sees no member agrees with all it sees.
+/// Waits until every node sees all others and reports that they agree. Convergence alone is not
+/// enough, because a node that sees no member agrees with all it sees.
 pub(crate) async fn all_agree(nodes: &[NodeClient]) {
     for node in nodes {
         until("agreement of all nodes", async || {

@@ -1,9 +1,9 @@
-//! What the tests share: the `grapevine` program, nodes in this process and as real processes, HTTP clients, and
-//! waiting.
+//! What the tests share: the `grapevine` program, nodes in this process and as real processes, HTTP
+//! clients, and waiting.
 //!
-//! No test sleeps and hopes: every wait is for a condition, with a deadline. No port is fixed: a node takes
-//! free ports, reports them, and gets the same ones after a restart. Every test has its own cluster name, so
-//! that a reused port never connects the nodes of two tests.
+//! No test sleeps and hopes: every wait is for a condition, with a deadline. No port is fixed: a
+//! node takes free ports, reports them, and gets the same ones after a restart. Every test has its
+//! own cluster name, so that a reused port never connects the nodes of two tests.
 
 #![allow(dead_code, reason = "each test binary uses its own part of this")]
 

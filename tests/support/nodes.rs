@@ -1,4 +1,5 @@
-//! Nodes in the test's own process, on free ports of the loopback interface, and servers that never answer.
+//! Nodes in the test's own process, on free ports of the loopback interface, and servers that never
+//! answer.
 
 use std::{
     convert::Infallible,
@@ -21,7 +22,8 @@ use tokio::{
 
 use super::wait::eventually;
 
-/// The configuration of a node on free ports with its data in `parent/name`, joined through `seeds`.
+/// The configuration of a node on free ports with its data in `parent/name`, joined through
+/// `seeds`.
 pub(crate) fn config(parent: &Path, name: &str, seeds: &[&Node]) -> NodeConfig {
     let free = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut config = NodeConfig::new(name, parent.join(name), free, free);
@@ -69,7 +71,8 @@ pub(crate) fn nobody() -> String {
     )
 }
 
-/// A server that accepts requests and never answers. It closes the connection, or leaves it open if `silent`.
+/// A server that accepts requests and never answers. It closes the connection, or leaves it open if
+/// `silent`.
 #[derive(Debug)]
 pub(crate) struct UnresponsiveServer {
     pub(crate) url: String,

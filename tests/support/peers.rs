@@ -23,8 +23,8 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// Starts a peer that listens in `network` under `name` and redials at once. `tune` changes the rest of
-    /// its configuration.
+    /// Starts a peer that listens in `network` under `name` and redials at once. `tune` changes the
+    /// rest of its configuration.
     pub(crate) async fn start(
         data: PathBuf,
         network: &MemoryNetwork,

@@ -23,7 +23,8 @@ use super::{
 #[derive(Clone, Debug)]
 pub(crate) struct Start {
     pub(crate) name: String,
-    /// Each test has its own cluster name, so that a reused port never connects the nodes of two tests.
+    /// Each test has its own cluster name, so that a reused port never connects the nodes of two
+    /// tests.
     pub(crate) cluster: String,
     pub(crate) data: PathBuf,
     pub(crate) http: String,
@@ -230,8 +231,8 @@ pub(crate) fn wait(child: &mut Child) -> ExitStatus {
     }
 }
 
-/// Returns the lines of a process as they arrive. A thread always reads the pipe, so that the process never
-/// blocks on it.
+/// Returns the lines of a process as they arrive. A thread always reads the pipe, so that the
+/// process never blocks on it.
 pub(crate) fn lines_of(out: ChildStdout) -> Receiver<String> {
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {

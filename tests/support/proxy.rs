@@ -26,8 +26,8 @@ pub(crate) struct TearingProxy {
 }
 
 impl TearingProxy {
-    /// Forwards to `target`. Resets the first connection on which the target has sent `cuts[0]` bytes, then
-    /// the first with `cuts[1]` bytes, and so on. After the last cut it resets nothing.
+    /// Forwards to `target`. Resets the first connection on which the target has sent `cuts[0]`
+    /// bytes, then the first with `cuts[1]` bytes, and so on. After the last cut it resets nothing.
     pub(crate) async fn start(target: String, cuts: Vec<usize>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0")
             .await

@@ -173,8 +173,8 @@ impl TestServer {
         send(self.request(method, path).json(body)).await
     }
 
-    /// Writes `cells` as if a peer had sent them. They must be the first write of their replica to the
-    /// partition.
+    /// Writes `cells` as if a peer had sent them. They must be the first write of their replica to
+    /// the partition.
     pub(crate) async fn arrives(&self, id: EntityId, cells: Vec<FieldCell>, announced: Timestamp) {
         let dot = cells[0].cell.dot;
         let op = Op {

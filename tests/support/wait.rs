@@ -12,8 +12,8 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 /// The pause between two checks of a condition.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Calls `poll` until it returns a value, and returns that. The failure at the deadline shows the last error
-/// of `poll`.
+/// Calls `poll` until it returns a value, and returns that. The failure at the deadline shows the
+/// last error of `poll`.
 pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
     what: &str,
     mut poll: impl FnMut() -> F,

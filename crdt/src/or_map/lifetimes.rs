@@ -70,7 +70,8 @@ struct Summary {
 
 /// For each generation, a multi-value register of deadlines. All share one causal context.
 ///
-/// A deadline stays after its data is gone, because an absent replica may have joined the generation.
+/// A deadline stays after its data is gone, because an absent replica may have joined the
+/// generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Lifetimes {
     changes: BTreeSet<(GenerationId, Dot, Deadline)>,

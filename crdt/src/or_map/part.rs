@@ -110,7 +110,8 @@ pub(super) fn lifetimes_key() -> FieldKey {
     FieldKey::Attribute("lifetimes".to_owned())
 }
 
-/// Returns the key of the tombstone by which a client's next edit knows that it has cleared the map.
+/// Returns the key of the tombstone by which a client's next edit knows that it has cleared the
+/// map.
 pub(super) fn cleared_key() -> FieldKey {
     FieldKey::Attribute("cleared".to_owned())
 }

@@ -1,5 +1,5 @@
-//! A causal context that lost a dot would bring back a resolved conflict. One that invented a dot would lose
-//! an edit.
+//! A causal context that lost a dot would bring back a resolved conflict. One that invented a dot
+//! would lose an edit.
 
 use std::collections::BTreeSet;
 

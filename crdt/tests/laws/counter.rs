@@ -14,8 +14,8 @@ use crate::{
 proptest! {
     #![proptest_config(cases(192))]
 
-    /// At every moment, on every replica but while it lacks a reset that another reset had had: the second
-    /// does not raise again what the first had raised.
+    /// At every moment, on every replica but while it lacks a reset that another reset had had: the
+    /// second does not raise again what the first had raised.
     #[test]
     fn the_value_is_what_was_counted_less_what_resets_had_had(steps in counter_steps()) {
         World::run(&steps, |world, replica| {

@@ -1,4 +1,5 @@
-//! Replicas that received the same writes must hold the same entity, in whatever order the writes arrived.
+//! Replicas that received the same writes must hold the same entity, in whatever order the writes
+//! arrived.
 
 use grapevine_crdt::{Entity, FieldCell, FieldKey, Value, VersionVector};
 use proptest::prelude::*;
@@ -105,7 +106,8 @@ proptest! {
         }
     }
 
-    /// Replicas collect tombstones and removals at different times, so the digest must not depend on them.
+    /// Replicas collect tombstones and removals at different times, so the digest must not depend
+    /// on them.
     #[test]
     fn the_digest_ignores_everything_that_can_be_collected(steps in steps()) {
         let world = World::run(&steps, |_, _| ());

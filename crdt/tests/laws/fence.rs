@@ -1,5 +1,5 @@
-//! The write of an earlier holder of a lease must not stand over that of a later one, in whatever order they arrive and
-//! whatever was garbage-collected.
+//! The write of an earlier holder of a lease must not stand over that of a later one, in whatever
+//! order they arrive and whatever was garbage-collected.
 
 use grapevine_crdt::{Entity, Fence, FieldCell, VersionVector};
 use proptest::prelude::*;

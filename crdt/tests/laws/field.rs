@@ -10,7 +10,8 @@ use crate::{
     world::{CONTACTS, COUNTER, ENTITIES, REGISTER, World, dot, steps},
 };
 
-/// Generates a history, and returns the cells, as written, of its most written field that merges by `rule`.
+/// Generates a history, and returns the cells, as written, of its most written field that merges by
+/// `rule`.
 fn history(rule: MergeRule) -> impl Strategy<Value = Vec<Cell>> {
     (steps(), 0..ENTITIES).prop_map(move |(steps, entity)| {
         let entity = match rule {
@@ -135,8 +136,8 @@ proptest! {
         prop_assert_eq!(winner.map(|cell| (cell.rank, cell.dot)), greatest);
     }
 
-    /// The field keeps the cells that no other cell had seen: the visible one, then the conflicts in
-    /// descending order.
+    /// The field keeps the cells that no other cell had seen: the visible one, then the conflicts
+    /// in descending order.
     #[test]
     fn memory_keeps_exactly_the_cells_that_no_other_cell_had_seen(
         cells in history(MergeRule::LatestWithMemory),

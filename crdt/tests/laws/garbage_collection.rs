@@ -1,5 +1,5 @@
-//! Replicas collect garbage at different times. Nothing visible may depend on who has collected and who has
-//! not.
+//! Replicas collect garbage at different times. Nothing visible may depend on who has collected and
+//! who has not.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ fn with_cells<'a>(cells: impl IntoIterator<Item = &'a FieldCell>) -> Entity {
 /// Returns each cell twice, sorted by `keys` as far as collections allow it.
 fn in_possible_order<'a>(writes: &[&'a Write], keys: &[u32]) -> Vec<&'a FieldCell> {
     let mut keys = keys.iter().cycle();
-    // For each write, how many collections came before it, and the first and the last key of its cells.
+    // For each write, how many collections came before it, and the first and the last key of its
+    // cells.
     let mut positions: BTreeMap<Dot, (usize, u32, u32)> = BTreeMap::new();
     while positions.len() < writes.len() {
         for write in writes {
@@ -108,8 +109,8 @@ proptest! {
         }
     }
 
-    /// Checks histories in which some writes came after a collection. The collected cells had reached every replica
-    /// before, so they come before these writes.
+    /// Checks histories in which some writes came after a collection. The collected cells had
+    /// reached every replica before, so they come before these writes.
     #[test]
     fn writes_after_a_collection_converge_in_any_order(
         steps in collecting_steps(),
@@ -130,8 +131,8 @@ proptest! {
     }
 }
 
-/// An unseen edit revived the contact. If that edit is undone, replicas that still hold the removal would
-/// hide the contact again, and others would not.
+/// An unseen edit revived the contact. If that edit is undone, replicas that still hold the removal
+/// would hide the contact again, and others would not.
 #[test]
 fn a_removal_is_kept_while_a_cell_that_it_covers_is_held() {
     let at = Timestamp::from_unix_ms;

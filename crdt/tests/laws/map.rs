@@ -17,8 +17,9 @@ fn attribute(name: &str) -> FieldKey {
 proptest! {
     #![proptest_config(cases(192))]
 
-    /// Checked on every replica after every step: the field keeps the known writes that no other known write
-    /// had seen. This also proves that the highest `seq` of each replica is enough for a causal context.
+    /// Checked on every replica after every step: the field keeps the known writes that no other
+    /// known write had seen. This also proves that the highest `seq` of each replica is enough for
+    /// a causal context.
     #[test]
     fn a_field_keeps_exactly_the_writes_that_no_other_write_had_seen(steps in contact_steps()) {
         World::run(&steps, |world, replica| {

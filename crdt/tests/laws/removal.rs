@@ -1,5 +1,5 @@
-//! A removal must hide what its writer held and nothing else. An edit that the writer had not seen revives
-//! the whole entity, and the entity says so.
+//! A removal must hide what its writer held and nothing else. An edit that the writer had not seen
+//! revives the whole entity, and the entity says so.
 
 use grapevine_crdt::{CausalContext, Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp};
 use proptest::prelude::*;
@@ -48,7 +48,8 @@ proptest! {
         }
     }
 
-    /// A later removal replaces the earlier one of its replica, and must cover everything that it covered.
+    /// A later removal replaces the earlier one of its replica, and must cover everything that it
+    /// covered.
     #[test]
     fn removed_writes_stay_removed(steps in contact_steps()) {
         let mut removed = vec![CausalContext::default(); ENTITIES];
@@ -179,8 +180,9 @@ fn an_edit_after_a_revival_confirms_it() {
     );
 }
 
-/// The remover holds an edit whose writer had seen a write that never reached the remover. The removal must
-/// not cover that write's replica up to there, because the remover lacks other fields of that replica.
+/// The remover holds an edit whose writer had seen a write that never reached the remover. The
+/// removal must not cover that write's replica up to there, because the remover lacks other fields
+/// of that replica.
 #[test]
 fn a_removal_does_not_cover_writes_that_only_others_had_seen() {
     let mut far = Entity::default();
@@ -199,7 +201,8 @@ fn a_removal_does_not_cover_writes_that_only_others_had_seen() {
     assert!(remover.is_revived());
 }
 
-/// The second remover received only the first removal, by a push. Its own removal must cover the same writes.
+/// The second remover received only the first removal, by a push. Its own removal must cover the
+/// same writes.
 #[test]
 fn a_removal_covers_everything_that_earlier_removals_covered() {
     let (mut late, after) = removed();

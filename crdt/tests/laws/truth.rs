@@ -7,7 +7,8 @@ use grapevine_crdt::{Direction, Dot, FieldKey, Value};
 use crate::world::{COUNTER, REGISTER, Replica, UserAction, World, Write};
 
 impl World {
-    /// Returns the writes to an attribute that `replica` has seen and that none of the others had seen.
+    /// Returns the writes to an attribute that `replica` has seen and that none of the others had
+    /// seen.
     pub(crate) fn surviving(
         &self,
         replica: &Replica,
@@ -58,7 +59,8 @@ impl World {
             .collect()
     }
 
-    /// Returns what the writer of `removal` had received, and what the removals that it had received removed.
+    /// Returns what the writer of `removal` had received, and what the removals that it had
+    /// received removed.
     fn removed_by(&self, removal: &Write) -> BTreeSet<Dot> {
         let mut removed = BTreeSet::new();
         let mut open = vec![removal];
@@ -73,16 +75,16 @@ impl World {
         removed
     }
 
-    /// Returns true if `replica`, which has everything, must show `entity`: some value was neither replaced,
-    /// deleted nor removed.
+    /// Returns true if `replica`, which has everything, must show `entity`: some value was neither
+    /// replaced, deleted nor removed.
     pub(crate) fn visible(&self, replica: &Replica, entity: usize) -> bool {
         let removed = self.removed(replica, entity);
         let mut outliving = self.outliving(replica, entity).into_iter();
         outliving.any(|(key, dot)| !removed.contains(&dot) && !self.is_tombstone(dot, &key))
     }
 
-    /// Returns true if `replica`, which has everything, must report that an edit revived `entity` without
-    /// knowing of its removal.
+    /// Returns true if `replica`, which has everything, must report that an edit revived `entity`
+    /// without knowing of its removal.
     pub(crate) fn revived(&self, replica: &Replica, entity: usize) -> bool {
         let removed = self.removed(replica, entity);
         let outliving: Vec<(FieldKey, Dot)> = self
@@ -130,8 +132,9 @@ impl World {
             .all(|reset| resets(&self.writes[reset].had).is_subset(&had))
     }
 
-    /// Returns the sum of everything counted that `replica` has received, without what a reset had received.
-    /// A request counts once, unless a reset had received it. Of an external writer, the greatest count counts.
+    /// Returns the sum of everything counted that `replica` has received, without what a reset had
+    /// received. A request counts once, unless a reset had received it. Of an external writer, the
+    /// greatest count counts.
     pub(crate) fn count(&self, replica: &Replica) -> i128 {
         let had = &replica.had[COUNTER];
         let forgotten: BTreeSet<Dot> = had

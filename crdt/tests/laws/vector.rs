@@ -1,5 +1,5 @@
-//! A version vector that claims more than was received loses writes for ever. One that claims less receives
-//! them again.
+//! A version vector that claims more than was received loses writes for ever. One that claims less
+//! receives them again.
 
 use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 use proptest::prelude::*;
@@ -54,8 +54,8 @@ proptest! {
         prop_assert_eq!(usize::try_from(a.lag_behind(&b)), Ok(missing));
     }
 
-    /// Incorporation: for every covered write, the replica holds the cells or what replaced them. So merging
-    /// them again changes nothing.
+    /// Incorporation: for every covered write, the replica holds the cells or what replaced them.
+    /// So merging them again changes nothing.
     #[test]
     fn every_write_that_a_vector_covers_has_been_merged(steps in steps()) {
         let world = World::run(&steps, |_, _| ());

@@ -1,8 +1,8 @@
 //! A few replicas of one partition that write and exchange data.
 //!
-//! Steps come in any order: writes, pushes of single commits, pulls of exact deltas, pulls of one entity, and
-//! restarts. Beside the state under test, every replica keeps the explicit sets of dots that it has received.
-//! `truth` computes from them what the replica must show.
+//! Steps come in any order: writes, pushes of single commits, pulls of exact deltas, pulls of one
+//! entity, and restarts. Beside the state under test, every replica keeps the explicit sets of dots
+//! that it has received. `truth` computes from them what the replica must show.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,10 +46,11 @@ pub(crate) enum UserAction {
 pub(crate) enum Step {
     /// A replica writes at its own wall clock, which may jump back.
     Write(usize, UserAction, u64),
-    /// The second replica receives the next commit of the first's current incarnation, with the cells as
-    /// written.
+    /// The second replica receives the next commit of the first's current incarnation, with the
+    /// cells as written.
     Push(usize, usize),
-    /// The second replica receives the exact delta of the whole partition from the first, and its vector.
+    /// The second replica receives the exact delta of the whole partition from the first, and its
+    /// vector.
     Pull(usize, usize),
     /// The second replica receives the exact delta of one entity from the first, but no vector.
     Peek(usize, usize, usize),
@@ -72,7 +73,8 @@ pub(crate) struct Write {
     pub(crate) had: BTreeSet<Dot>,
     /// For each attribute in the write, the writes to it that the writer had seen.
     pub(crate) saw: BTreeMap<FieldKey, BTreeSet<Dot>>,
-    /// The writes that the writer had collected, or knew to be collected. Every replica had received them before.
+    /// The writes that the writer had collected, or knew to be collected. Every replica had
+    /// received them before.
     pub(crate) collected: VersionVector,
 }
 
@@ -93,8 +95,8 @@ pub(crate) struct World {
     pub(crate) replicas: Vec<Replica>,
     pub(crate) writes: BTreeMap<Dot, Write>,
     incarnations: u8,
-    /// True if the history has garbage collection. Then, as in the node, a hidden entity is not removed, and
-    /// a write to it replaces all fields.
+    /// True if the history has garbage collection. Then, as in the node, a hidden entity is not
+    /// removed, and a write to it replaces all fields.
     collects: bool,
 }
 
@@ -236,8 +238,8 @@ impl World {
         self.replicas[to].frontier.join(&frontier);
     }
 
-    /// Collects garbage if replica `index` has received everything that any replica has. The vectors of all
-    /// replicas are the reports. Returns the collected cells.
+    /// Collects garbage if replica `index` has received everything that any replica has. The
+    /// vectors of all replicas are the reports. Returns the collected cells.
     pub(crate) fn collect(&mut self, index: usize, entity: usize) -> Vec<FieldCell> {
         let reports: Vec<VersionVector> = self
             .replicas
@@ -346,7 +348,8 @@ impl Replica {
             UserAction::Remove(_) => map.remove(dot),
             UserAction::Add(by) => vec![counter.increment(*by, dot).expect("small counts")],
             UserAction::Take(by) => vec![counter.decrement(*by, dot).expect("small counts")],
-            // A key that was used for another count, or is forgotten, is refused, and nothing is written.
+            // A key that was used for another count, or is forgotten, is refused, and nothing is
+            // written.
             UserAction::CountOnce(key, direction, by) => {
                 let count = keyed(*key, *direction, *by);
                 let cells = counter.count_once(request(*key), count, dot, time);
@@ -481,7 +484,8 @@ pub(crate) fn request(key: u8) -> RequestKey {
     RequestKey::new([key; 14], [0; 2])
 }
 
-/// Returns the content of a request. Those with a key of 2 or more can be forgotten after some milliseconds.
+/// Returns the content of a request. Those with a key of 2 or more can be forgotten after some
+/// milliseconds.
 pub(crate) fn keyed(key: u8, direction: Direction, by: u64) -> KeyedCount {
     let until = match key {
         0 | 1 => Timestamp::MAX,

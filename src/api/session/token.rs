@@ -1,10 +1,10 @@
-//! A session token: it names what a client has written. The client takes it from node to node, and only a
-//! node that holds all of these writes answers.
+//! A session token: it names what a client has written. The client takes it from node to node, and
+//! only a node that holds all of these writes answers.
 //!
-//! The token has the highest `seq` for each partition and incarnation. By the law of incorporation, a node
-//! whose vector covers a write holds it, or what replaced it. When the token would grow too long, it names
-//! *moments* instead: everything that an incarnation held at one of its commits. Another node finds that in
-//! the next checkpoint of that incarnation.
+//! The token has the highest `seq` for each partition and incarnation. By the law of incorporation,
+//! a node whose vector covers a write holds it, or what replaced it. When the token would grow too
+//! long, it names *moments* instead: everything that an incarnation held at one of its commits.
+//! Another node finds that in the next checkpoint of that incarnation.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ use super::{
 
 const FORMAT: u8 = 1;
 
-/// The greatest length of a session token, in bytes before base64. These are 500 characters, so that an
-/// answer fits the buffer of every proxy.
+/// The greatest length of a session token, in bytes before base64. These are 500 characters, so
+/// that an answer fits the buffer of every proxy.
 pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 
 /// The writes of a session.

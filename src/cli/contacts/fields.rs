@@ -144,8 +144,8 @@ impl Add {
 }
 
 impl Edit {
-    /// Reads the contact, changes it and writes it back. If somebody else has changed it in between, tries
-    /// again.
+    /// Reads the contact, changes it and writes it back. If somebody else has changed it in
+    /// between, tries again.
     pub(crate) async fn run(self, client: &Client) -> anyhow::Result<Contact> {
         let id = id_of(client, &self.id).await?;
         let contacts = client.contacts();
@@ -292,8 +292,8 @@ fn postal_address(text: &str) -> AddressBody {
     }
 }
 
-/// Splits `LABEL=TEXT` into label and text. The label is optional. If `@` or `://` comes before the first
-/// `=`, the text is an address that contains `=`, without a label.
+/// Splits `LABEL=TEXT` into label and text. The label is optional. If `@` or `://` comes before the
+/// first `=`, the text is an address that contains `=`, without a label.
 fn labelled(text: &str) -> (Option<String>, String) {
     match text.split_once('=') {
         Some((label, rest)) if !label.contains('@') && !label.contains("://") => {

@@ -1,4 +1,5 @@
-//! `grapevine contacts history` and `undo`: lists the changes of a contact, and undoes the last one.
+//! `grapevine contacts history` and `undo`: lists the changes of a contact, and undoes the last
+//! one.
 
 use grapevine_client::{Client, Condition};
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! `grapevine contacts import`: imports a vCard or CSV file in one request, and reports on each card.
+//! `grapevine contacts import`: imports a vCard or CSV file in one request, and reports on each
+//! card.
 
 use std::path::{Path, PathBuf};
 

@@ -143,7 +143,8 @@ impl Put {
     }
 }
 
-/// Returns the media type of an image from its first bytes. SVG is text, so its file extension decides.
+/// Returns the media type of an image from its first bytes. SVG is text, so its file extension
+/// decides.
 fn media_type_of(file: &Path, bytes: &[u8]) -> anyhow::Result<&'static str> {
     let is_svg = file
         .extension()
@@ -172,8 +173,8 @@ pub(crate) fn described(photo: &Photo, id: &str) -> String {
     }
 }
 
-/// Describes the photo in a conflict or a history, without its bytes. Returns `None` if `value` is not a
-/// photo.
+/// Describes the photo in a conflict or a history, without its bytes. Returns `None` if `value` is
+/// not a photo.
 pub(crate) fn summary(value: &Value) -> Option<String> {
     let media_type = value.get("media_type")?.as_str()?;
     Some(sized(media_type, value.get("bytes")?.as_u64()?))

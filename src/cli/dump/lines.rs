@@ -1,5 +1,5 @@
-//! The format of a dump: a first line with the version, one line for each item, and a last line with the
-//! counts.
+//! The format of a dump: a first line with the version, one line for each item, and a last line
+//! with the counts.
 
 use std::io::{BufRead, Read as _};
 
@@ -63,7 +63,8 @@ impl Counts {
         self.0.iter().sum()
     }
 
-    /// Returns true if the last line of a dump has these counts. An earlier version did not know every kind.
+    /// Returns true if the last line of a dump has these counts. An earlier version did not know
+    /// every kind.
     fn are(&self, reported: &Value) -> bool {
         let mut counts = Kind::ALL.iter().zip(self.0);
         let is_known = |name: &String| Kind::ALL.iter().any(|kind| kind.field() == name);

@@ -38,10 +38,10 @@ const MAX_NAMED: usize = 20;
 
 /// Import a dump into a cluster
 ///
-/// The whole file is checked before anything is written. Contacts, key-values, maps and topic settings replace
-/// those with the same id. Messages get new ids and times, in their old order. Counters are incremented, not
-/// set, so do not load a dump into the cluster that it came from. It is safe to load the same dump again:
-/// counts and messages are added only once.
+/// The whole file is checked before anything is written. Contacts, key-values, maps and topic
+/// settings replace those with the same id. Messages get new ids and times, in their old order.
+/// Counters are incremented, not set, so do not load a dump into the cluster that it came from. It
+/// is safe to load the same dump again: counts and messages are added only once.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine load everything.jsonl --node http://home:7801")]
 pub(crate) struct Load {
@@ -123,7 +123,8 @@ impl Loader {
         }
     }
 
-    /// Starts to write an item when fewer than the limit are running. Messages are posted one after another.
+    /// Starts to write an item when fewer than the limit are running. Messages are posted one after
+    /// another.
     async fn take(&mut self, kind: Kind, item: Value) -> anyhow::Result<()> {
         if kind == Kind::Message {
             self.wait_for_writes().await?;
@@ -269,7 +270,8 @@ async fn put_map(
     Ok(())
 }
 
-/// Returns how many seconds an item has left; `Some(None)` if it does not expire, and `None` if it has expired.
+/// Returns how many seconds an item has left; `Some(None)` if it does not expire, and `None` if it
+/// has expired.
 #[allow(clippy::option_option, reason = "the three cases are different")]
 fn lifetime_s(item: &Value) -> anyhow::Result<Option<Option<u64>>> {
     Ok(match item.get("expires_at") {

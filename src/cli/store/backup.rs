@@ -1,4 +1,5 @@
-//! `grapevine backup` and `grapevine restore`: write all data of a node to a file, and make a node from it.
+//! `grapevine backup` and `grapevine restore`: write all data of a node to a file, and make a node
+//! from it.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -19,9 +20,10 @@ use crate::{
 
 /// Write a consistent backup of all data of a node to a file
 ///
-/// The node keeps running and accepts writes. The backup is checked while it arrives, and the file appears
-/// only when it is complete. It holds all data of the node, so protect it like the data directory. `restore`
-/// makes a data directory from it; `bundle import` adds its data to a running node.
+/// The node keeps running and accepts writes. The backup is checked while it arrives, and the file
+/// appears only when it is complete. It holds all data of the node, so protect it like the data
+/// directory. `restore` makes a data directory from it; `bundle import` adds its data to a running
+/// node.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine backup --node http://home:7801 -o monday.backup")]
 pub(crate) struct Backup {
@@ -50,9 +52,9 @@ impl Backup {
 
 /// Create a data directory from a backup
 ///
-/// A node that starts with this directory is a new member with the data of the backup. It joins the existing
-/// cluster, or starts a new one. A damaged file and a directory that is not empty are refused before anything
-/// is written.
+/// A node that starts with this directory is a new member with the data of the backup. It joins the
+/// existing cluster, or starts a new one. A damaged file and a directory that is not empty are
+/// refused before anything is written.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine restore monday.backup --data /var/lib/grapevine")]
 pub(crate) struct Restore {

@@ -1,5 +1,5 @@
-//! Shared by the commands for a closed store: the flag for its directory, and the error if it cannot be
-//! opened.
+//! Shared by the commands for a closed store: the flag for its directory, and the error if it
+//! cannot be opened.
 
 use std::{path::PathBuf, process::ExitCode};
 

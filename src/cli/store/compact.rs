@@ -10,8 +10,8 @@ use super::closed::{ClosedStore, cannot_open};
 
 /// Shrink the files of a stopped node
 ///
-/// Files never shrink on their own: the space of deleted data is reused for new data. This command gives
-/// unused space back to the file system. If it is interrupted, the store stays as it was.
+/// Files never shrink on their own: the space of deleted data is reused for new data. This command
+/// gives unused space back to the file system. If it is interrupted, the store stays as it was.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  grapevine compact --data /var/lib/grapevine\n\nExit codes: 0 success, 1 failure, 2 the store cannot be opened."

@@ -18,11 +18,12 @@ const LATEST_AHEAD_MS: u64 = 10 * 60 * 1_000;
 
 /// Repair the data of a stopped node that ran with a wrong clock
 ///
-/// Peers refuse writes with impossible times. This command gives such writes new times that start now and keep
-/// their old order, and corrects the stored clock. Copy the data directory first, and set the clock of the
-/// machine.
+/// Peers refuse writes with impossible times. This command gives such writes new times that start
+/// now and keep their old order, and corrects the stored clock. Copy the data directory first, and
+/// set the clock of the machine.
 ///
-/// It cannot repair writes that other nodes have already received: they come back with their old times.
+/// It cannot repair writes that other nodes have already received: they come back with their old
+/// times.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  grapevine repair-clock --data /var/lib/grapevine\n\nExit codes: 0 success, 1 failure, 2 the store cannot be opened."

@@ -15,8 +15,9 @@ use crate::terminal::output::counted;
 
 /// Check the data of a stopped node for damage, without changing it
 ///
-/// It reads every row and recomputes the hashes of the entities, the log, the indexes, the digests, the
-/// counts, the version vectors and the chain of the write-ahead log. It prints one line for each error.
+/// It reads every row and recomputes the hashes of the entities, the log, the indexes, the digests,
+/// the counts, the version vectors and the chain of the write-ahead log. It prints one line for
+/// each error.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  grapevine verify --data /var/lib/grapevine\n\nExit codes: 0 no errors, 1 errors were found, 2 the store cannot be opened."

@@ -25,8 +25,9 @@ const DRAW_PERIOD: Duration = Duration::from_millis(200);
 
 /// Write as fast as the nodes accept, and check that no acknowledged write is missing
 ///
-/// Prints the rate, the latencies and the errors. Exit code 1 means that an acknowledged write is missing or
-/// wrong. The command removes its data at the end, but deleted counters still take a little space.
+/// Prints the rate, the latencies and the errors. Exit code 1 means that an acknowledged write is
+/// missing or wrong. The command removes its data at the end, but deleted counters still take a
+/// little space.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  grapevine stress --node http://127.0.0.1:7801 --node http://127.0.0.1:7802 --connections 100 --duration 30s --mix counter,kv,topic"

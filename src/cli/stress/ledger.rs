@@ -10,7 +10,8 @@ use hdrhistogram::Histogram;
 
 use super::kind::Kind;
 
-/// The longest latency that the histogram can record, in microseconds. Longer ones are recorded as this.
+/// The longest latency that the histogram can record, in microseconds. Longer ones are recorded as
+/// this.
 const MAX_LATENCY_US: u64 = 600_000_000;
 const SIGNIFICANT_DIGITS: u8 = 3;
 

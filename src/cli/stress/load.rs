@@ -17,7 +17,8 @@ use super::{
 const COUNTERS: u32 = 16;
 /// The number of keys or contacts that each connection writes, again and again.
 const SLOTS: u32 = 100;
-/// The pause after an error, so that an unavailable or overloaded node does not get requests in a tight loop.
+/// The pause after an error, so that an unavailable or overloaded node does not get requests in a
+/// tight loop.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 /// The names that one run uses for its data.

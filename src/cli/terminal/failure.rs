@@ -34,8 +34,8 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(code(error))
 }
 
-/// Returns the flag that solves a common problem of the first hour, or nothing. The client does not know the
-/// flags.
+/// Returns the flag that solves a common problem of the first hour, or nothing. The client does not
+/// know the flags.
 fn advice(error: &anyhow::Error, line: &str) -> &'static str {
     let client = error.downcast_ref::<ClientError>();
     if client.is_some_and(|error| error.is(ProblemKind::Unauthorized)) {
@@ -63,7 +63,8 @@ fn code(error: &anyhow::Error) -> u8 {
     }
 }
 
-/// Returns the error and its causes on one line. Causes that the text already contains are left out.
+/// Returns the error and its causes on one line. Causes that the text already contains are left
+/// out.
 fn one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
     for cause in error.chain() {

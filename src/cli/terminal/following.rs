@@ -8,12 +8,13 @@ use tokio::time::sleep;
 
 use super::output::printable;
 
-/// The first pause before a new attempt when no node answers. Each pause is twice as long as the one before.
+/// The first pause before a new attempt when no node answers. Each pause is twice as long as the
+/// one before.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
-/// Returns the next event. After the first answer it retries without end, and says so once on standard error.
-/// It does not retry before the first answer, because the address may be wrong.
+/// Returns the next event. After the first answer it retries without end, and says so once on
+/// standard error. It does not retry before the first answer, because the address may be wrong.
 pub(crate) async fn next<T: DeserializeOwned>(feed: &mut Feed) -> Result<T, ClientError> {
     let mut pause = FIRST_PAUSE;
     loop {

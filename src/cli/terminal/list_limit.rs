@@ -17,7 +17,8 @@ pub(crate) struct ListLimit {
     limit: Option<usize>,
 }
 
-/// Prints a list: as JSON, one item at a time, or as a table of `row`s. Says so if it leaves out items.
+/// Prints a list: as JSON, one item at a time, or as a table of `row`s. Says so if it leaves out
+/// items.
 pub(crate) async fn print<T, const COLUMNS: usize>(
     output: &mut Output,
     mut list: List<T>,

@@ -8,7 +8,8 @@ use std::{
 
 use anyhow::Context as _;
 
-/// A file that was created for a secret. It is opened first, so that no secret is made that cannot be saved.
+/// A file that was created for a secret. It is opened first, so that no secret is made that cannot
+/// be saved.
 #[derive(Debug)]
 pub(crate) struct NewFile {
     path: PathBuf,

@@ -92,7 +92,8 @@ impl Output {
         Ok(())
     }
 
-    /// Writes one or more lines. Control characters are escaped, so that no text can control the terminal.
+    /// Writes one or more lines. Control characters are escaped, so that no text can control the
+    /// terminal.
     pub(crate) fn line(&mut self, line: &str) -> anyhow::Result<()> {
         self.bytes(escape_lines(line).as_bytes())?;
         self.bytes(b"\n")
@@ -151,7 +152,8 @@ pub(crate) fn counted<N: Copy + Display + PartialEq + From<u8>>(
     format!("{count} {noun}")
 }
 
-/// Escapes all control characters in `text`, because text from other people must not control the terminal.
+/// Escapes all control characters in `text`, because text from other people must not control the
+/// terminal.
 pub(crate) fn printable(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
@@ -164,8 +166,8 @@ pub(crate) fn printable(text: &str) -> String {
     escaped
 }
 
-/// Escapes the control characters in `lines`, except line breaks. It uses JSON escapes, so JSON keeps its
-/// value.
+/// Escapes the control characters in `lines`, except line breaks. It uses JSON escapes, so JSON
+/// keeps its value.
 pub(crate) fn escape_lines(lines: &str) -> Cow<'_, str> {
     escaped(lines, |character| {
         character.is_control() && character != '\n'

@@ -1,14 +1,14 @@
 //! A temporary file that replaces the target file when it is complete.
 //!
-//! The temporary file is in the same directory. Its name is random and must be new, so a planted link is not
-//! followed. Only its owner can read it.
+//! The temporary file is in the same directory. Its name is random and must be new, so a planted
+//! link is not followed. Only its owner can read it.
 
 use std::{io, path::Path};
 
 use tempfile::{Builder, NamedTempFile};
 
-/// Creates a temporary file beside `destination`. [`NamedTempFile::persist`] moves it to `destination`; dropping it
-/// removes it.
+/// Creates a temporary file beside `destination`. [`NamedTempFile::persist`] moves it to
+/// `destination`; dropping it removes it.
 pub(crate) fn beside(destination: &Path) -> io::Result<NamedTempFile> {
     let directory = destination
         .parent()

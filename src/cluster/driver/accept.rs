@@ -17,7 +17,8 @@ pub const MAX_LINKS: usize = 1_024;
 /// The pause after a failed accept, for example because the process has too many open files.
 const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(100);
 
-/// Accepts connections until the driver stops. `members` holds the addresses at which members listen.
+/// Accepts connections until the driver stops. `members` holds the addresses at which members
+/// listen.
 pub(super) async fn run(
     shared: Arc<Shared>,
     mut listener: impl Listener,

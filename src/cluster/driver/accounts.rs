@@ -1,10 +1,10 @@
 //! Traffic counts of all links, in total and for each peer.
 //!
-//! Each link has its own counters. A query adds them up. When a link ends, its counts are added to those of
-//! its peer.
+//! Each link has its own counters. A query adds them up. When a link ends, its counts are added to
+//! those of its peer.
 //!
-//! Invariants: no count is lost when a link ends. At most [`MAX_PEERS_COUNTED`] peers are counted by name;
-//! all others are counted together.
+//! Invariants: no count is lost when a link ends. At most [`MAX_PEERS_COUNTED`] peers are counted
+//! by name; all others are counted together.
 
 use std::{
     collections::BTreeMap,
@@ -90,8 +90,8 @@ impl TrafficStats {
 }
 
 impl Inner {
-    /// Moves the counts of ended links to their peers. An open link holds its counters too, so a link whose
-    /// counters have no other holder has ended.
+    /// Moves the counts of ended links to their peers. An open link holds its counters too, so a
+    /// link whose counters have no other holder has ended.
     fn close_ended(&mut self) {
         let closed = &mut self.closed;
         self.links.retain(|link| {

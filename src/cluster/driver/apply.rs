@@ -1,4 +1,5 @@
-//! Passes the operations from peers to the store, in order, so that the event loop need not wait for it.
+//! Passes the operations from peers to the store, in order, so that the event loop need not wait
+//! for it.
 
 use std::sync::Arc;
 
@@ -12,8 +13,8 @@ use tokio_util::task::TaskTracker;
 
 use super::shared::{MemoryPermits, Shared};
 
-/// Maximum number of operations that wait for the store's queue. If there are more, the event loop stops reading from
-/// the links.
+/// Maximum number of operations that wait for the store's queue. If there are more, the event loop
+/// stops reading from the links.
 const MAX_STEPS_WAITING: usize = 1_024;
 
 /// Maximum number of operations in the store's queue or being committed.

@@ -1,8 +1,9 @@
-//! Gossip messages that are too large for a datagram. They are sent over the link to the peer, if there is
-//! one.
+//! Gossip messages that are too large for a datagram. They are sent over the link to the peer, if
+//! there is one.
 //!
 //! Invariants: at most [`MAX_CARRIED_WAITING`] of them wait to be read, each of at most
-//! [`MAX_CARRIED_BYTES`]. Others are dropped, as datagrams can be. This module does not know their content.
+//! [`MAX_CARRIED_BYTES`]. Others are dropped, as datagrams can be. This module does not know their
+//! content.
 
 use std::net::SocketAddr;
 

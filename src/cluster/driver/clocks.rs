@@ -1,15 +1,15 @@
 //! The clocks of peers, and whether the clock of this node is wrong.
 //!
-//! Every handshake shows how far a peer's wall clock is from ours, even if it ends in a refusal. If our own
-//! wall clock is changed later, it moves relative to the monotonic clock, and the measured offsets are
-//! corrected by that. So a node whose clock jumps knows it before its next write.
+//! Every handshake shows how far a peer's wall clock is from ours, even if it ends in a refusal. If
+//! our own wall clock is changed later, it moves relative to the monotonic clock, and the measured
+//! offsets are corrected by that. So a node whose clock jumps knows it before its next write.
 //!
-//! The rule: our clock is considered wrong if more nodes disagree with it than agree. This node counts as one
-//! that agrees, and a peer counts if it was heard within [`HEARD_WITHIN_MS`]. So when only two nodes
-//! disagree, both stay writable, because neither can know which one is right.
+//! The rule: our clock is considered wrong if more nodes disagree with it than agree. This node
+//! counts as one that agrees, and a peer counts if it was heard within [`HEARD_WITHIN_MS`]. So when
+//! only two nodes disagree, both stay writable, because neither can know which one is right.
 //!
-//! Peers are identified by the address at which they listen: a node that restarts often has many incarnations
-//! but one clock.
+//! Peers are identified by the address at which they listen: a node that restarts often has many
+//! incarnations but one clock.
 
 use std::{
     collections::BTreeMap,
@@ -26,8 +26,9 @@ use crate::RefusedStatus;
 /// How long a measured clock counts: 3 minutes.
 const HEARD_WITHIN_MS: u64 = 3 * 60 * 1_000;
 
-/// How long it still counts after our clock was changed. Peers that are up are asked again at once. The
-/// measurements of peers that are away expire soon, so that a machine that slept can write again.
+/// How long it still counts after our clock was changed. Peers that are up are asked again at once.
+/// The measurements of peers that are away expire soon, so that a machine that slept can write
+/// again.
 const COUNTS_AFTER_MOVE_MS: u64 = 10_000;
 
 /// Maximum number of peers whose clocks are remembered.
@@ -67,8 +68,8 @@ pub(super) struct Clocks {
     known: Mutex<PeerClocks>,
 }
 
-/// Returns how far the wall clock is ahead of the monotonic one. This changes only if one of them is wrong or
-/// was changed.
+/// Returns how far the wall clock is ahead of the monotonic one. This changes only if one of them
+/// is wrong or was changed.
 pub(super) fn base_ms(now: Now) -> i64 {
     difference_ms(now.unix_ms, now.monotonic_ms)
 }
@@ -218,7 +219,8 @@ impl ClockSample {
     }
 }
 
-/// Makes room for one more entry: if the map has `max_len` entries, removes the one with the lowest `time_ms`.
+/// Makes room for one more entry: if the map has `max_len` entries, removes the one with the lowest
+/// `time_ms`.
 pub(super) fn make_room<T>(
     map: &mut BTreeMap<String, T>,
     max_len: usize,

@@ -20,7 +20,8 @@ use super::{
 };
 use crate::transport::{Connector, Role};
 
-/// Maximum number of addresses that are tried. If there are more, the first ones in sorted order are tried.
+/// Maximum number of addresses that are tried. If there are more, the first ones in sorted order
+/// are tried.
 const MAX_CANDIDATES: usize = 4_096;
 
 /// Maximum number of connection attempts at the same time.
@@ -76,8 +77,9 @@ pub(super) async fn run(
                 let _stopping = ended.send((address, attempt)).await;
             });
         }
-        // An address that is due but was not dialled has a link, or waits for another attempt to end. This
-        // loop wakes when a link or an attempt ends. An address that became due since `now` is dialled at once.
+        // An address that is due but was not dialled has a link, or waits for another attempt to
+        // end. This loop wakes when a link or an attempt ends. An address that became due since
+        // `now` is dialled at once.
         let later = candidates.values().map(|candidate| candidate.due);
         let next = later.filter(|due| *due > now).min();
         tokio::select! {
@@ -152,7 +154,8 @@ fn update_candidates(
     }
 }
 
-/// Returns the addresses to dial now, each with its number of refused attempts, and marks them as busy.
+/// Returns the addresses to dial now, each with its number of refused attempts, and marks them as
+/// busy.
 fn due(
     candidates: &mut BTreeMap<String, Candidate>,
     connected: &UpPeers,
@@ -167,8 +170,8 @@ fn due(
         .iter()
         .filter(|(address, candidate)| candidate.busy && !is_linked(address, candidate))
         .count();
-    // The longest-waiting address comes first, so that many dead addresses cannot keep the others from being
-    // tried.
+    // The longest-waiting address comes first, so that many dead addresses cannot keep the others
+    // from being tried.
     let mut waiting: Vec<(&String, &mut Candidate)> = candidates
         .iter_mut()
         .filter(|(address, candidate)| {
@@ -212,8 +215,8 @@ impl Candidate {
         self.due = Instant::now() + wait;
     }
 
-    /// Returns a random time between half of the backoff and all of it, so that nodes do not retry at the
-    /// same moment.
+    /// Returns a random time between half of the backoff and all of it, so that nodes do not retry
+    /// at the same moment.
     fn next_wait(&mut self, config: &DriverConfig) -> Duration {
         let wait = self.backoff.mul_f64(rand::random_range(0.5..=1.0));
         self.backoff = (self.backoff * 2).min(config.max_redial_period);

@@ -42,7 +42,8 @@ const LEAST_MOVE_MS: u64 = 1_000;
 /// The approximate size of a frame of pushes. A larger group commit is split.
 const PUSH_FRAME_BYTES: usize = 256 * 1024;
 
-/// Maximum number of local commits that wait to be pushed, each of at most about 4 MiB. Peers get the others by pulls.
+/// Maximum number of local commits that wait to be pushed, each of at most about 4 MiB. Peers get
+/// the others by pulls.
 const MAX_COMMITS_WAITING: usize = 512;
 
 /// Requests from the layers above.
@@ -87,8 +88,8 @@ pub(super) struct EventLoop {
     /// The local commits, while a peer is up. Without peers, a commit need not wake this task.
     pub(super) commits: Option<mpsc::Receiver<Arc<[CommitRecord]>>>,
     pub(super) steps: mpsc::Sender<PendingOp>,
-    /// Operations that did not fit into `steps`. While there are any, no messages are read from the links, so
-    /// this holds at most the operations of one event.
+    /// Operations that did not fit into `steps`. While there are any, no messages are read from the
+    /// links, so this holds at most the operations of one event.
     pub(super) backlog: VecDeque<PendingOp>,
     pub(super) requests: mpsc::Sender<PageRequest>,
     /// The background tasks of the engine that read the store.
@@ -129,7 +130,8 @@ impl View for StoreView {
 }
 
 impl EventLoop {
-    /// Runs until the driver stops. Then it pushes what is already committed, and every link sends its queue.
+    /// Runs until the driver stops. Then it pushes what is already committed, and every link sends
+    /// its queue.
     pub(super) async fn run(mut self, mut sources: Sources) {
         let mut ticks = interval(TICK_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -448,7 +450,8 @@ impl EventLoop {
         }
     }
 
-    /// Passes an operation to the store. It waits behind those in the backlog, so the order is kept.
+    /// Passes an operation to the store. It waits behind those in the backlog, so the order is
+    /// kept.
     fn apply(&mut self, step: PendingOp) {
         if !self.backlog.is_empty() {
             self.backlog.push_back(step);
@@ -476,8 +479,8 @@ impl EventLoop {
     }
 }
 
-/// Splits `records` into frames, in order. A frame exceeds [`PUSH_FRAME_BYTES`] only if it has a single
-/// record.
+/// Splits `records` into frames, in order. A frame exceeds [`PUSH_FRAME_BYTES`] only if it has a
+/// single record.
 fn push_frames(
     clock: Timestamp,
     records: &[CommitRecord],

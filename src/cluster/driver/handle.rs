@@ -58,7 +58,8 @@ pub struct PeerReport {
     pub info: Option<PeerInfo>,
     /// The probes sent to it and its replies; `None` while it is down.
     pub probed: Option<ProbeState>,
-    /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` while it is down.
+    /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` while it is
+    /// down.
     pub clock_offset_ms: Option<i64>,
     /// The number of bytes that wait to be sent to it.
     pub waiting_bytes: usize,
@@ -92,8 +93,9 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Starts to sync `store`, with peers that connect to `listener` and with those that `connector` reaches
-    /// at the addresses of [`Self::set_addresses`]. No peer is contacted before the store has an incarnation.
+    /// Starts to sync `store`, with peers that connect to `listener` and with those that
+    /// `connector` reaches at the addresses of [`Self::set_addresses`]. No peer is contacted before
+    /// the store has an incarnation.
     #[must_use]
     pub fn start(
         config: DriverConfig,
@@ -186,8 +188,8 @@ impl Driver {
         }
     }
 
-    /// Sets the addresses (`host:port`) at which peers may be. The driver keeps trying them until they are
-    /// removed.
+    /// Sets the addresses (`host:port`) at which peers may be. The driver keeps trying them until
+    /// they are removed.
     pub fn set_addresses(&self, addresses: BTreeSet<String>) {
         self.addresses.send_if_modified(|current| {
             let changed = **current != addresses;
@@ -203,9 +205,9 @@ impl Driver {
         let _busy = self.control.try_send(Control::Gossiped(roots));
     }
 
-    /// Sends a gossip message that is too large for a datagram over the link to the peer that listens at
-    /// `to`. The message is dropped if there is no link or the driver is busy. Returns false if it is too
-    /// large for a link too.
+    /// Sends a gossip message that is too large for a datagram over the link to the peer that
+    /// listens at `to`. The message is dropped if there is no link or the driver is busy. Returns
+    /// false if it is too large for a link too.
     #[must_use]
     pub fn carry(&self, to: SocketAddr, message: Bytes) -> bool {
         if message.len() > MAX_CARRIED_BYTES {
@@ -215,16 +217,16 @@ impl Driver {
         true
     }
 
-    /// Returns the channel of gossip messages that arrive over links, each with the address at which its
-    /// sender listens for peers. Returns `None` after the first call.
+    /// Returns the channel of gossip messages that arrive over links, each with the address at
+    /// which its sender listens for peers. Returns `None` after the first call.
     #[must_use]
     pub fn carried(&self) -> Option<FallbackReceiver> {
         let mut carried = self.carried.lock().unwrap_or_else(PoisonError::into_inner);
         carried.take()
     }
 
-    /// Returns the channel of the connections for leases that other nodes open. Returns `None` after the first
-    /// call.
+    /// Returns the channel of the connections for leases that other nodes open. Returns `None`
+    /// after the first call.
     #[must_use]
     pub fn lease_links(&self) -> Option<mpsc::Receiver<Link>> {
         let links = self.lease_links.lock();
@@ -236,7 +238,8 @@ impl Driver {
         let _busy = self.control.try_send(Control::ProbeAll);
     }
 
-    /// Returns the state of all peers that were up since the start. Empty once the driver has stopped.
+    /// Returns the state of all peers that were up since the start. Empty once the driver has
+    /// stopped.
     pub async fn peers(&self) -> Vec<PeerReport> {
         let (reply, reports) = oneshot::channel();
         if self.control.send(Control::Peers(reply)).await.is_err() {
@@ -245,14 +248,14 @@ impl Driver {
         reports.await.unwrap_or_default()
     }
 
-    /// Sets the content of the member list. Nothing is garbage-collected before the first call. Waits for the
-    /// driver, because this update must not be lost.
+    /// Sets the content of the member list. Nothing is garbage-collected before the first call.
+    /// Waits for the driver, because this update must not be lost.
     pub async fn set_member_list(&self, member_list: MemberListRead) {
         let _stopped = self.control.send(Control::MemberList(member_list)).await;
     }
 
-    /// Sets the horizon: deletions by users that it covers can be garbage-collected once every member has
-    /// them. Before the first call, all deletions by users are kept.
+    /// Sets the horizon: deletions by users that it covers can be garbage-collected once every
+    /// member has them. Before the first call, all deletions by users are kept.
     pub async fn set_horizon(&self, horizon: Arc<Horizon>) {
         if !Arc::ptr_eq(&self.shared.horizon.load(), &horizon) {
             self.shared.horizon.store(horizon);
@@ -260,8 +263,9 @@ impl Driver {
         }
     }
 
-    /// Returns the causally stable writes of each partition: every member has reported them, and this
-    /// node has all that the members wrote before. Only partitions with tombstones are up to date.
+    /// Returns the causally stable writes of each partition: every member has reported them, and
+    /// this node has all that the members wrote before. Only partitions with tombstones are up to
+    /// date.
     #[must_use]
     pub fn stable(&self) -> watch::Receiver<BTreeMap<PartitionId, VersionVector>> {
         self.shared.stable.subscribe()
@@ -282,9 +286,9 @@ impl Driver {
         health.await.unwrap_or_default()
     }
 
-    /// Returns the peers that were refused at the handshake in the last minutes, ordered by address.
-    /// Connections that were refused before the peer introduced itself follow. There are at most
-    /// [`MAX_REFUSED`](super::MAX_REFUSED) of each.
+    /// Returns the peers that were refused at the handshake in the last minutes, ordered by
+    /// address. Connections that were refused before the peer introduced itself follow. There are
+    /// at most [`MAX_REFUSED`](super::MAX_REFUSED) of each.
     #[must_use]
     pub fn refused(&self) -> Vec<RefusedStatus> {
         let now = self.shared.now();
@@ -299,8 +303,8 @@ impl Driver {
         self.shared.clocks.fault(self.shared.now())
     }
 
-    /// Returns why peers refuse this node although its clock is right: no peer is up, and the store has
-    /// timestamps from a clock that was far ahead.
+    /// Returns why peers refuse this node although its clock is right: no peer is up, and the store
+    /// has timestamps from a clock that was far ahead.
     #[must_use]
     pub fn times_fault(&self) -> Option<String> {
         let now = self.shared.now();
@@ -315,7 +319,8 @@ impl Driver {
         })
     }
 
-    /// Returns a counter that changes whenever a peer connects, disconnects, or reports its root digest.
+    /// Returns a counter that changes whenever a peer connects, disconnects, or reports its root
+    /// digest.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()
@@ -337,8 +342,9 @@ impl Driver {
         self.shared.accounts.by_peer()
     }
 
-    /// Stops the driver: accepts no new links, pushes committed writes, lets every link send its queue (for
-    /// at most a second), and finishes the operations that the store has accepted. The store stays open.
+    /// Stops the driver: accepts no new links, pushes committed writes, lets every link send its
+    /// queue (for at most a second), and finishes the operations that the store has accepted. The
+    /// store stays open.
     pub async fn shutdown(&self) {
         self.settle().await;
         self.shared.stopping.cancel();
@@ -348,9 +354,9 @@ impl Driver {
 }
 
 impl Driver {
-    /// Waits until the event loop has received every acknowledged write. The writer thread acknowledges a
-    /// write, then passes it to the loop, and only then takes the next one. So an empty write is answered
-    /// after all earlier ones were passed on.
+    /// Waits until the event loop has received every acknowledged write. The writer thread
+    /// acknowledges a write, then passes it to the loop, and only then takes the next one. So an
+    /// empty write is answered after all earlier ones were passed on.
     async fn settle(&self) {
         let Ok(nothing) = EntityId::new(Collection::Members, "nothing") else {
             return;

@@ -1,11 +1,11 @@
 //! Accepted connections that have not passed the handshake yet.
 //!
-//! Every new connection gets a permit. If no permit is free, the connection that has waited longest is closed.
-//! It is probably not a member, because a member needs only a few round trips. Hosts of members have permits
-//! of their own, so strangers on other hosts cannot push members out.
+//! Every new connection gets a permit. If no permit is free, the connection that has waited longest
+//! is closed. It is probably not a member, because a member needs only a few round trips. Hosts of
+//! members have permits of their own, so strangers on other hosts cannot push members out.
 //!
-//! Invariants: at most [`MAX_HANDSHAKES`] connections from hosts of strangers wait, at most the same number
-//! from hosts of members, and at most [`MAX_HANDSHAKES_OF_ONE`] from one host.
+//! Invariants: at most [`MAX_HANDSHAKES`] connections from hosts of strangers wait, at most the
+//! same number from hosts of members, and at most [`MAX_HANDSHAKES_OF_ONE`] from one host.
 
 use std::{
     collections::BTreeMap,
@@ -16,11 +16,12 @@ use std::{
 use grapevine_util::network::customer;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of accepted connections that have not passed the handshake. As many again may come from hosts of
-/// members.
+/// Maximum number of accepted connections that have not passed the handshake. As many again may
+/// come from hosts of members.
 pub const MAX_HANDSHAKES: usize = 64;
 
-/// Maximum number of such connections from one host: an IPv4 address, or the first 64 bits of an IPv6 address.
+/// Maximum number of such connections from one host: an IPv4 address, or the first 64 bits of an
+/// IPv6 address.
 pub const MAX_HANDSHAKES_OF_ONE: usize = 16;
 
 /// The waiting connections, oldest first.
@@ -43,7 +44,8 @@ pub(super) struct HandshakePermit {
 }
 
 impl Handshakes {
-    /// Adds a connection from `remote`. Closes the one that has waited longest if there is no permit left.
+    /// Adds a connection from `remote`. Closes the one that has waited longest if there is no
+    /// permit left.
     pub(super) fn enter(self: &Arc<Self>, remote: &str, is_of_member: bool) -> HandshakePermit {
         let host = counted_as(remote);
         let mut entries = self.entries();

@@ -1,11 +1,12 @@
-//! Connections for leases. They are opened and checked like those for data, and then handed to the layer above, which
-//! alone knows what is said on them.
+//! Connections for leases. They are opened and checked like those for data, and then handed to the
+//! layer above, which alone knows what is said on them.
 //!
-//! They do not depend on the clocks of the two nodes, because leases do not. Both sides send keep-alives often, and end the
-//! connection after a short silence. So their users soon notice a network partition, and can wait for a reply for any time.
+//! They do not depend on the clocks of the two nodes, because leases do not. Both sides send
+//! keep-alives often, and end the connection after a short silence. So their users soon notice a
+//! network partition, and can wait for a reply for any time.
 //!
-//! Invariants: at most [`MAX_LEASE_LINKS_WAITING`] of them wait to be taken. They end with the driver, and when the
-//! secret that seals them is no longer accepted.
+//! Invariants: at most [`MAX_LEASE_LINKS_WAITING`] of them wait to be taken. They end with the
+//! driver, and when the secret that seals them is no longer accepted.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +33,8 @@ impl Driver {
     pub async fn dial_for_leases(&self, address: &str) -> Result<(PeerInfo, Link), String> {
         let shared = &self.shared;
         let mut refused = String::new();
-        // While the secrets of the cluster are being changed, the other node may not accept our first one yet.
+        // While the secrets of the cluster are being changed, the other node may not accept our
+        // first one yet.
         for attempt in 0..2 {
             let connecting = self.connector.connect(address);
             let connected = timeout(shared.config.connect_timeout, connecting).await;

@@ -35,8 +35,8 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Adds a link that passed the handshake. Returns true if it is the first one to its peer. If the peer
-    /// has too many links, the new one is broken off.
+    /// Adds a link that passed the handshake. Returns true if it is the first one to its peer. If
+    /// the peer has too many links, the new one is broken off.
     pub(super) fn open(
         &mut self,
         link: LinkId,
@@ -90,7 +90,8 @@ impl Peers {
         }
     }
 
-    /// Breaks off every link on which this node introduced itself with another incarnation than `ours`.
+    /// Breaks off every link on which this node introduced itself with another incarnation than
+    /// `ours`.
     pub(super) fn break_off_outdated(&self, ours: ReplicaId) {
         for open in self.links.values() {
             if open.ours != ours {
@@ -108,8 +109,9 @@ impl Peers {
         }
     }
 
-    /// Breaks off every link if our clock was changed by more than `tolerated_ms` since its handshake, so
-    /// that the peer's clock is measured again. Returns true if there was such a link.
+    /// Breaks off every link if our clock was changed by more than `tolerated_ms` since its
+    /// handshake, so that the peer's clock is measured again. Returns true if there was such a
+    /// link.
     pub(super) fn break_off_measured(&self, base_ms: i64, tolerated_ms: u64) -> bool {
         let mut moved = self
             .links

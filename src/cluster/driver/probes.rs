@@ -1,8 +1,9 @@
 //! Tells whether a peer has reported its root digest after a given moment.
 //!
-//! Probes have no number, so a reply to an old probe looks like a reply to a new one. But each probe has
-//! at most one reply. If this node had sent `n` probes at the given moment, and the peer has now sent more
-//! than `n` replies, then one of them is for a later probe. If replies are lost, it only takes more probes.
+//! Probes have no number, so a reply to an old probe looks like a reply to a new one. But each
+//! probe has at most one reply. If this node had sent `n` probes at the given moment, and the peer
+//! has now sent more than `n` replies, then one of them is for a later probe. If replies are lost,
+//! it only takes more probes.
 
 use grapevine_model::Root;
 use grapevine_sync::Message;
@@ -33,8 +34,8 @@ impl ProbeState {
         self.reported_root
     }
 
-    /// Returns true if the peer has answered a probe that was sent after `before` was copied. `before` is
-    /// `None` if the peer was down then.
+    /// Returns true if the peer has answered a probe that was sent after `before` was copied.
+    /// `before` is `None` if the peer was down then.
     #[must_use]
     pub fn replied_since(&self, before: Option<&Self>) -> bool {
         match before {

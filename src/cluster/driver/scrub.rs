@@ -1,8 +1,9 @@
-//! The scrub: checks the stored rows in the background, one partition at a time with a pause after each.
-//! Damaged entities no longer count in the digest, so peers notice the difference and repair them.
+//! The scrub: checks the stored rows in the background, one partition at a time with a pause after
+//! each. Damaged entities no longer count in the digest, so peers notice the difference and repair
+//! them.
 //!
-//! Invariants: at most [`MAX_SCRUBBED_A_STEP`] entities are read from one snapshot. The digest is corrected
-//! durably for damaged entities before the next ones are read.
+//! Invariants: at most [`MAX_SCRUBBED_A_STEP`] entities are read from one snapshot. The digest is
+//! corrected durably for damaged entities before the next ones are read.
 
 use std::sync::Arc;
 
@@ -17,8 +18,9 @@ use super::shared::Shared;
 /// Maximum number of entities that one step of the scrub reads.
 pub const MAX_SCRUBBED_A_STEP: usize = 1_000;
 
-/// Scrubs partition after partition until the driver stops, unless the scrub is turned off. Begins with a
-/// random partition. So even a node that never runs for long checks all partitions over time.
+/// Scrubs partition after partition until the driver stops, unless the scrub is turned off. Begins
+/// with a random partition. So even a node that never runs for long checks all partitions over
+/// time.
 pub(super) async fn run(shared: Arc<Shared>) {
     let Some(pause) = shared.config.scrub_pause else {
         return;

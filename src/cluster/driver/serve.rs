@@ -29,7 +29,8 @@ const LIST_BUDGET: DeltaBudget = DeltaBudget {
     bytes: 256 * 1024,
 };
 
-/// Maximum number of requests that wait. Others are dropped, and the peer repeats them after its pull has timed out.
+/// Maximum number of requests that wait. Others are dropped, and the peer repeats them after its
+/// pull has timed out.
 const MAX_REQUESTS_WAITING: usize = 4_096;
 
 /// Maximum number of pages that are read at the same time.

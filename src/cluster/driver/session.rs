@@ -29,8 +29,8 @@ use crate::transport::{
     admit,
 };
 
-/// Maximum number of bytes of one link's received messages that are not stored yet. A larger frame reserves the whole
-/// amount.
+/// Maximum number of bytes of one link's received messages that are not stored yet. A larger frame
+/// reserves the whole amount.
 pub const MAX_ROOM_BYTES: usize = 17 * 1024 * 1024;
 
 /// Maximum number of bytes of all links' received messages that are not stored yet: 256 MiB.
@@ -84,8 +84,8 @@ pub(super) enum HandshakeError {
     Frame(#[from] FrameError),
 }
 
-/// Runs `connection` until it ends. `waiting` is the permit of an accepted connection, held until it has
-/// passed the handshake.
+/// Runs `connection` until it ends. `waiting` is the permit of an accepted connection, held until
+/// it has passed the handshake.
 pub(super) async fn run(
     shared: &Shared,
     connection: Connection,
@@ -159,8 +159,8 @@ pub(super) async fn run(
             if is_peer_fault(&error) {
                 shared.counters().disconnects += 1;
             }
-            // The details of an error can differ each time, so only its kind decides whether a warning is
-            // due.
+            // The details of an error can differ each time, so only its kind decides whether a
+            // warning is due.
             let kind = std::mem::discriminant(&error);
             if shared.warnings.is_due(&format!("link {name} {kind:?}")) {
                 tracing::warn!("the link to {name} at {remote} ended: {error}");
@@ -200,7 +200,8 @@ impl Handshake {
     }
 }
 
-/// Does both parts of the handshake: the admission, and the introductions. The side that dials decides the purpose.
+/// Does both parts of the handshake: the admission, and the introductions. The side that dials
+/// decides the purpose.
 pub(super) async fn establish(
     shared: &Shared,
     connection: Connection,
@@ -261,8 +262,8 @@ fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
     }
 }
 
-/// Logs that the other side closed the connection. This is not a refusal: if a node has dialled itself,
-/// either side may notice it first and close the connection.
+/// Logs that the other side closed the connection. This is not a refusal: if a node has dialled
+/// itself, either side may notice it first and close the connection.
 fn log_closed(address: &str) {
     tracing::debug!("cannot sync with {address}: it closed the connection");
 }
@@ -359,8 +360,8 @@ fn log_refusal(shared: &Shared, theirs: &PeerInfo, refusal: &Refusal) {
     }
 }
 
-/// Passes messages to the event loop until the link ends. When this node stops, it only waits for the peer to
-/// close its side.
+/// Passes messages to the event loop until the link ends. When this node stops, it only waits for
+/// the peer to close its side.
 async fn forward(
     shared: &Shared,
     link: LinkId,
@@ -393,8 +394,8 @@ async fn forward(
     }
 }
 
-/// Reads until the peer closes its side. Closing earlier could cut off our last messages, which are still on
-/// their way.
+/// Reads until the peer closes its side. Closing earlier could cut off our last messages, which are
+/// still on their way.
 async fn linger(receiver: &mut LinkReceiver) -> Result<(), FrameError> {
     let drained = timeout(LINGER, async {
         while receiver.receive().await?.is_some() {}

@@ -31,8 +31,8 @@ use crate::transport::{Link, LinkSender};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LinkId(pub(super) u64);
 
-/// The memory reserved for a received message until it is stored. One permit counts toward the limit of its
-/// link, the other toward the limit of all links.
+/// The memory reserved for a received message until it is stored. One permit counts toward the
+/// limit of its link, the other toward the limit of all links.
 pub(super) type MemoryPermits = Arc<[OwnedSemaphorePermit; 2]>;
 
 /// An event from a session for the event loop.

@@ -1,9 +1,9 @@
-//! Background tasks of the engine that read the store: garbage collection, and comparing a peer's listing
-//! with our entities.
+//! Background tasks of the engine that read the store: garbage collection, and comparing a peer's
+//! listing with our entities.
 //!
-//! Invariants: one task runs at a time. Garbage collection handles at most [`MAX_IDS_A_STEP`] entities in one
-//! step, and each step is durable before the next one reads. So clients and peers can write between two
-//! steps.
+//! Invariants: one task runs at a time. Garbage collection handles at most [`MAX_IDS_A_STEP`]
+//! entities in one step, and each step is durable before the next one reads. So clients and peers
+//! can write between two steps.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,8 +19,8 @@ use super::shared::Shared;
 /// Maximum number of entities that one step of garbage collection reads.
 pub const MAX_IDS_A_STEP: usize = 1_000;
 
-/// Maximum number of tasks that wait. The engine starts one of each kind at a time, but can start a repair before an
-/// abandoned one has ended.
+/// Maximum number of tasks that wait. The engine starts one of each kind at a time, but can start a
+/// repair before an abandoned one has ended.
 const MAX_TASKS_WAITING: usize = 64;
 
 /// A background task.
@@ -41,8 +41,8 @@ pub(super) struct TaskQueue {
 }
 
 impl TaskQueue {
-    /// Queues `task`. Returns false if the queue is full. [`Self::take_deferred`] then reports the task to the
-    /// engine as failed, and the engine starts it again when it is due.
+    /// Queues `task`. Returns false if the queue is full. [`Self::take_deferred`] then reports the
+    /// task to the engine as failed, and the engine starts it again when it is due.
     pub(super) fn submit(&mut self, task: Task) -> bool {
         let Err(refused) = self.tasks.try_send(task) else {
             return true;

@@ -36,8 +36,8 @@ fn message(incoming: Result<Incoming, SealError>) -> Vec<u8> {
     }
 }
 
-/// Sends `text` from `ann` to `bob`, who have not exchanged tokens yet. Returns the datagram with the
-/// message.
+/// Sends `text` from `ann` to `bob`, who have not exchanged tokens yet. Returns the datagram with
+/// the message.
 fn meet(ann: &mut Sealer, bob: &mut Sealer, text: &[u8]) -> Vec<u8> {
     let Outgoing::AfterToken(greeting) = ann.prepare(BOB, text.to_vec()) else {
         panic!("ann has no token for bob yet");

@@ -1,14 +1,14 @@
-//! The start of a connection: both sides send their protocol version and, with a cluster secret, prove that
-//! they have it.
+//! The start of a connection: both sides send their protocol version and, with a cluster secret,
+//! prove that they have it.
 //!
-//! With a secret, this is Noise `NNpsk0` (the Noise Protocol Framework, revision 34, sections 7.5 and 9) with
-//! X25519, ChaCha20-Poly1305 and BLAKE2s. Each side sends a preface and a message of 48 bytes. Each
-//! connection has fresh keys, so a secret that is stolen later does not decrypt it. The prologue
-//! authenticates the version, the sealing and the name of the cluster.
+//! With a secret, this is Noise `NNpsk0` (the Noise Protocol Framework, revision 34, sections 7.5
+//! and 9) with X25519, ChaCha20-Poly1305 and BLAKE2s. Each side sends a preface and a message of 48
+//! bytes. Each connection has fresh keys, so a secret that is stolen later does not decrypt it. The
+//! prologue authenticates the version, the sealing and the name of the cluster.
 //!
-//! Invariants: a stranger receives no more bytes than it sent. To refuse it, this node computes one hash and
-//! one decryption for each secret, but no key exchange. A stranger cannot make this node allocate memory by
-//! sending a large size.
+//! Invariants: a stranger receives no more bytes than it sent. To refuse it, this node computes one
+//! hash and one decryption for each secret, but no key exchange. A stranger cannot make this node
+//! allocate memory by sending a large size.
 
 use std::io;
 
@@ -25,13 +25,15 @@ use super::{
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
-/// The size of each of the two handshake messages: an ephemeral key, and the tag of an empty payload.
+/// The size of each of the two handshake messages: an ephemeral key, and the tag of an empty
+/// payload.
 pub const HANDSHAKE_MESSAGE_BYTES: usize = 48;
 
 /// Which side opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// This node opened it. Repeated attempts try our secrets in turn, beginning with the first one.
+    /// This node opened it. Repeated attempts try our secrets in turn, beginning with the first
+    /// one.
     Dialled {
         /// The number of earlier attempts at this address.
         attempt: usize,

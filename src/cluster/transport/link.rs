@@ -21,11 +21,12 @@ use super::{
     outbox::{Bounds, Outbox, PushOutcome},
 };
 
-/// Maximum number of bytes of the first frame of a connection, while the peer is still unknown: 64 KiB.
+/// Maximum number of bytes of the first frame of a connection, while the peer is still unknown: 64
+/// KiB.
 pub const HELLO_MAX_BYTES: usize = 64 * 1024;
 
-/// How many bytes are read or written at once. The buffer of an incoming frame also grows by this much at a
-/// time.
+/// How many bytes are read or written at once. The buffer of an incoming frame also grows by this
+/// much at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// How long a large frame may take to arrive. Other links may wait for its memory.
@@ -48,8 +49,8 @@ pub struct LinkConfig {
     pub max_reply_frames: usize,
     /// Maximum number of bytes of replies in the queue.
     pub max_reply_bytes: usize,
-    /// The memory for incoming frames of more than [`LARGE_FRAME_BYTES`]. All links whose settings are clones
-    /// of each other share it.
+    /// The memory for incoming frames of more than [`LARGE_FRAME_BYTES`]. All links whose settings
+    /// are clones of each other share it.
     pub large: Arc<Semaphore>,
 }
 
@@ -167,8 +168,8 @@ pub struct Received {
 }
 
 impl Link {
-    /// Starts the writing task of `connection`. Received frames are limited to [`HELLO_MAX_BYTES`] until
-    /// [`LinkReceiver::trust`].
+    /// Starts the writing task of `connection`. Received frames are limited to [`HELLO_MAX_BYTES`]
+    /// until [`LinkReceiver::trust`].
     #[must_use]
     pub fn open(connection: Connection, config: &LinkConfig, traffic: Arc<Traffic>) -> Self {
         let Connection {
@@ -218,8 +219,9 @@ impl Link {
 }
 
 impl LinkSender {
-    /// Queues a push, which goes before all replies. Returns false if it was dropped. If the lane is full,
-    /// the peer falls behind, and all further pushes are dropped until [`Self::resume_pushes`].
+    /// Queues a push, which goes before all replies. Returns false if it was dropped. If the lane
+    /// is full, the peer falls behind, and all further pushes are dropped until
+    /// [`Self::resume_pushes`].
     pub fn push(&self, frame: Frame) -> bool {
         match self.outbox.push(frame) {
             PushOutcome::Taken => return true,
@@ -232,8 +234,8 @@ impl LinkSender {
         false
     }
 
-    /// Notes that the peer has asked for what it lacks, or has the same data. It gets pushes again once the
-    /// queued ones are sent.
+    /// Notes that the peer has asked for what it lacks, or has the same data. It gets pushes again
+    /// once the queued ones are sent.
     pub fn resume_pushes(&self) {
         self.outbox.resume_pushes();
     }
@@ -254,8 +256,8 @@ impl LinkSender {
         taken
     }
 
-    /// Accepts no more frames. The queued ones are still sent, then this direction is closed. Receiving goes
-    /// on.
+    /// Accepts no more frames. The queued ones are still sent, then this direction is closed.
+    /// Receiving goes on.
     pub fn finish(&self) {
         self.outbox.finish();
     }
@@ -283,8 +285,8 @@ impl LinkReceiver {
         self.silent_after = silence;
     }
 
-    /// Returns the next message, or `None` if the peer closed its side between two frames or the link was
-    /// broken off. After an error, no more messages follow.
+    /// Returns the next message, or `None` if the peer closed its side between two frames or the
+    /// link was broken off. After an error, no more messages follow.
     ///
     /// Cancel safe.
     pub async fn receive(&mut self) -> Result<Option<Received>, FrameError> {
@@ -313,8 +315,8 @@ impl LinkReceiver {
         }
     }
 
-    /// If the next frame is large, waits until there is memory for it. Returns false if the link was broken
-    /// off.
+    /// If the next frame is large, waits until there is memory for it. Returns false if the link
+    /// was broken off.
     async fn acquire_permit(&mut self) -> Result<bool, FrameError> {
         let coming = announced(&self.buffer, self.limit)?;
         let Some(bytes) = coming.filter(|bytes| *bytes > LARGE_FRAME_BYTES) else {
@@ -376,8 +378,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes until the outbox is finished and empty, or the link is broken off. A failed write breaks off
-    /// the link.
+    /// Writes until the outbox is finished and empty, or the link is broken off. A failed write
+    /// breaks off the link.
     async fn run(mut self, broken: CancellationToken) {
         let result = tokio::select! {
             () = broken.cancelled() => Ok(()),

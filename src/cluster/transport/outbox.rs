@@ -1,8 +1,8 @@
-//! The outbox: the frames that wait to be sent over one link. It has two bounded lanes, one for pushes and
-//! one for replies. Pushes go first.
+//! The outbox: the frames that wait to be sent over one link. It has two bounded lanes, one for
+//! pushes and one for replies. Pushes go first.
 //!
-//! A full lane refuses frames, so nothing waits for a peer. Losing a frame is allowed: anti-entropy finds the
-//! writes of a lost push, and a lost reply is requested again.
+//! A full lane refuses frames, so nothing waits for a peer. Losing a frame is allowed: anti-entropy
+//! finds the writes of a lost push, and a lost reply is requested again.
 
 use std::{
     collections::VecDeque,
@@ -49,8 +49,8 @@ struct Lanes {
     behind: bool,
 }
 
-/// After this many pushes, a waiting reply is sent first. Otherwise a stream of writes could stop two nodes
-/// from ever comparing their data.
+/// After this many pushes, a waiting reply is sent first. Otherwise a stream of writes could stop
+/// two nodes from ever comparing their data.
 const MAX_PUSHES_IN_A_ROW: usize = 16;
 
 /// The two lanes, and the signal that wakes the writing task.
@@ -116,8 +116,8 @@ impl Outbox {
         PushOutcome::FellBehind
     }
 
-    /// Notes that the peer has asked for what it lacks, or has the same data. If it has received all queued
-    /// pushes, it is no longer behind.
+    /// Notes that the peer has asked for what it lacks, or has the same data. If it has received
+    /// all queued pushes, it is no longer behind.
     pub(super) fn resume_pushes(&self) {
         let mut lanes = self.lanes();
         lanes.behind &= !lanes.pushes.frames.is_empty();
@@ -144,8 +144,8 @@ impl Outbox {
         self.changed.notify_one();
     }
 
-    /// Returns the next frame, or `None` once the outbox is finished and empty. Only one task may call it at
-    /// a time. Cancel safe.
+    /// Returns the next frame, or `None` once the outbox is finished and empty. Only one task may
+    /// call it at a time. Cancel safe.
     pub(super) async fn next(&self) -> Option<Frame> {
         loop {
             {

@@ -1,8 +1,9 @@
-//! The preface: the first bytes of each side of a connection. They name the protocol, its version, and
-//! whether the following bytes are sealed.
+//! The preface: the first bytes of each side of a connection. They name the protocol, its version,
+//! and whether the following bytes are sealed.
 //!
-//! It is read before anything else, so two nodes that cannot understand each other can report why. In a
-//! sealed connection, the handshake authenticates it, so nobody on the network path can change it unnoticed.
+//! It is read before anything else, so two nodes that cannot understand each other can report why.
+//! In a sealed connection, the handshake authenticates it, so nobody on the network path can change
+//! it unnoticed.
 
 use grapevine_sync::PROTOCOL_VERSION;
 
@@ -13,8 +14,8 @@ const MAGIC: [u8; 4] = *b"GRPV";
 const OPEN: u8 = 0;
 const SEALED: u8 = 1;
 
-/// The preface: four bytes of magic, the version (2 bytes, big-endian), whether the sender seals, and its
-/// reply.
+/// The preface: four bytes of magic, the version (2 bytes, big-endian), whether the sender seals,
+/// and its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Preface {
     pub(super) version: u16,
@@ -54,8 +55,8 @@ impl Preface {
         [one, two, three, four, high, low, sealed, reply]
     }
 
-    /// Returns `None` if the bytes are not a preface. If the protocol version is not ours, only the version
-    /// number is reliable.
+    /// Returns `None` if the bytes are not a preface. If the protocol version is not ours, only the
+    /// version number is reliable.
     pub(super) fn decode(bytes: [u8; PREFACE_BYTES]) -> Option<Self> {
         let [one, two, three, four, high, low, sealed, reply] = bytes;
         if [one, two, three, four] != MAGIC {

@@ -1,9 +1,9 @@
 //! An encrypted connection: the two directions after a Noise handshake, each with its own keys.
 //!
-//! On the wire, a message is a length (2 bytes, big-endian) and that many bytes: up to [`MAX_PLAIN_BYTES`],
-//! encrypted, and a tag of 16 bytes. The nonce of a message is its number in its direction, so no message can
-//! be dropped, repeated or moved. After [`MAX_MESSAGES`], a direction ends and the link is closed. The next
-//! link has fresh keys.
+//! On the wire, a message is a length (2 bytes, big-endian) and that many bytes: up to
+//! [`MAX_PLAIN_BYTES`], encrypted, and a tag of 16 bytes. The nonce of a message is its number in
+//! its direction, so no message can be dropped, repeated or moved. After [`MAX_MESSAGES`], a
+//! direction ends and the link is closed. The next link has fresh keys.
 
 use std::{
     io,

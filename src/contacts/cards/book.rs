@@ -1,5 +1,5 @@
-//! The settings of the address book as a whole: the name that programs show. It is in the collection of contacts, under a
-//! key that no contact can have.
+//! The settings of the address book as a whole: the name that programs show. It is in the
+//! collection of contacts, under a key that no contact can have.
 
 use grapevine_crdt::{Entity, FieldCell, LwwMap};
 
@@ -19,7 +19,8 @@ pub fn book_name(settings: &Entity) -> Option<String> {
     name.map(|name| String::from_utf8_lossy(name).into_owned())
 }
 
-/// Returns the cells of the write `stamp` that gives the address book this name, or takes its name away.
+/// Returns the cells of the write `stamp` that gives the address book this name, or takes its name
+/// away.
 pub fn name_book(
     settings: &Entity,
     name: Option<&str>,

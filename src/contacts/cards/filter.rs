@@ -1,4 +1,5 @@
-//! Filters for cards (RFC 6352, section 10.5): which properties a card must have, with which values.
+//! Filters for cards (RFC 6352, section 10.5): which properties a card must have, with which
+//! values.
 
 use crate::vcard::{
     lines::head,

@@ -1,8 +1,8 @@
 //! Cards that are groups, as Apple and RFC 6350 (sections 6.1.4 and 6.6.5) write them.
 //!
-//! The members of a group are the contacts that name it among their groups. So the card of a group stores its name and
-//! its other properties, and of its members only those that no contact has yet. It is in the collection of contacts, but
-//! it is not shown as one.
+//! The members of a group are the contacts that name it among their groups. So the card of a group
+//! stores its name and its other properties, and of its members only those that no contact has yet.
+//! It is in the collection of contacts, but it is not shown as one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,8 +89,8 @@ impl SentGroup {
     }
 }
 
-/// Returns those of the members `stored` that a program removed, which sent the members `sent`. `read` is the tag of the
-/// group that it had read, and `now` the present one.
+/// Returns those of the members `stored` that a program removed, which sent the members `sent`.
+/// `read` is the tag of the group that it had read, and `now` the present one.
 #[must_use]
 pub fn removed_members(
     stored: &BTreeSet<String>,
@@ -112,7 +112,8 @@ pub fn group_of_card(entity: &Entity) -> Option<String> {
     name.map(|name| String::from_utf8_lossy(name).into_owned())
 }
 
-/// Returns the groups that a change of the contact may have changed: those that it is in, and those that it has left.
+/// Returns the groups that a change of the contact may have changed: those that it is in, and those
+/// that it has left.
 pub fn touched_groups(entity: &Entity) -> impl Iterator<Item = &str> {
     let names = entity.fields().filter_map(|(key, _)| key.attribute());
     names.filter_map(|name| name.strip_prefix(GROUP_PREFIX))
@@ -137,7 +138,8 @@ pub fn uid_of_card(id: &str, entity: &Entity) -> String {
         .map_or_else(|| id.to_owned(), |(uid, _)| uid)
 }
 
-/// Writes the card `name` of a group under the id `id`. `awaited` are the `UID`s of members that no contact has yet.
+/// Writes the card `name` of a group under the id `id`. `awaited` are the `UID`s of members that no
+/// contact has yet.
 #[must_use]
 pub fn put_group_card(
     (id, name): (&str, &str),
@@ -236,7 +238,8 @@ mod tests {
             removed_members(&stored, &ids(&["a"]), None, &now),
             ids(&["b", "c"])
         );
-        // The tag of a large group does not name its members, but it still tells whether it is the present one.
+        // The tag of a large group does not name its members, but it still tells whether it is the
+        // present one.
         let many: BTreeSet<String> = (0..2_000).map(|number| number.to_string()).collect();
         let now = group_tag(&entity, &many);
         assert!(now.to_text().len() < 100);

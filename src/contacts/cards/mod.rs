@@ -1,7 +1,8 @@
 //! The cards that address book programs synchronize.
 //!
-//! Each contact is one card. A program chooses the name of a card, and always replaces the whole card, also when it
-//! changed only one field. So this module finds out which fields the program changed, and merges just those.
+//! Each contact is one card. A program chooses the name of a card, and always replaces the whole
+//! card, also when it changed only one field. So this module finds out which fields the program
+//! changed, and merges just those.
 //!
 //! This module must not know by which protocol cards are exchanged.
 
@@ -27,10 +28,12 @@ pub use name::{MAX_CARD_NAME_BYTES, card_name, contact_of_card};
 pub use put::{CardRead, SentCard, has_uid, put_card};
 pub use tag::CardTag;
 
-/// The property with the tag of a card. A program that keeps unknown properties returns it with its edit.
+/// The property with the tag of a card. A program that keeps unknown properties returns it with its
+/// edit.
 const TAG_PROPERTY: &str = "X-GRAPEVINE-VERSION";
 
-/// Returns the contact `id` as a card of `version` that names its own `tag`; `None` if `entity` is hidden.
+/// Returns the contact `id` as a card of `version` that names its own `tag`; `None` if `entity` is
+/// hidden.
 #[must_use]
 pub fn served_card(
     id: &str,

@@ -1,7 +1,9 @@
-//! The names of cards. A program chooses the name of each card that it adds, and the id of the contact follows from the
-//! name. So every node finds the contact of a card without an index, and a name is never given twice.
+//! The names of cards. A program chooses the name of each card that it adds, and the id of the
+//! contact follows from the name. So every node finds the contact of a card without an index, and a
+//! name is never given twice.
 //!
-//! Most programs name a card after its `UID`. The id is then the same as if the card had been imported from a file.
+//! Most programs name a card after its `UID`. The id is then the same as if the card had been
+//! imported from a file.
 
 use grapevine_crdt::{Entity, FieldKey};
 
@@ -33,8 +35,9 @@ pub fn contact_of_card(name: &str) -> Option<String> {
     Some(own.map_or_else(|| id_of_uid(stem), str::to_owned))
 }
 
-/// Returns the name of the card of the contact `id`: the one that a program chose, else one that follows from the id.
-/// A deleted contact has a name too, because programs are told which cards are gone.
+/// Returns the name of the card of the contact `id`: the one that a program chose, else one that
+/// follows from the id. A deleted contact has a name too, because programs are told which cards are
+/// gone.
 #[must_use]
 pub fn card_name(id: &str, entity: &Entity) -> String {
     let chosen = entity.field(&FieldKey::Attribute(CARD_NAME.to_owned()));

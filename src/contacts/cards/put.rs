@@ -1,15 +1,15 @@
 //! Merges a card that a program sent into its contact.
 //!
-//! The program had read an earlier version of the card, and sends the whole card. This module compares the two, and
-//! writes only the differences:
+//! The program had read an earlier version of the card, and sends the whole card. This module
+//! compares the two, and writes only the differences:
 //!
 //! - A fact that is new on the card was added, or replaces another one.
-//! - A fact that is no longer on the card was deleted. But a program that drops what it does not know has not deleted
-//!   it.
+//! - A fact that is no longer on the card was deleted. But a program that drops what it does not
+//!   know has not deleted it.
 //! - All other facts stay as they are now, also if somebody has changed them since.
 //!
-//! The write replaces only what the program had seen. If somebody else changed the same field, the later value is shown
-//! and the other one is listed as a conflict.
+//! The write replaces only what the program had seen. If somebody else changed the same field, the
+//! later value is shown and the other one is listed as a conflict.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +37,8 @@ use crate::{
     vcard::{Card, CardFile},
 };
 
-/// The program of Apple. It keeps unknown properties, but drops `CATEGORIES`, because it has groups of its own.
+/// The program of Apple. It keeps unknown properties, but drops `CATEGORIES`, because it has groups
+/// of its own.
 const APPLE: &str = "Apple";
 
 /// A card that a program sent.
@@ -57,7 +58,8 @@ pub enum CardRead {
     Version(CardTag),
     /// Nothing: it adds the card.
     Nothing,
-    /// It does not say. Everything that differs from the present card is then a change, and is listed as a conflict.
+    /// It does not say. Everything that differs from the present card is then a change, and is
+    /// listed as a conflict.
     Unknown,
 }
 
@@ -129,7 +131,8 @@ impl SentCard {
             if raw.property == "UID" && self.foreign_uid(id).is_some() {
                 continue;
             }
-            // One name for the photo, so that of two photos at the same time one is shown and the other a conflict.
+            // One name for the photo, so that of two photos at the same time one is shown and the
+            // other a conflict.
             if is_photo(raw) && !has_photo {
                 has_photo = true;
                 attributes.insert(PHOTO.to_owned(), raw.encoded());
@@ -255,8 +258,8 @@ fn merged(
     target
 }
 
-/// Returns true if the parts of the name say only that the full name is the given name. Programs write that for a
-/// contact whose name has no parts.
+/// Returns true if the parts of the name say only that the full name is the given name. Programs
+/// write that for a contact whose name has no parts.
 fn is_name_alone(draft: &ContactDraft) -> bool {
     let parts = draft.name_parts.as_ref().map(NameParts::parts);
     parts == Some([None, Some(&draft.name), None, None, None])
@@ -280,8 +283,8 @@ fn leave_out_replaced(target: &mut Attributes, new: &Attributes) {
     }
 }
 
-/// Returns the elements of one kind after the changes of the program, in the order of its card. Elements that it had
-/// not seen come last.
+/// Returns the elements of one kind after the changes of the program, in the order of its card.
+/// Elements that it had not seen come last.
 fn merged_list(
     kind: Kind,
     stored: &[Element],

@@ -1,8 +1,10 @@
-//! The tag of a card: it names what a program had read. A program sends the tag back with its next edit.
+//! The tag of a card: it names what a program had read. A program sends the tag back with its next
+//! edit.
 //!
-//! Nodes do not keep old versions of a contact for each other. So the tag itself has all that is needed to find out what
-//! the program changed: a short hash of each fact on the card, and the version of the contact, which names the writes
-//! whose effect the program could see. Any node can use the tag, also one that never held that version.
+//! Nodes do not keep old versions of a contact for each other. So the tag itself has all that is
+//! needed to find out what the program changed: a short hash of each fact on the card, and the
+//! version of the contact, which names the writes whose effect the program could see. Any node can
+//! use the tag, also one that never held that version.
 //!
 //! Law: nodes that hold the same cells give a card the same tag.
 
@@ -82,8 +84,8 @@ pub(super) fn facts(attributes: &Attributes) -> BTreeSet<Fact> {
         .collect()
 }
 
-/// Returns the hash of what an attribute says on a card; `None` if it is not on the card. The version of the card, the
-/// order of its lines, and how a photo is written do not matter.
+/// Returns the hash of what an attribute says on a card; `None` if it is not on the card. The
+/// version of the card, the order of its lines, and how a photo is written do not matter.
 pub(super) fn fact(attribute: &str, bytes: &[u8]) -> Option<Fact> {
     if is_bookkeeping(attribute) {
         return None;

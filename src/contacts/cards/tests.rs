@@ -103,8 +103,8 @@ fn edits() -> impl Strategy<Value = [Edit; FIELDS.len()]> {
 }
 
 proptest! {
-    /// Law: each edit of a program is shown. An edit by somebody else is shown too, unless the program edited the same
-    /// field; then the value is a conflict.
+    /// Law: each edit of a program is shown. An edit by somebody else is shown too, unless the
+    /// program edited the same field; then the value is a conflict.
     #[test]
     fn no_edit_is_lost(phone in edits(), others in edits(), is_tagged: bool, is_four: bool) {
         let lines = FIELDS.map(|(_, property)| format!("{property}:old\r\n")).concat();

@@ -1,5 +1,5 @@
-//! Checks that a file is valid CSV: every quote is in its place and closed, no row is too long, and there is
-//! a header.
+//! Checks that a file is valid CSV: every quote is in its place and closed, no row is too long, and
+//! there is a header.
 
 use std::io::{self, BufRead};
 

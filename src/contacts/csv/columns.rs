@@ -20,8 +20,8 @@ pub(crate) enum Column {
     BirthdayPart(usize),
     /// A part of the name, by its index in vCard's `N`.
     NamePart(usize),
-    /// A part of the address with this name, by its index in vCard's `ADR`; `None` for the whole address as
-    /// one text.
+    /// A part of the address with this name, by its index in vCard's `ADR`; `None` for the whole
+    /// address as one text.
     Address(String, Option<usize>),
     Groups,
     /// The content of the element with this name, and its label if the column implies one.
@@ -203,8 +203,8 @@ fn numbered(key: &str) -> Option<Column> {
     }
 }
 
-/// Recognizes names such as `Home Street` and `Home Address`, as Outlook and Thunderbird write them. A street
-/// may have several columns.
+/// Recognizes names such as `Home Street` and `Home Address`, as Outlook and Thunderbird write
+/// them. A street may have several columns.
 fn address(key: &str) -> Option<Column> {
     let (label, part) = key.split_once(' ')?;
     if !["home", "business", "work", "other"].contains(&label) {

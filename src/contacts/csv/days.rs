@@ -33,8 +33,8 @@ impl DayOrder {
     }
 }
 
-/// Reads a date and returns it as contacts store it. `order` is the order of its column. Returns `None` if
-/// all digits are zero, as Outlook writes an empty date.
+/// Reads a date and returns it as contacts store it. `order` is the order of its column. Returns
+/// `None` if all digits are zero, as Outlook writes an empty date.
 pub(crate) fn read(text: &str, order: Option<DayOrder>) -> Result<Option<String>, String> {
     let digits = text.bytes().filter(u8::is_ascii_digit);
     if digits.clone().next().is_some() && digits.into_iter().all(|digit| digit == b'0') {

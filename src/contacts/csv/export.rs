@@ -11,8 +11,8 @@ use crate::{
     read_contact,
 };
 
-/// How many phones, e-mail addresses and web addresses have their own columns. The last columns hold all
-/// further ones.
+/// How many phones, e-mail addresses and web addresses have their own columns. The last columns
+/// hold all further ones.
 const ELEMENTS: usize = 5;
 /// How many postal addresses have their own columns.
 const ADDRESSES: usize = 3;
@@ -30,8 +30,8 @@ const ADDRESS_COLUMNS: [&str; AddressParts::COUNT] = [
 /// Separates several values in one cell, as Google does.
 const SEPARATOR: &str = " ::: ";
 
-/// The first columns of every export. The names are Google's, except for `Address`, which holds an address
-/// without parts.
+/// The first columns of every export. The names are Google's, except for `Address`, which holds an
+/// address without parts.
 const SCALARS: [&str; 14] = [
     "Id",
     "Name",
@@ -110,8 +110,8 @@ pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
     Some(line(&cells))
 }
 
-/// Adds the label and the texts of up to `max` elements. The cells of the last one also hold all further
-/// elements.
+/// Adds the label and the texts of up to `max` elements. The cells of the last one also hold all
+/// further elements.
 fn push_elements(
     cells: &mut Vec<String>,
     elements: Vec<ElementDraft>,

@@ -1,7 +1,7 @@
 //! Protects against CSV injection: a spreadsheet must not run a cell such as `=cmd|…` as a formula.
 //!
-//! Such a cell is written with an apostrophe in front, which marks text in spreadsheets. Reading removes the
-//! apostrophe.
+//! Such a cell is written with an apostrophe in front, which marks text in spreadsheets. Reading
+//! removes the apostrophe.
 
 use std::borrow::Cow;
 
@@ -21,8 +21,8 @@ pub(crate) fn unguarded(cell: &str) -> &str {
         .unwrap_or(cell)
 }
 
-/// Whether a spreadsheet would read `text` as a formula. A phone number that begins with `+` is not a
-/// formula.
+/// Whether a spreadsheet would read `text` as a formula. A phone number that begins with `+` is not
+/// a formula.
 fn runs(text: &str) -> bool {
     let is_of_number = |character: char| character.is_ascii_digit() || " -./()".contains(character);
     match text.chars().next() {

@@ -1,8 +1,8 @@
 //! Imports and exports contacts as CSV (RFC 4180).
 //!
-//! [`check_csv`] checks the whole file before any row is imported, because one misplaced quote shifts
-//! everything after it. The names of the columns decide what they mean: the names of Google and Outlook are
-//! known, and those of our own export. A client can also give a column map.
+//! [`check_csv`] checks the whole file before any row is imported, because one misplaced quote
+//! shifts everything after it. The names of the columns decide what they mean: the names of Google
+//! and Outlook are known, and those of our own export. A client can also give a column map.
 
 mod check;
 mod columns;

@@ -263,8 +263,8 @@ impl Row {
         }
     }
 
-    /// Returns the label of an address: from its label column, or, as in Outlook's files, from the names of
-    /// its columns.
+    /// Returns the label of an address: from its label column, or, as in Outlook's files, from the
+    /// names of its columns.
     fn label_of(&self, address: &Address) -> String {
         let label = self.labels.get(&(Kind::Address, address.slot.clone()));
         let is_outlook = ["home", "work", "other"].contains(&address.slot.as_str());
@@ -272,7 +272,8 @@ impl Row {
         label.cloned().unwrap_or_default()
     }
 
-    /// Adds an address without parts: as the contact's `address`, or as a street if there is one already.
+    /// Adds an address without parts: as the contact's `address`, or as a street if there is one
+    /// already.
     fn whole_address(&mut self, address: &Address) {
         let Some(whole) = address.whole.as_deref() else {
             return;

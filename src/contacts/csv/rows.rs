@@ -30,7 +30,8 @@ pub struct RowReader<'a> {
 }
 
 impl<'a> RowReader<'a> {
-    /// Converts `reader` to UTF-8 from the declared charset, or from the one that a byte order mark names.
+    /// Converts `reader` to UTF-8 from the declared charset, or from the one that a byte order mark
+    /// names.
     #[must_use]
     pub fn decoded(
         reader: impl BufRead + Send + 'a,
@@ -87,8 +88,8 @@ impl<'a> RowReader<'a> {
         })
     }
 
-    /// Reads all rows to find the order of day and month in birthdays. Returns `None` if no row shows it, or
-    /// if the rows disagree.
+    /// Reads all rows to find the order of day and month in birthdays. Returns `None` if no row
+    /// shows it, or if the rows disagree.
     pub fn day_order(mut self) -> io::Result<Option<DayOrder>> {
         let is_birthday = |column: &Option<Column>| matches!(column, Some(Column::Birthday(None)));
         let Some(index) = self.columns.iter().position(is_birthday) else {
@@ -127,8 +128,8 @@ impl<'a> RowReader<'a> {
             .map(|(name, _)| name.as_str())
     }
 
-    /// Returns the next row, or the reason why it is rejected; `None` at the end. The outer result fails only if the
-    /// reader fails.
+    /// Returns the next row, or the reason why it is rejected; `None` at the end. The outer result
+    /// fails only if the reader fails.
     #[allow(
         clippy::should_implement_trait,
         reason = "an iterator continues after an error, but a reader does not"
@@ -180,7 +181,8 @@ impl<'a> RowReader<'a> {
         row.finish(line, cells)
     }
 
-    /// Adds a cell to the identity of the row: as it was read, and in the declared charset of the file.
+    /// Adds a cell to the identity of the row: as it was read, and in the declared charset of the
+    /// file.
     fn add_cell(&self, cells: &mut CardText, name: &str, text: &str) {
         let parts = [name.as_bytes(), text.as_bytes()];
         let written = self.charset.map(|charset| {

@@ -1,6 +1,7 @@
 //! Reads the `PHOTO` property of a card, in the forms that different programs write.
 //!
-//! Reading does not change the raw line. This module must not know which of several photos is shown.
+//! Reading does not change the raw line. This module must not know which of several photos is
+//! shown.
 
 use std::borrow::Cow;
 
@@ -160,7 +161,8 @@ fn sniffed_base64(base64: &str) -> Option<&'static str> {
     sniffed(&TOLERANT.decode(start).ok()?)
 }
 
-/// Returns the decoded size of `base64`; `None` if it is invalid. Law: the result agrees with [`TOLERANT`].
+/// Returns the decoded size of `base64`; `None` if it is invalid. Law: the result agrees with
+/// [`TOLERANT`].
 fn decoded_len(base64: &str) -> Option<usize> {
     let digits = base64.trim_end_matches('=');
     let max_padding = match digits.len() % 4 {

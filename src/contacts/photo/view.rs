@@ -77,7 +77,8 @@ pub(crate) fn is_photo(raw: &RawProperty) -> bool {
     raw.property == PROPERTY
 }
 
-/// The value of a photo in a conflict. It includes the image, because the user must see it to choose.
+/// The value of a photo in a conflict. It includes the image, because the user must see it to
+/// choose.
 pub(crate) fn value(raw: &RawProperty) -> Value {
     match PhotoSource::parse(raw) {
         PhotoSource::Inline {

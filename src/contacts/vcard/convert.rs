@@ -1,8 +1,8 @@
 //! Converts raw lines to the vCard version of an export.
 //!
-//! A line of the same version stays as it is. In other lines, only those things change that the new version
-//! writes differently: quoted-printable, charsets, types without a name (vCard 2.1), and data (`ENCODING=b`,
-//! `data:`). Law: a converted line has the same meaning as before.
+//! A line of the same version stays as it is. In other lines, only those things change that the new
+//! version writes differently: quoted-printable, charsets, types without a name (vCard 2.1), and
+//! data (`ENCODING=b`, `data:`). Law: a converted line has the same meaning as before.
 
 use super::{
     fields::{OMIT_YEAR, day_line, read_day},
@@ -43,8 +43,8 @@ pub(crate) fn line_in(raw: &RawProperty, version: CardVersion) -> String {
     }
 }
 
-/// Returns the name and the parameters of a line. The mark of the preferred element is written as in
-/// `version`.
+/// Returns the name and the parameters of a line. The mark of the preferred element is written as
+/// in `version`.
 fn preferred(head: &str, version: CardVersion) -> String {
     let mut parts = split_unquoted(head, ';');
     let mut written = parts.next().unwrap_or_default().to_owned();
@@ -92,8 +92,8 @@ fn geo_in(value: &str, version: CardVersion) -> String {
     }
 }
 
-/// Converts a date or a time. It is written with hyphens and colons in vCard 3.0, and without them in 4.0.
-/// `None` if it cannot be read.
+/// Converts a date or a time. It is written with hyphens and colons in vCard 3.0, and without them
+/// in 4.0. `None` if it cannot be read.
 fn time_line(head: &str, value: &str, version: CardVersion) -> Option<String> {
     let mut parts = split_unquoted(head, ';');
     let mut name = parts.next()?.to_owned();
@@ -246,7 +246,8 @@ pub(crate) fn media_type_of(parameter: &str) -> Option<&'static str> {
     is_type.then(|| media_type_named(value)).flatten()
 }
 
-/// Removes line breaks from a line. An `AGENT` of vCard 2.1 contains a whole card, which becomes text.
+/// Removes line breaks from a line. An `AGENT` of vCard 2.1 contains a whole card, which becomes
+/// text.
 fn one_line(line: &str) -> String {
     if line.contains('\n') {
         match line.split_once(':') {

@@ -7,9 +7,9 @@ use encoding_rs::{CoderResult, Decoder, Encoding};
 /// The size of the buffer for decoded text, in bytes.
 const PIECE_BYTES: usize = 32 * 1_024;
 
-/// Returns `reader` as UTF-8, and whether it decodes. The character set comes from the byte order mark, else
-/// from `declared`, and the text is decoded if `should_decode` returns true for it. Otherwise the bytes stay
-/// as they are, without the byte order mark of UTF-8.
+/// Returns `reader` as UTF-8, and whether it decodes. The character set comes from the byte order
+/// mark, else from `declared`, and the text is decoded if `should_decode` returns true for it.
+/// Otherwise the bytes stay as they are, without the byte order mark of UTF-8.
 pub(crate) fn decoded<'a>(
     mut reader: impl BufRead + Send + 'a,
     declared: Option<&'static Encoding>,

@@ -43,8 +43,8 @@ impl CardOwner {
         )
     }
 
-    /// Returns true if the contact `entity` already has all cards of `source`. Then importing the last one changes
-    /// nothing.
+    /// Returns true if the contact `entity` already has all cards of `source`. Then importing the
+    /// last one changes nothing.
     #[must_use]
     pub fn has_all(&self, entity: &Entity, source: &Source) -> bool {
         let stored = LwwMap::new(entity).get(&self.attribute());
@@ -59,23 +59,26 @@ impl CardOwner {
     }
 }
 
-/// Imports `card` into the contact `holder`. `source` lists the cards of this import that belong to the contact so far.
+/// Imports `card` into the contact `holder`. `source` lists the cards of this import that belong to
+/// the contact so far.
 ///
 /// Nothing changes in two cases:
 ///
-/// - The contact already has the card, even if somebody has edited the contact since. So a file can be imported again.
+/// - The contact already has the card, even if somebody has edited the contact since. So a file can
+///   be imported again.
 /// - The contact already has everything that the card says.
 ///
 /// Otherwise, the import does this:
 ///
 /// - Single values of the card, such as the name, replace those of the contact.
 /// - Phones, e-mail, web and postal addresses and groups of the card are added.
-/// - The properties that are kept for export replace those of the previous card. Only another photo replaces a photo.
+/// - The properties that are kept for export replace those of the previous card. Only another photo
+///   replaces a photo.
 ///
 /// If the card belongs to a contact that was merged into this one, it only adds what is missing.
 ///
-/// An import never deletes what users see, with one exception. If the same text was imported before in a wrong charset,
-/// the wrong values are removed, unless somebody has edited them since.
+/// An import never deletes what users see, with one exception. If the same text was imported before
+/// in a wrong charset, the wrong values are removed, unless somebody has edited them since.
 pub fn import(
     entity: &Entity,
     card: &Card,
@@ -123,7 +126,8 @@ pub fn import(
     Ok((cells, change))
 }
 
-/// Keeps the export properties of other cards, as long as they and those of `card` stay within the limits.
+/// Keeps the export properties of other cards, as long as they and those of `card` stay within the
+/// limits.
 fn merge_raw(entity: &Entity, card: &Card, target: &mut Attributes) {
     let size = |raw: &RawProperty| raw.line.len();
     let mut bytes: usize = card.raw.iter().map(size).sum();
@@ -160,8 +164,8 @@ fn is_same_for_users(id: &str, entity: &Entity, cells: &[FieldCell], card: &Card
     text(entity) == text(&merged(entity, cells))
 }
 
-/// Combines `current` and `card`. If both have a value, `current_wins` says whether that of `current` or that of `card`
-/// stays.
+/// Combines `current` and `card`. If both have a value, `current_wins` says whether that of
+/// `current` or that of `card` stays.
 fn joined(
     current: &Contact,
     card: &ContactDraft,
@@ -182,8 +186,8 @@ fn joined(
     Ok(draft)
 }
 
-/// Returns `stored` and the elements of `new` that it lacks. Elements are compared by content, so a label that a user has
-/// changed stays.
+/// Returns `stored` and the elements of `new` that it lacks. Elements are compared by content, so a
+/// label that a user has changed stays.
 fn with_new(mut stored: Vec<ElementDraft>, new: &[ElementDraft]) -> Vec<ElementDraft> {
     let mut free: Vec<bool> = vec![true; stored.len()];
     let mut missing: Vec<&ElementDraft> = new.iter().collect();
@@ -204,7 +208,8 @@ fn with_new(mut stored: Vec<ElementDraft>, new: &[ElementDraft]) -> Vec<ElementD
     stored
 }
 
-/// Like [`import`], for a file with a single card. The card belongs to the contact with the same id.
+/// Like [`import`], for a file with a single card. The card belongs to the contact with the same
+/// id.
 pub fn import_alone(
     entity: &Entity,
     card: &Card,

@@ -1,8 +1,9 @@
 //! Writes a contact as a vCard (3.0 or 4.0).
 //!
-//! Law: an export loses nothing that an import read or kept. Importing it into an empty contact makes the
-//! same contact. A raw line that became a field is written as long as the field still has the same value.
-//! Otherwise the field is written. Elements are written in the order in which the contact shows them.
+//! Law: an export loses nothing that an import read or kept. Importing it into an empty contact
+//! makes the same contact. A raw line that became a field is written as long as the field still has
+//! the same value. Otherwise the field is written. Elements are written in the order in which the
+//! contact shows them.
 
 use std::collections::BTreeSet;
 
@@ -190,8 +191,8 @@ impl<'a> Export<'a> {
         LineRole::Outdated
     }
 
-    /// Leaves out the `UID` of a card that two people shared, so that each of them is exported with an id of
-    /// their own.
+    /// Leaves out the `UID` of a card that two people shared, so that each of them is exported with
+    /// an id of their own.
     fn role_of_id(&self, raw: &RawProperty) -> LineRole {
         let id = self.id;
         let is_own = uid_and_id(raw).is_none_or(|(uid, found)| uid == id || found == id);
@@ -291,8 +292,9 @@ impl<'a> Export<'a> {
         match self.roles[index] {
             LineRole::Extra | LineRole::Field => {
                 let line = line_in(raw, self.version);
-                // Some properties may be in a card only once. A second one from another version is written as an
-                // extension, with `X-` before its name. The line that a field was read from counts as the first.
+                // Some properties may be in a card only once. A second one from another version is
+                // written as an extension, with `X-` before its name. The line that a field was
+                // read from counts as the first.
                 let once = ONCE.into_iter().find(|name| *name == raw.property);
                 let is_second = once.is_some_and(|name| {
                     let mut others = self.raw.iter().zip(&self.roles);
@@ -352,8 +354,8 @@ impl<'a> Export<'a> {
         let value = match list.kind {
             Kind::Phone | Kind::Email => escaped(&item.content),
             Kind::Address => structured(&AddressParts::from_content(&item.content).parts()),
-            // A URL is a single value, so nothing separates it from others, and few programs expect escaped
-            // characters in it.
+            // A URL is a single value, so nothing separates it from others, and few programs expect
+            // escaped characters in it.
             Kind::Url => item.content.replace('\\', "\\\\"),
         };
         // Without this mark, a URL that begins with `data:` would be read as data.

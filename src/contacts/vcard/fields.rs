@@ -14,9 +14,11 @@ use crate::{
 const NOT_LABELS: [&str; 7] = [
     "pref", "internet", "voice", "dom", "intl", "postal", "parcel",
 ];
-/// The beginning of an `N` line that holds a full name without parts, for programs that show only the parts.
+/// The beginning of an `N` line that holds a full name without parts, for programs that show only
+/// the parts.
 pub(crate) const WHOLE_NAME: &str = "N;X-GRAPEVINE-FIELD=name:";
-/// The beginning of an `ADR` line that holds an address without parts. Other programs read it as a street.
+/// The beginning of an `ADR` line that holds an address without parts. Other programs read it as a
+/// street.
 pub(crate) const WHOLE_ADDRESS: &str = "ADR;X-GRAPEVINE-FIELD=address:";
 
 /// Returns the labels of groups (`item1.X-ABLabel`) with the names of the groups.
@@ -71,8 +73,8 @@ pub(crate) fn day_of(line: &str) -> Option<String> {
     Some(day)
 }
 
-/// Reads the date at the beginning of `text`. Returns it in the form that contacts store, and the rest of
-/// `text`, which may be a time. If the year is `omitted`, the date has no year.
+/// Reads the date at the beginning of `text`. Returns it in the form that contacts store, and the
+/// rest of `text`, which may be a time. If the year is `omitted`, the date has no year.
 pub(crate) fn read_day<'a>(text: &'a str, omitted: Option<&str>) -> Option<(String, &'a str)> {
     let text = text.trim();
     let end = text.find(['T', 't', ' ']).unwrap_or(text.len());
@@ -140,9 +142,9 @@ pub(crate) fn address_text(raw: &RawProperty) -> Option<String> {
     Some(parts.collect::<Vec<_>>().join(", "))
 }
 
-/// Returns the first parts of a structured property. `fit` gets the index and the text of each, and returns
-/// the text to store. `None` if one part does not fit. Further parts, which later standards added, are
-/// ignored.
+/// Returns the first parts of a structured property. `fit` gets the index and the text of each, and
+/// returns the text to store. `None` if one part does not fit. Further parts, which later standards
+/// added, are ignored.
 pub(crate) fn fit_parts<const PARTS: usize>(
     property: &Property,
     fit: impl Fn(usize, &str) -> Option<String>,

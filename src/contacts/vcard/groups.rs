@@ -1,8 +1,9 @@
-//! Cards that describe groups and not people (RFC 6350, sections 6.1.4 and 6.6.5, and Apple's older form). They do not
-//! become contacts. Instead, their members are put into a group with the name of the card.
+//! Cards that describe groups and not people (RFC 6350, sections 6.1.4 and 6.6.5, and Apple's older
+//! form). They do not become contacts. Instead, their members are put into a group with the name of
+//! the card.
 //!
-//! A group names its members by the `UID` of their cards, which may come before or after it in the file. So
-//! the groups are read first.
+//! A group names its members by the `UID` of their cards, which may come before or after it in the
+//! file. So the groups are read first.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

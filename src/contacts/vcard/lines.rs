@@ -1,9 +1,10 @@
 //! Splits vCard files into cards of unfolded lines in UTF-8.
 //!
-//! `calcard` reads the properties themselves. It gets one line at a time, because it silently skips what it
-//! cannot read, and an import must report every line. This module does what has to come before: it joins
-//! folded lines, quoted-printable soft breaks and base64 data without folding, finds where cards begin and
-//! end (a card may contain another one as its `AGENT`), and decodes charsets.
+//! `calcard` reads the properties themselves. It gets one line at a time, because it silently skips
+//! what it cannot read, and an import must report every line. This module does what has to come
+//! before: it joins folded lines, quoted-printable soft breaks and base64 data without folding,
+//! finds where cards begin and end (a card may contain another one as its `AGENT`), and decodes
+//! charsets.
 
 use std::{
     io::{self, BufRead},
@@ -77,8 +78,8 @@ impl<'a> RawCards<'a> {
                     .ok_or_else(|| UnreadableFile::Charset(label.to_owned()))
             })
             .transpose()?;
-        // Lines are decoded one by one later. Only charsets that are not compatible with ASCII must be
-        // decoded first, because their line breaks cannot be found otherwise.
+        // Lines are decoded one by one later. Only charsets that are not compatible with ASCII must
+        // be decoded first, because their line breaks cannot be found otherwise.
         let (reader, is_decoded) = decoded(reader, declared, |it| !it.is_ascii_compatible());
         Ok(Self {
             lines: LineUnfolder {
@@ -145,7 +146,8 @@ impl<'a> RawCards<'a> {
 /// Joins the folded lines of a file.
 struct LineUnfolder<R> {
     reader: R,
-    /// The last byte of each line break, known after the first line. Some old programs write only `\r`.
+    /// The last byte of each line break, known after the first line. Some old programs write only
+    /// `\r`.
     separator: Option<u8>,
     /// The line so far. The next one may continue it.
     current: Vec<u8>,
@@ -174,8 +176,8 @@ impl<R: BufRead> LineUnfolder<R> {
         Ok((!last.is_empty()).then_some(last))
     }
 
-    /// Returns the next line without its line break. A line that is too long for a card is cut, but stays too
-    /// long.
+    /// Returns the next line without its line break. A line that is too long for a card is cut, but
+    /// stays too long.
     fn physical(&mut self) -> io::Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
         let mut any = false;
@@ -205,8 +207,8 @@ impl<R: BufRead> LineUnfolder<R> {
         }
     }
 
-    /// Returns the line separator of the file, if the first line ends with `byte`. It is `\n`, even if there
-    /// are one or more `\r` before it.
+    /// Returns the line separator of the file, if the first line ends with `byte`. It is `\n`, even
+    /// if there are one or more `\r` before it.
     fn separator_after(&mut self, byte: u8) -> io::Result<u8> {
         if byte == b'\n' {
             return Ok(byte);
@@ -295,8 +297,8 @@ impl RawCard {
         }
     }
 
-    /// Whether the last line is an `AGENT` without a value. Then the next lines are a card that belongs to it
-    /// (vCard 2.1, section 2.4.3).
+    /// Whether the last line is an `AGENT` without a value. Then the next lines are a card that
+    /// belongs to it (vCard 2.1, section 2.4.3).
     fn awaits_agent(&self) -> bool {
         self.lines.last().is_some_and(|line| {
             let name = line.text.split([';', ':']).next().unwrap_or_default();
@@ -326,16 +328,16 @@ impl RawCard {
 }
 
 impl Line {
-    /// Decodes a line: as UTF-8 if it is valid, else from the charset that the line declares, else from that
-    /// of the file. Other charsets are not guessed.
+    /// Decodes a line: as UTF-8 if it is valid, else from the charset that the line declares, else
+    /// from that of the file. Other charsets are not guessed.
     fn decode(bytes: &[u8], declared: Option<&'static Encoding>) -> Self {
         let own = || {
             let charset = Head::read(head(bytes)?).charset?;
             Encoding::for_label(charset.as_bytes()).filter(|charset| charset.is_ascii_compatible())
         };
         let encoding = match core::str::from_utf8(bytes) {
-            // If the file declares another charset, a line with other characters than ASCII is decoded from
-            // it, even if it is valid UTF-8.
+            // If the file declares another charset, a line with other characters than ASCII is
+            // decoded from it, even if it is valid UTF-8.
             Ok(text) if text.is_ascii() || declared.is_none() => {
                 return Self {
                     text: text.to_owned(),

@@ -113,8 +113,8 @@ impl CardParser {
         }
     }
 
-    /// Writes the property to its field. Returns `None` if it has no field, or if the field has a value
-    /// already.
+    /// Writes the property to its field. Returns `None` if it has no field, or if the field has a
+    /// value already.
     fn map(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
         match property.name() {
             VCardProperty::Fn if self.draft.name.is_empty() => self.name(line, property),
@@ -251,8 +251,8 @@ impl CardParser {
         ))
     }
 
-    /// Adds an element with the label of `property`, and returns whether the label holds all information of the
-    /// parameters. `None` if there are too many elements.
+    /// Adds an element with the label of `property`, and returns whether the label holds all
+    /// information of the parameters. `None` if there are too many elements.
     fn push(&mut self, kind: Kind, content: String, property: &Property) -> Option<bool> {
         let elements = self.draft.elements_mut(kind);
         if elements.len() == MAX_ELEMENTS {
@@ -285,8 +285,8 @@ impl CardParser {
 
     /// Whether the line has no information besides the text of the property.
     fn has_only_text(&self, line: &str, property: &Property) -> bool {
-        // vCard 2.1 has no escaping, so a backslash is an ordinary character there. calcard does not know
-        // this.
+        // vCard 2.1 has no escaping, so a backslash is an ordinary character there. calcard does
+        // not know this.
         property.plain && !(self.version == "2.1" && line.contains('\\'))
     }
 

@@ -1,9 +1,9 @@
 //! One property of a card, as `calcard` reads it.
 //!
-//! calcard decodes quoted-printable only from few charsets, and uses ISO-8859-1 if none is declared. So this
-//! module gives it an unknown charset. Then calcard returns the bytes, and this module decodes them: from the
-//! declared charset, else as UTF-8 if they are valid, else as Windows-1252, which programs that declare
-//! nothing use.
+//! calcard decodes quoted-printable only from few charsets, and uses ISO-8859-1 if none is
+//! declared. So this module gives it an unknown charset. Then calcard returns the bytes, and this
+//! module decodes them: from the declared charset, else as UTF-8 if they are valid, else as
+//! Windows-1252, which programs that declare nothing use.
 
 use calcard::{
     Entry, Parser,
@@ -77,8 +77,8 @@ impl Property {
         self.entry.group.as_deref()
     }
 
-    /// The parts of a structured property as trimmed texts. If a part has several values, they are joined by
-    /// commas. calcard is not used for this, because it removes spaces from such values.
+    /// The parts of a structured property as trimmed texts. If a part has several values, they are
+    /// joined by commas. calcard is not used for this, because it removes spaces from such values.
     pub(crate) fn parts(&self) -> Vec<String> {
         // Decode the value as an export writes it, because both must give the same result.
         let value = if self.head.quoted_printable {
@@ -130,7 +130,8 @@ impl Property {
             match (&parameter.name, parameter.value.as_text()) {
                 (VCardParameterName::Type, Some(text)) => {
                     let text = text.to_lowercase();
-                    // Some programs write `TYPE=HOME,TYPE=VOICE`, with a comma instead of a semicolon.
+                    // Some programs write `TYPE=HOME,TYPE=VOICE`, with a comma instead of a
+                    // semicolon.
                     let bare = text.strip_prefix("type=");
                     all &= bare.is_none();
                     types.push(bare.unwrap_or(&text).to_owned());

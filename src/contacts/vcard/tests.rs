@@ -8,8 +8,8 @@ use proptest::{collection::vec, prelude::*};
 use super::*;
 use crate::MAX_RAW_PROPERTY_BYTES;
 
-/// Checks that every line of every card is reported exactly once: as a field, as kept without a field, or as
-/// rejected.
+/// Checks that every line of every card is reported exactly once: as a field, as kept without a
+/// field, or as rejected.
 fn check_account(bytes: &[u8]) -> usize {
     let Ok(file) = CardFile::read(bytes, None, 100) else {
         return 0;
@@ -49,7 +49,8 @@ fn every_line_of_a_sample_card_is_reported() {
     assert_eq!(lines, SAMPLE_LINES);
 }
 
-/// The number of properties of the sample cards without VERSION, counted independently of this code.
+/// The number of properties of the sample cards without VERSION, counted independently of this
+/// code.
 const SAMPLE_LINES: usize = 167;
 
 #[test]

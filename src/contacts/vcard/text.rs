@@ -1,5 +1,5 @@
-//! The text of content lines: escaping, folding and line breaks (RFC 6350, sections 3.2 and 3.4; the same in RFC
-//! 2426), and quoted-printable values of old cards.
+//! The text of content lines: escaping, folding and line breaks (RFC 6350, sections 3.2 and 3.4;
+//! the same in RFC 2426), and quoted-printable values of old cards.
 
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
@@ -56,9 +56,9 @@ pub(crate) fn split_escaped(value: &str, separator: char) -> impl Iterator<Item 
     })
 }
 
-/// Adds `line` to `text`, folded between characters. It is not folded after a `=`, because a quoted-printable
-/// value would lose this character as a soft line break. The exception is a run of `=` that fills a whole
-/// line.
+/// Adds `line` to `text`, folded between characters. It is not folded after a `=`, because a
+/// quoted-printable value would lose this character as a soft line break. The exception is a run of
+/// `=` that fills a whole line.
 pub(crate) fn push_line(text: &mut String, line: &str) {
     let mut free = MAX_LINE_BYTES;
     for (index, c) in line.char_indices() {
@@ -78,7 +78,8 @@ pub(crate) fn push_line(text: &mut String, line: &str) {
     text.push_str("\r\n");
 }
 
-/// Returns the length of the `=` signs at the beginning of `text` and the character after them, in bytes.
+/// Returns the length of the `=` signs at the beginning of `text` and the character after them, in
+/// bytes.
 fn unsplittable_bytes(text: &str) -> usize {
     let signs = text.len() - text.trim_start_matches('=').len();
     let next = text[signs..].chars().next();
@@ -94,8 +95,8 @@ pub(crate) fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item 
     })
 }
 
-/// Decodes a quoted-printable value. Encoded characters are text, so a `;` among them is escaped. A `;` that
-/// was not encoded separates components, and stays.
+/// Decodes a quoted-printable value. Encoded characters are text, so a `;` among them is escaped. A
+/// `;` that was not encoded separates components, and stays.
 pub(crate) fn readable(value: &str, charset: Option<&str>) -> String {
     let declared = charset.and_then(|label| Encoding::for_label(label.as_bytes()));
     let wide = declared.is_some_and(|encoding| encoding != UTF_8 && !encoding.is_single_byte());

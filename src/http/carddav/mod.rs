@@ -1,8 +1,8 @@
 //! `CardDAV` (RFC 6352): the address book for phones and for programs such as Thunderbird.
 //!
-//! [`handle`] gets a request whose client was admitted, and returns the response. It parses, calls the service and writes
-//! XML. All rules are in the service and in `contacts::cards`. `http` serves this protocol on its own port, with its
-//! authorization and limits.
+//! [`handle`] gets a request whose client was admitted, and returns the response. It parses, calls
+//! the service and writes XML. All rules are in the service and in `contacts::cards`. `http` serves
+//! this protocol on its own port, with its authorization and limits.
 //!
 //! There is one address book for everybody:
 //!

@@ -17,8 +17,9 @@ pub(super) fn begin() -> String {
     format!("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<multistatus{NAMESPACES}>")
 }
 
-/// Returns the beginning of a response about cards. It declares only the namespaces of the properties that are asked for,
-/// because the response to a program that has everything should be small.
+/// Returns the beginning of a response about cards. It declares only the namespaces of the
+/// properties that are asked for, because the response to a program that has everything should be
+/// small.
 pub(super) fn begin_cards(selection: &PropertySelection) -> String {
     let is_dav_alone = match &selection.which {
         Which::Named(names) => names.iter().all(|name| name.space == Space::Dav),
@@ -43,7 +44,8 @@ pub(super) fn name(text: &str) -> Name {
     Name { space, local }
 }
 
-/// Returns the properties of the resource at `path`. `known` are the names of all, and `value` returns the XML of one.
+/// Returns the properties of the resource at `path`. `known` are the names of all, and `value`
+/// returns the XML of one.
 pub(super) fn properties(
     path: &str,
     selection: &PropertySelection,
@@ -94,7 +96,8 @@ pub(super) fn missing(path: &str) -> String {
     format!("<response><href>{path}</href>{NOT_FOUND}</response>")
 }
 
-/// Returns the response which says that there are more results than the response has (RFC 6578, section 3.6).
+/// Returns the response which says that there are more results than the response has (RFC 6578,
+/// section 3.6).
 pub(super) fn has_more(path: &str) -> String {
     format!(
         "<response><href>{path}</href><status>HTTP/1.1 507 Insufficient Storage</status>\

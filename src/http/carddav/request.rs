@@ -102,8 +102,8 @@ async fn put(
 ) -> Result<DavResponse, Refusal> {
     let put = service.put_card(caller, name, request.body, request.preconditions);
     let is_new = put.await.map_err(Refusal::from_card_error)?;
-    // The response has no tag, because the stored card can have more than the one that was sent. So programs fetch it (RFC
-    // 9110, section 9.3.4).
+    // The response has no tag, because the stored card can have more than the one that was sent. So
+    // programs fetch it (RFC 9110, section 9.3.4).
     Ok(DavResponse::new(if is_new {
         StatusCode::CREATED
     } else {

@@ -27,7 +27,8 @@ pub(super) enum Which {
 }
 
 impl PropertySelection {
-    /// Reads the elements `prop`, `allprop` or `propname` in `body`. Without any of them, all properties are asked for.
+    /// Reads the elements `prop`, `allprop` or `propname` in `body`. Without any of them, all
+    /// properties are asked for.
     pub(super) fn read(body: Option<&Element>, headers: &HeaderMap) -> Self {
         let child = |name| body.and_then(|body| body.child(&Space::Dav, name));
         let named = child("prop").map(|prop| prop.children.as_slice());
@@ -55,7 +56,8 @@ impl PropertySelection {
     }
 }
 
-/// Returns the names of `properties`. A name that is repeated must not repeat its value in the response.
+/// Returns the names of `properties`. A name that is repeated must not repeat its value in the
+/// response.
 fn each_once(properties: &[Element]) -> Vec<Name> {
     let mut names = Vec::new();
     for Element { name, .. } in properties {

@@ -1,7 +1,7 @@
 //! Reads the XML of requests, and escapes text for responses.
 //!
-//! A request is read into a small tree. Its size, depth and number of elements are limited, document types are refused,
-//! and no entity is expanded except the five that XML itself has.
+//! A request is read into a small tree. Its size, depth and number of elements are limited,
+//! document types are refused, and no entity is expanded except the five that XML itself has.
 
 use grapevine_service::ServiceError;
 use quick_xml::{
@@ -11,9 +11,11 @@ use quick_xml::{
     name::ResolveResult,
 };
 
-/// The greatest number of elements in a request. A program that asks for more cards at once gets an error.
+/// The greatest number of elements in a request. A program that asks for more cards at once gets an
+/// error.
 pub(super) const MAX_ELEMENTS: usize = 50_000;
-/// The greatest number of elements that name no card: properties and filters. Each one causes work for every card.
+/// The greatest number of elements that name no card: properties and filters. Each one causes work
+/// for every card.
 const MAX_OTHER_ELEMENTS: usize = 200;
 const MAX_DEPTH: usize = 12;
 /// The greatest length of a tag with its attributes, in bytes.
@@ -49,7 +51,8 @@ pub(super) struct Element {
 }
 
 impl Name {
-    /// Returns the name as it is written in a response, in the first and in the last tag of an element.
+    /// Returns the name as it is written in a response, in the first and in the last tag of an
+    /// element.
     pub(super) fn tags(&self) -> [String; 2] {
         let local = &self.local;
         match &self.space {
@@ -233,8 +236,8 @@ fn predefined(entity: &[u8]) -> Result<char, String> {
     }
 }
 
-/// Returns `text` as XML can hold it. Control characters, which XML has no form for, are left out. So is the `\r` of a
-/// line break, because every XML reader removes it.
+/// Returns `text` as XML can hold it. Control characters, which XML has no form for, are left out.
+/// So is the `\r` of a line break, because every XML reader removes it.
 pub(super) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len() + text.len() / 16);
     let mut rest = text;

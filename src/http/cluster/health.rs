@@ -1,7 +1,7 @@
 //! Liveness and readiness, with reasons.
 //!
-//! A process that is not live should be restarted. A process that is not ready should get no requests until
-//! it is.
+//! A process that is not live should be restarted. A process that is not ready should get no
+//! requests until it is.
 
 use std::sync::Arc;
 
@@ -46,8 +46,8 @@ pub(crate) async fn live(State(state): State<Arc<HttpState>>) -> Result<Response
 
 /// Check whether the node is ready for requests
 ///
-/// A node is ready if its store reads and writes, it has caught up since its start, its clock is right, and
-/// it is neither stopping nor leaving the cluster.
+/// A node is ready if its store reads and writes, it has caught up since its start, its clock is
+/// right, and it is neither stopping nor leaving the cluster.
 #[utoipa::path(
     get, path = "/readyz", tag = "health", operation_id = "getReadiness",
     responses((

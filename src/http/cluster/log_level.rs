@@ -22,7 +22,8 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
 
 /// Set the log level
 ///
-/// The level is valid until the next restart. `null` restores the level with which the node started.
+/// The level is valid until the next restart. `null` restores the level with which the node
+/// started.
 #[utoipa::path(
     put, path = "/v1/admin/log-level", tag = "cluster", operation_id = "setLogLevel",
     request_body(content = LogLevel, example = json!({"level": null})),

@@ -122,8 +122,9 @@ pub(crate) struct LeaveQuery {
 
 /// Make the answering node leave the cluster
 ///
-/// The node stops taking writes, waits until the live members hold all its data, and removes itself from the
-/// member list. It still answers reads until it is stopped. After a restart it joins again.
+/// The node stops taking writes, waits until the live members hold all its data, and removes itself
+/// from the member list. It still answers reads until it is stopped. After a restart it joins
+/// again.
 #[utoipa::path(
     post, path = "/v1/cluster/leave", tag = "cluster", operation_id = "leaveCluster",
     params(LeaveQuery),

@@ -83,7 +83,8 @@ pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiR
 
 /// Replace or create a contact
 ///
-/// Phone numbers and other entries keep their ids. The photo, and the data kept from an imported vCard, stay.
+/// Phone numbers and other entries keep their ids. The photo, and the data kept from an imported
+/// vCard, stay.
 #[utoipa::path(
     put, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "putContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
@@ -143,8 +144,8 @@ pub(crate) async fn patch(PathOf(id): PathOf<String>, mut request: ApiRequest) -
 
 /// Remove a contact
 ///
-/// An edit on another node that this node has not seen brings the contact back; its field `revived` is then
-/// true.
+/// An edit on another node that this node has not seen brings the contact back; its field `revived`
+/// is then true.
 #[utoipa::path(
     delete, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "deleteContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),

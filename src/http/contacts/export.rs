@@ -17,8 +17,8 @@ use crate::{
     },
 };
 
-/// Returns the format that a request asks for: by its parameter, else by `Accept`, else vCard 3.0, which most
-/// programs read.
+/// Returns the format that a request asks for: by its parameter, else by `Accept`, else vCard 3.0,
+/// which most programs read.
 fn format_of(query: &ExportQuery, headers: &HeaderMap) -> Result<ExportFormat, Problem> {
     let Some(name) = query.format.as_deref() else {
         return Ok(accepted(headers).unwrap_or(ExportFormat::VCard3));
@@ -50,8 +50,8 @@ fn format_for_media_range(range: &str) -> Option<ExportFormat> {
     }
 }
 
-/// Returns the supported format that `Accept` prefers most. Formats that are not supported are ignored (RFC
-/// 9110, section 12.4.1).
+/// Returns the supported format that `Accept` prefers most. Formats that are not supported are
+/// ignored (RFC 9110, section 12.4.1).
 fn accepted(headers: &HeaderMap) -> Option<ExportFormat> {
     let values = headers.get_all(header::ACCEPT).iter();
     let ranges = values.filter_map(|value| value.to_str().ok());
@@ -88,7 +88,8 @@ pub(crate) struct ExportQuery {
 
 /// Export contacts to a file
 ///
-/// The file has vCards or CSV, in the order of the contact ids. Imported data is exported completely.
+/// The file has vCards or CSV, in the order of the contact ids. Imported data is exported
+/// completely.
 #[utoipa::path(
     get, path = "/v1/contacts/export", tag = "contacts", operation_id = "exportContacts",
     params(ExportQuery, SessionTokenHeader),

@@ -1,8 +1,9 @@
-//! `/v1/contacts/{id}/history`, `/undo` and `/restore`: shows earlier versions of a contact and brings them
-//! back.
+//! `/v1/contacts/{id}/history`, `/undo` and `/restore`: shows earlier versions of a contact and
+//! brings them back.
 //!
-//! The history is local: it has the changes in the order in which this node received them. Undo and restore
-//! are ordinary edits: they are durable, they are replicated, and they merge with concurrent edits.
+//! The history is local: it has the changes in the order in which this node received them. Undo and
+//! restore are ordinary edits: they are durable, they are replicated, and they merge with
+//! concurrent edits.
 
 use grapevine_api::{Contact, ContactChange, Nothing, Page};
 use grapevine_service::ContactCommand;
@@ -32,9 +33,9 @@ pub(crate) struct HistoryQuery {
 
 /// Show the history of a contact
 ///
-/// The list has the changes that this node received, the newest first, each with the old and new values of
-/// the fields. The settings `contact_history_versions` and `contact_history_age_s` limit it. The creation of
-/// the contact is not listed.
+/// The list has the changes that this node received, the newest first, each with the old and new
+/// values of the fields. The settings `contact_history_versions` and `contact_history_age_s` limit
+/// it. The creation of the contact is not listed.
 #[utoipa::path(
     get, path = "/v1/contacts/{id}/history", tag = "contacts", operation_id = "getContactHistory",
     params(ContactPath, HistoryQuery, SessionTokenHeader),
@@ -61,8 +62,8 @@ pub(crate) async fn history(
 
 /// Undo the last change of a contact
 ///
-/// This undoes the last change that this node received. The undo is an edit: it merges with changes of other
-/// nodes that this node has not seen. A second undo restores the change.
+/// This undoes the last change that this node received. The undo is an edit: it merges with changes
+/// of other nodes that this node has not seen. A second undo restores the change.
 #[utoipa::path(
     post, path = "/v1/contacts/{id}/undo", tag = "contacts", operation_id = "undoContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
@@ -79,8 +80,8 @@ pub(crate) async fn undo(PathOf(id): PathOf<String>, request: ApiRequest) -> Api
 
 /// Restore a removed contact
 ///
-/// The contact comes back as it was when it was removed. This works on any node that still holds it or has
-/// its history.
+/// The contact comes back as it was when it was removed. This works on any node that still holds it
+/// or has its history.
 #[utoipa::path(
     post, path = "/v1/contacts/{id}/restore", tag = "contacts", operation_id = "restoreContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),

@@ -33,8 +33,8 @@ use crate::{
 pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an import: 1 GiB.
 pub(crate) const MAX_IMPORT_BYTES: u64 = 1_024 * 1_024 * 1_024;
-/// The maximum number of cards that a report lists. The limit applies separately to rejected cards and to the
-/// others.
+/// The maximum number of cards that a report lists. The limit applies separately to rejected cards
+/// and to the others.
 const MAX_CARDS_REPORTED: usize = 20_000;
 /// The maximum number of batches of report lines that wait for the client.
 const MAX_CHUNKS_WAITING: usize = 1;
@@ -52,8 +52,8 @@ pub(crate) struct ImportQuery {
 
 /// Import contacts from vCards or CSV
 ///
-/// A second import of the same file changes nothing, on any node. With `Accept: application/x-ndjson`, the
-/// answer has one line for each card as soon as it is imported.
+/// A second import of the same file changes nothing, on any node. With
+/// `Accept: application/x-ndjson`, the answer has one line for each card as soon as it is imported.
 #[utoipa::path(
     post, path = "/v1/contacts/import", tag = "contacts", operation_id = "importContacts",
     params(ImportQuery, SessionTokenHeader),
@@ -113,7 +113,8 @@ pub(crate) async fn import(mut request: ApiRequest<ImportQuery>) -> ApiResult {
     Ok(with_token(body::json(StatusCode::OK, &report)?, &token))
 }
 
-/// Adds a card to the report, if there is space. `listed` has the numbers of rejected and of other cards.
+/// Adds a card to the report, if there is space. `listed` has the numbers of rejected and of other
+/// cards.
 fn list(report: &mut ImportReport, listed: &mut [usize; 2], card: CardReport) {
     let listed = &mut listed[usize::from(card.status != CardStatus::Rejected)];
     if *listed == MAX_CARDS_REPORTED {
@@ -221,8 +222,9 @@ impl From<ImportError> for Problem {
     }
 }
 
-/// Returns true if the content type is CSV, and false if the body is read as vCards. vCards may also have the generic
-/// types that clients send with a file: `curl --data-binary` sends the type of a form. Fails for any other type.
+/// Returns true if the content type is CSV, and false if the body is read as vCards. vCards may
+/// also have the generic types that clients send with a file: `curl --data-binary` sends the type
+/// of a form. Fails for any other type.
 fn is_csv(headers: &HeaderMap) -> Result<bool, Problem> {
     let Some(media_type) = body::media_type(headers)? else {
         return Ok(false);

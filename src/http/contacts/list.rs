@@ -1,4 +1,5 @@
-//! `GET /v1/contacts`: lists contacts by name, by group or by a search, with all or selected fields.
+//! `GET /v1/contacts`: lists contacts by name, by group or by a search, with all or selected
+//! fields.
 
 use std::collections::BTreeSet;
 
@@ -79,8 +80,8 @@ pub(crate) struct ContactsQuery {
 
 /// List or search contacts
 ///
-/// Without a search, the list is sorted by name, in the order of the reader's language. A search finds the
-/// beginnings of words and numbers, and ignores case and accents.
+/// Without a search, the list is sorted by name, in the order of the reader's language. A search
+/// finds the beginnings of words and numbers, and ignores case and accents.
 #[utoipa::path(
     get, path = "/v1/contacts", tag = "contacts", operation_id = "listContacts",
     params(ContactsQuery, SessionTokenHeader),
@@ -146,7 +147,8 @@ fn read_fields(text: &str) -> Result<BTreeSet<&'static str>, Problem> {
         .collect()
 }
 
-/// Returns the JSON of a contact, with all fields or only those in `fields`. The id is always there.
+/// Returns the JSON of a contact, with all fields or only those in `fields`. The id is always
+/// there.
 fn show(
     contact: &Contact,
     fields: Option<&BTreeSet<&'static str>>,

@@ -1,8 +1,9 @@
 //! `/v1/contacts/{id}/photo`: the photo of a contact.
 //!
-//! The bytes and the media type come from users and may be an SVG image with scripts. The headers on every
-//! response (`headers`) stop browsers from running them. If the photo is at another address, the node neither
-//! fetches it nor redirects to it: the response names the URI, and the client decides.
+//! The bytes and the media type come from users and may be an SVG image with scripts. The headers
+//! on every response (`headers`) stop browsers from running them. If the photo is at another
+//! address, the node neither fetches it nor redirects to it: the response names the URI, and the
+//! client decides.
 
 use axum::{
     body::Body,
@@ -26,8 +27,8 @@ use crate::{
 
 /// Get the photo of a contact
 ///
-/// An imported vCard may name a photo at another address. Then the answer is a problem with its `uri`; the
-/// node does not fetch it.
+/// An imported vCard may name a photo at another address. Then the answer is a problem with its
+/// `uri`; the node does not fetch it.
 #[utoipa::path(
     get, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "getPhoto",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
@@ -75,9 +76,9 @@ pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiR
 
 /// Set the photo of a contact
 ///
-/// The body is the image, at most 393,024 bytes. The node does not check that it is an image, and drops the
-/// parameters of the media type. If two clients set a photo at the same time on different nodes, one photo is
-/// shown and the other is a conflict.
+/// The body is the image, at most 393,024 bytes. The node does not check that it is an image, and
+/// drops the parameters of the media type. If two clients set a photo at the same time on different
+/// nodes, one photo is shown and the other is a conflict.
 #[utoipa::path(
     put, path = "/v1/contacts/{id}/photo", tag = "contacts", operation_id = "putPhoto",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),

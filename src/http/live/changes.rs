@@ -1,4 +1,5 @@
-//! `/v1/changes`: the changes that a client has not seen, from any node, with a token to continue from.
+//! `/v1/changes`: the changes that a client has not seen, from any node, with a token to continue
+//! from.
 
 use axum::http::StatusCode;
 use grapevine_api::ChangesPage;
@@ -37,8 +38,8 @@ pub(crate) struct ChangesQuery {
 
 /// List the changes since a token
 ///
-/// The list has contacts, counters, key-values, maps and members of sets, and also deletions. A token is valid for
-/// seven days, on every node, for the same `collection` and `prefix`.
+/// The list has contacts, counters, key-values, maps and members of sets, and also deletions. A
+/// token is valid for seven days, on every node, for the same `collection` and `prefix`.
 #[utoipa::path(
     get, path = "/v1/changes", tag = "offline", operation_id = "getChanges",
     params(ChangesQuery, SessionTokenHeader),

@@ -1,5 +1,5 @@
-//! Responses of server-sent events (the HTML standard, section 9.2). The body goes on until the listener
-//! ends.
+//! Responses of server-sent events (the HTML standard, section 9.2). The body goes on until the
+//! listener ends.
 
 use std::{
     future::Future,
@@ -37,13 +37,14 @@ const COME_BACK: &[u8] = b"retry: 3000\n\n";
 const OVERFLOW: &[u8] =
     b"event: overflow\ndata: {\"detail\":\"you read too slowly; reconnect with Last-Event-ID\"}\n\n";
 
-/// Returns true if a request accepts only server-sent events, as the requests of an `EventSource` do.
+/// Returns true if a request accepts only server-sent events, as the requests of an `EventSource`
+/// do.
 pub(crate) fn takes_nothing_else(headers: &HeaderMap) -> bool {
     headers.get(header::ACCEPT) == Some(&EVENT_STREAM)
 }
 
-/// Turns a temporary refusal into an empty event stream, after which an `EventSource` reconnects. After a 503
-/// it never does.
+/// Turns a temporary refusal into an empty event stream, after which an `EventSource` reconnects.
+/// After a 503 it never does.
 pub(crate) fn come_back(response: &mut Response) {
     *response.status_mut() = StatusCode::OK;
     *response.body_mut() = Body::from(COME_BACK);
@@ -53,7 +54,8 @@ pub(crate) fn come_back(response: &mut Response) {
     set_headers(headers);
 }
 
-/// Builds the response that sends the events of `listener`. Each change is an event with the name `name`.
+/// Builds the response that sends the events of `listener`. Each change is an event with the name
+/// `name`.
 pub(super) fn respond(listener: Listener, name: &'static str) -> Response {
     stream(next(listener, name))
 }
@@ -71,8 +73,8 @@ fn set_headers(headers: &mut HeaderMap) {
     }
 }
 
-/// Returns true for a response of server-sent events. Such a response checks the access token and the speed of its
-/// client itself.
+/// Returns true for a response of server-sent events. Such a response checks the access token and
+/// the speed of its client itself.
 pub(crate) fn is_live(response: &Response) -> bool {
     response.headers().get(header::CONTENT_TYPE) == Some(&EVENT_STREAM)
 }
@@ -138,8 +140,8 @@ fn send_each(mut pieces: impl Iterator<Item = Bytes> + Send + 'static, then: Nex
 /// Encodes changes as events, without a copy of their JSON.
 ///
 /// The position is the id of the last event, so a client gets the changes and their position
-/// together. If there are no changes, only the id is sent. A browser shows no event for it, but stores it, and sends it
-/// as `Last-Event-ID` when it reconnects.
+/// together. If there are no changes, only the id is sent. A browser shows no event for it, but
+/// stores it, and sends it as `Last-Event-ID` when it reconnects.
 fn pieces(changes: Arc<Changes>, name: &'static str) -> impl Iterator<Item = Bytes> {
     let line_end = if changes.items.is_empty() { "" } else { "\n" };
     let end = match &changes.position {

@@ -1,7 +1,8 @@
-//! `/v1/topics/{topic}/stream` and `/v1/watch`: live streams of the changes that this node receives.
+//! `/v1/topics/{topic}/stream` and `/v1/watch`: live streams of the changes that this node
+//! receives.
 //!
-//! Both send server-sent events; `/v1/watch` can also be a WebSocket. The stream gives positions, from which
-//! a client can continue on any node.
+//! Both send server-sent events; `/v1/watch` can also be a WebSocket. The stream gives positions,
+//! from which a client can continue on any node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -182,7 +183,8 @@ async fn send_events(mut socket: WebSocket, mut listener: Listener) {
                 event = &mut next => break event,
                 received = socket.recv() => match received {
                     Some(Ok(Message::Close(_)) | Err(_)) | None => return,
-                    // The library would answer by itself, but keep any number of answers that the client does not read.
+                    // The library would answer by itself, but keep any number of answers that the
+                    // client does not read.
                     Some(Ok(Message::Ping(bytes))) => if !send(&mut socket, Message::Pong(bytes)).await {
                         return;
                     },
@@ -210,7 +212,8 @@ async fn send(socket: &mut WebSocket, message: Message) -> bool {
     )
 }
 
-/// Returns the WebSocket messages of an event: a change as its JSON, a position as `{"position": token}`.
+/// Returns the WebSocket messages of an event: a change as its JSON, a position as
+/// `{"position": token}`.
 fn messages(event: &Event) -> Vec<Message> {
     match event {
         Event::Changes(changes) => {
@@ -239,8 +242,8 @@ const fn close(code: u16, reason: &'static str) -> Message {
 #[into_params(parameter_in = Header)]
 #[allow(dead_code, reason = "it describes a header")]
 struct LastEvent {
-    /// The `id` of the last event that the client received, from any node. The stream first sends the changes
-    /// since then.
+    /// The `id` of the last event that the client received, from any node. The stream first sends
+    /// the changes since then.
     #[param(rename = "Last-Event-ID")]
     id: Option<String>,
 }

@@ -1,14 +1,16 @@
 //! Shared parts of the API description: path parameters, headers and answers that many
 //! routes have.
 //!
-//! A route is described at its handler, by `#[utoipa::path]`, and registered in `router` with `routes!`.
-//! There is no other way to register a route, so each one is described. `openapi` adds what follows from a
-//! description: the problems that every route may answer, and the headers of its responses.
+//! A route is described at its handler, by `#[utoipa::path]`, and registered in `router` with
+//! `routes!`. There is no other way to register a route, so each one is described. `openapi` adds
+//! what follows from a description: the problems that every route may answer, and the headers of
+//! its responses.
 //!
-//! To add a route: write `#[utoipa::path(...)]` over its handler, with an `operation_id`, a `tag` of
-//! `openapi`, an example for each path parameter and each body, and the statuses that only this route has.
-//! Then name the handler in `router`. Answer types derive `ToSchema`, under a name that no other schema has.
-//! `tests/contract/openapi.rs` sends the examples to a node; its function `seed` creates the data that they need.
+//! To add a route: write `#[utoipa::path(...)]` over its handler, with an `operation_id`, a `tag`
+//! of `openapi`, an example for each path parameter and each body, and the statuses that only this
+//! route has. Then name the handler in `router`. Answer types derive `ToSchema`, under a name that
+//! no other schema has. `tests/contract/openapi.rs` sends the examples to a node; its function
+//! `seed` creates the data that they need.
 //!
 //! The types are never constructed: other code reads and writes the JSON.
 
@@ -151,8 +153,8 @@ pub(crate) struct TopicPath {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(crate) struct SessionTokenHeader {
-    /// The `Grapevine-Token` of your last answer. The node waits until it holds the writes that the token
-    /// names, or answers 503 and writes nothing. Leave it out to begin a new session.
+    /// The `Grapevine-Token` of your last answer. The node waits until it holds the writes that the
+    /// token names, or answers 503 and writes nothing. Leave it out to begin a new session.
     #[param(rename = "Grapevine-Token", max_length = 500)]
     token: Option<String>,
 }
@@ -161,12 +163,12 @@ pub(crate) struct SessionTokenHeader {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(crate) struct ConditionalHeaders {
-    /// A list of entity tags, or `*`. The request is done only if the current tag is one of them; otherwise
-    /// the answer is 412.
+    /// A list of entity tags, or `*`. The request is done only if the current tag is one of them;
+    /// otherwise the answer is 412.
     #[param(rename = "If-Match", example = "*", pattern = r#"^(\*|"[a-z0-9]*")$"#)]
     if_match: Option<String>,
-    /// A list of entity tags, or `*`. The request is done only if the current tag is none of them; otherwise
-    /// a read answers 304, and a write 412.
+    /// A list of entity tags, or `*`. The request is done only if the current tag is none of them;
+    /// otherwise a read answers 304, and a write 412.
     #[param(
         rename = "If-None-Match",
         example = "\"another\"",
@@ -179,8 +181,8 @@ pub(crate) struct ConditionalHeaders {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(crate) struct FencingHeaders {
-    /// The name of a lease that you hold. From then on, only holders of this lease can write to the key, and a write of
-    /// an earlier holder never replaces that of a later one. Percent-encoded.
+    /// The name of a lease that you hold. From then on, only holders of this lease can write to the
+    /// key, and a write of an earlier holder never replaces that of a later one. Percent-encoded.
     #[param(rename = "Grapevine-Lease", min_length = 1, max_length = 768)]
     lease: Option<String>,
     /// Your fencing token. It is needed with `Grapevine-Lease`.
@@ -192,8 +194,8 @@ pub(crate) struct FencingHeaders {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(crate) struct IdempotencyKeyHeader {
-    /// A key that the client chooses: 1 to 255 visible ASCII characters. The same request with the same key
-    /// takes effect only once, on any node.
+    /// A key that the client chooses: 1 to 255 visible ASCII characters. The same request with the
+    /// same key takes effect only once, on any node.
     #[param(
         rename = "Idempotency-Key",
         example = "4f5a2c1e",

@@ -27,8 +27,8 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// JSON Patch (RFC 6902), which is not a merge patch.
 const JSON_PATCH: &str = "application/json-patch+json";
 
-/// A body that is too large is still read up to this size, and thrown away. So a client that is still sending gets the
-/// answer, not a connection reset.
+/// A body that is too large is still read up to this size, and thrown away. So a client that is
+/// still sending gets the answer, not a connection reset.
 const MAX_DRAINED_BYTES: usize = 64 * 1_024 * 1_024;
 
 /// Reads the whole body. Fails if it has more than `max_bytes` bytes.
@@ -102,8 +102,8 @@ pub(crate) async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {
     }
 }
 
-/// Returns the media type of the body in lower case and without parameters, or `None` if there is no
-/// `Content-Type`.
+/// Returns the media type of the body in lower case and without parameters, or `None` if there is
+/// no `Content-Type`.
 pub(crate) fn media_type(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let Some(value) = headers.get(header::CONTENT_TYPE) else {
         return Ok(None);

@@ -1,7 +1,7 @@
 //! Cursors: the position in a list where the next page starts, as opaque text.
 //!
-//! A cursor has a version, the kind of list and a position in it, in hexadecimal. A cursor of another list is
-//! refused, so that a mix-up cannot skip items.
+//! A cursor has a version, the kind of list and a position in it, in hexadecimal. A cursor of
+//! another list is refused, so that a mix-up cannot skip items.
 
 use grapevine_model::Collection;
 
@@ -64,8 +64,8 @@ pub(crate) fn write(kind: ListKind, position: &[u8]) -> String {
         .collect()
 }
 
-/// Decodes the position of a cursor. Returns `None` if it belongs to another kind of list or the position does not
-/// have 1 to `max_bytes` bytes.
+/// Decodes the position of a cursor. Returns `None` if it belongs to another kind of list or the
+/// position does not have 1 to `max_bytes` bytes.
 pub(crate) fn read(kind: ListKind, text: &str, max_bytes: usize) -> Option<Vec<u8>> {
     if !text.is_ascii() || !text.len().is_multiple_of(2) || text.len() > 2 * (max_bytes + 2) {
         return None;

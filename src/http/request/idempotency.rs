@@ -1,7 +1,7 @@
 //! `Idempotency-Key`: a repeated POST with the same key takes effect only once.
 //!
-//! The id of a new entity is a hash of its collection and the key. So a retry through another node creates the same
-//! entity. A request that counts gets a name that is a hash of the key.
+//! The id of a new entity is a hash of its collection and the key. So a retry through another node
+//! creates the same entity. A request that counts gets a name that is a hash of the key.
 
 use axum::http::HeaderMap;
 use grapevine_crdt::Timestamp;
@@ -15,8 +15,8 @@ const HEADER: &str = "idempotency-key";
 pub(crate) const FIELD: &str = "Idempotency-Key";
 /// What a client is told that sends a key with a count of a number.
 pub(crate) const NO_KEYS_OF_NUMBERS: &str = "a number knows no idempotency keys: count with a counter, or guard the request with `If-Match`";
-/// For how long after its making a UUID can be used as the key of a count, in milliseconds. Counters with few keys
-/// accept it for longer.
+/// For how long after its making a UUID can be used as the key of a count, in milliseconds.
+/// Counters with few keys accept it for longer.
 const REPEATABLE_FOR_MS: u64 = 10 * 60 * 1_000;
 /// The maximum number of characters in a key.
 const MAX_IDEMPOTENCY_KEY_CHARS: usize = 255;
@@ -40,7 +40,8 @@ pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
         })
 }
 
-/// Refuses an idempotency key for an operation that does not support one. A client that sends a key relies on it.
+/// Refuses an idempotency key for an operation that does not support one. A client that sends a key
+/// relies on it.
 pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
     if headers.contains_key(HEADER) {
         return Err(Problem::invalid(FIELD, detail));
@@ -50,8 +51,9 @@ pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
 
 /// Returns what a counter remembers of the idempotency key `key`. It is the same for every counter.
 ///
-/// A UUID of version 7 contains the time at which it was made. So every node can refuse it when it is old, and counters
-/// may forget it. They must remember all other keys for ever. For a write of a batch, `#` and its index follow the UUID.
+/// A UUID of version 7 contains the time at which it was made. So every node can refuse it when it
+/// is old, and counters may forget it. They must remember all other keys for ever. For a write of a
+/// batch, `#` and its index follow the UUID.
 pub(crate) fn count_key(key: &str) -> CountKey {
     let (id, _) = key.split_once('#').unwrap_or((key, ""));
     let id = Uuid::try_parse(id).ok();
@@ -76,7 +78,8 @@ pub(crate) fn lease_request(lease: &str, key: &str) -> u128 {
     u128::from_be_bytes(digest("grapevine 2026 lease request", &[lease, key]))
 }
 
-/// Returns the id of the entity that a request with the idempotency key `key` creates in `collection`.
+/// Returns the id of the entity that a request with the idempotency key `key` creates in
+/// `collection`.
 pub(crate) fn derived_id(collection: Collection, key: &str) -> Uuid {
     Uuid::new_v8(digest(
         "grapevine 2025 idempotency key",

@@ -1,7 +1,8 @@
 //! Parses JSON and refuses objects that have the same field twice.
 //!
-//! Programs disagree on the meaning of such an object (RFC 8259, section 4): a proxy that checks the first
-//! value and a node that uses the last one do not see the same request. The error names the repeated field.
+//! Programs disagree on the meaning of such an object (RFC 8259, section 4): a proxy that checks
+//! the first value and a node that uses the last one do not see the same request. The error names
+//! the repeated field.
 
 use std::{cell::Cell, fmt};
 
@@ -13,7 +14,8 @@ use serde_json::{Map, Number, Value};
 
 use crate::problem::Problem;
 
-/// The maximum number of values in a body. Parsed, each takes about 64 bytes, however short its text is.
+/// The maximum number of values in a body. Parsed, each takes about 64 bytes, however short its
+/// text is.
 const MAX_VALUES: usize = 1_000_000;
 /// An object takes as much memory as this many values.
 const VALUES_PER_OBJECT: usize = 10;

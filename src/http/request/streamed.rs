@@ -1,6 +1,6 @@
-//! Responses that are made while they are sent. The next piece is made after the client has read the one
-//! before, so a slow client blocks no thread, and nothing is made for a client that has left. An error cuts
-//! the response off, so the client sees that it is incomplete.
+//! Responses that are made while they are sent. The next piece is made after the client has read
+//! the one before, so a slow client blocks no thread, and nothing is made for a client that has
+//! left. An error cuts the response off, so the client sees that it is incomplete.
 
 use std::{
     convert::Infallible,
@@ -32,7 +32,8 @@ struct StreamedBody<P> {
     until: Instant,
 }
 
-/// Returns a body of `pieces`. Waits for the first piece, so that an early error can still be the response.
+/// Returns a body of `pieces`. Waits for the first piece, so that an early error can still be the
+/// response.
 pub(crate) async fn streamed<P>(pieces: P) -> Result<Body, ServiceError>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,

@@ -1,7 +1,7 @@
 //! The part of authorization that only HTTP knows. It checks every request before it is routed.
 //!
-//! It reads the access token, lets the service admit the client, and protects a node without tokens from web pages.
-//! What a client may do is decided by the service, in each of its operations.
+//! It reads the access token, lets the service admit the client, and protects a node without tokens
+//! from web pages. What a client may do is decided by the service, in each of its operations.
 
 use std::net::SocketAddr;
 
@@ -36,8 +36,8 @@ pub(crate) const OPEN: [&str; 6] = [
     "/readyz",
     WELL_KNOWN,
 ];
-/// The paths that change no data, but use POST: one has an input that is too long for a URL, and the response of the other
-/// must not be cached.
+/// The paths that change no data, but use POST: one has an input that is too long for a URL, and
+/// the response of the other must not be cached.
 const READ_BY_POST: [&str; 2] = ["/v1/bundle/export", "/v1/tickets"];
 /// The paths of live streams, which a ticket opens.
 const WATCH: &str = "/v1/watch";
@@ -74,7 +74,8 @@ impl Authorization {
         self.ids.for_request(request.headers())
     }
 
-    /// Checks a request from `peer`. Returns the client, if the path needs one, and adds it to the request.
+    /// Checks a request from `peer`. Returns the client, if the path needs one, and adds it to the
+    /// request.
     pub(crate) fn pass<B>(
         &self,
         request: &mut Request<B>,
@@ -124,8 +125,8 @@ impl Authorization {
         Ok(Some(caller))
     }
 
-    /// Protects a node without tokens from web pages. With access tokens this is not needed: a browser adds no token by
-    /// itself.
+    /// Protects a node without tokens from web pages. With access tokens this is not needed: a
+    /// browser adds no token by itself.
     fn check_page(&self, method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
         // Over TLS a foreign name that points here does not match the certificate.
         if self.state.tls.is_none() && !self.state.cors.knows_host(headers) {
@@ -140,8 +141,9 @@ impl Authorization {
         Ok(())
     }
 
-    /// Returns the password of a request, which must be an access token. It is only accepted if nobody on the network can
-    /// read it: over TLS, also that of a trusted proxy, or from this machine.
+    /// Returns the password of a request, which must be an access token. It is only accepted if
+    /// nobody on the network can read it: over TLS, also that of a trusted proxy, or from this
+    /// machine.
     fn password(&self, headers: &HeaderMap, peer: SocketAddr) -> Result<Option<String>, Problem> {
         let value = headers.get(AUTHORIZATION).and_then(|it| it.to_str().ok());
         let encoded = value.and_then(|value| after_scheme(value, BASIC));
@@ -166,8 +168,8 @@ impl Authorization {
         password.ok_or_else(malformed).map(Some)
     }
 
-    /// Returns true for a request of a web page from a foreign origin that could change something or opens a
-    /// WebSocket. Browsers let any page do both.
+    /// Returns true for a request of a web page from a foreign origin that could change something
+    /// or opens a WebSocket. Browsers let any page do both.
     fn is_of_foreign_page(&self, method: &Method, headers: &HeaderMap) -> bool {
         let Some(origin) = headers.get(ORIGIN) else {
             return false;

@@ -15,8 +15,8 @@ use crate::{problem::Problem, request::body};
 /// How errors name the file.
 const BODY_FILE: &str = "the request body to a temporary file";
 
-/// Writes `body`, of at most `max_bytes` bytes, to a file in `directory` and returns the file. The file is
-/// deleted when it is closed. `what` is the first part of its name.
+/// Writes `body`, of at most `max_bytes` bytes, to a file in `directory` and returns the file. The
+/// file is deleted when it is closed. `what` is the first part of its name.
 pub(crate) async fn spool(
     directory: &Path,
     mut body: Body,

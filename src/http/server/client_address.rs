@@ -1,9 +1,9 @@
 //! The address of the client, also behind trusted proxies.
 //!
-//! Anyone can send an `X-Forwarded-For` header; each proxy on the way adds an address at its end. So the
-//! header is read from the right, and only as far as trusted proxies wrote it: everything left of the first
-//! address that is not a trusted proxy may be forged. If the connection does not come from a trusted proxy,
-//! the header is ignored.
+//! Anyone can send an `X-Forwarded-For` header; each proxy on the way adds an address at its end.
+//! So the header is read from the right, and only as far as trusted proxies wrote it: everything
+//! left of the first address that is not a trusted proxy may be forged. If the connection does not
+//! come from a trusted proxy, the header is ignored.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -28,8 +28,9 @@ impl TrustedProxies {
         Self(networks)
     }
 
-    /// Returns the client of a request from `peer`: the rightmost address in the header that is not a trusted
-    /// proxy. If the header does not say it, the client is the trusted proxy that should have written it.
+    /// Returns the client of a request from `peer`: the rightmost address in the header that is not
+    /// a trusted proxy. If the header does not say it, the client is the trusted proxy that should
+    /// have written it.
     pub(crate) fn client(&self, peer: SocketAddr, headers: &HeaderMap) -> ClientAddress {
         let behind = self
             .trusts(peer.ip())
@@ -38,7 +39,8 @@ impl TrustedProxies {
         ClientAddress::new(peer, behind)
     }
 
-    /// Returns true if a trusted proxy received the request by TLS, as it says in `X-Forwarded-Proto`.
+    /// Returns true if a trusted proxy received the request by TLS, as it says in
+    /// `X-Forwarded-Proto`.
     pub(crate) fn received_by_tls(&self, peer: SocketAddr, headers: &HeaderMap) -> bool {
         let scheme = headers.get("x-forwarded-proto");
         let is_https =

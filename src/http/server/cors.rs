@@ -1,7 +1,8 @@
-//! Cross-origin requests (the Fetch standard, section 3.3): which web pages may call this node from a
-//! browser.
+//! Cross-origin requests (the Fetch standard, section 3.3): which web pages may call this node from
+//! a browser.
 //!
-//! Off unless a setting names origins. This protects only against web pages: other programs ignore it.
+//! Off unless a setting names origins. This protects only against web pages: other programs ignore
+//! it.
 
 use std::net::IpAddr;
 
@@ -43,8 +44,8 @@ impl Cors {
         Self { origins }
     }
 
-    /// Returns the value of `Access-Control-Allow-Origin`, or `None` if the origin is not allowed or the
-    /// request has none.
+    /// Returns the value of `Access-Control-Allow-Origin`, or `None` if the origin is not allowed
+    /// or the request has none.
     pub(crate) fn allowed(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let origin = headers.get(ORIGIN)?;
         if self.origins.iter().any(|allowed| allowed == ANY) {
@@ -57,9 +58,9 @@ impl Cors {
         (known || is_on_this_machine(headers)).then(|| origin.clone())
     }
 
-    /// Returns true if the name in `Host` is known to be this node's: an IP address, a name without a dot
-    /// (`localhost`, an nginx `upstream`) or the host of an allowed origin. An attacker can make any other
-    /// name point here (DNS rebinding). Browsers always send `Host`.
+    /// Returns true if the name in `Host` is known to be this node's: an IP address, a name without
+    /// a dot (`localhost`, an nginx `upstream`) or the host of an allowed origin. An attacker can
+    /// make any other name point here (DNS rebinding). Browsers always send `Host`.
     pub(crate) fn knows_host(&self, headers: &HeaderMap) -> bool {
         let Some(host) = headers.get(HOST) else {
             return true;
@@ -122,8 +123,9 @@ impl Cors {
     }
 }
 
-/// Returns true if a page of the machine on which the browser runs asks a node on that machine: a page of another node,
-/// or one that somebody is developing. Browsers do not let a page choose `Origin` and `Host`.
+/// Returns true if a page of the machine on which the browser runs asks a node on that machine: a
+/// page of another node, or one that somebody is developing. Browsers do not let a page choose
+/// `Origin` and `Host`.
 fn is_on_this_machine(headers: &HeaderMap) -> bool {
     let text = |name| {
         headers

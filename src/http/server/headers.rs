@@ -1,8 +1,8 @@
 //! Security headers that every response has.
 //!
-//! Clients choose the bytes and the content type of stored values, so a value can be HTML or a script. With these
-//! headers, a browser shows it in a sandbox without scripts, forms or an origin. The browser does not guess another
-//! type, and pages of other origins cannot load the value.
+//! Clients choose the bytes and the content type of stored values, so a value can be HTML or a
+//! script. With these headers, a browser shows it in a sandbox without scripts, forms or an origin.
+//! The browser does not guess another type, and pages of other origins cannot load the value.
 
 use axum::http::{
     HeaderMap, HeaderName, HeaderValue,
@@ -21,11 +21,12 @@ const SAME_ORIGIN: HeaderValue = HeaderValue::from_static("same-origin");
 /// A response with an entity tag may be cached, but must be revalidated each time.
 const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
-/// Two years. Without `includeSubDomains`, because this node cannot decide for other services of the host.
+/// Two years. Without `includeSubDomains`, because this node cannot decide for other services of
+/// the host.
 const TLS_ONLY: HeaderValue = HeaderValue::from_static("max-age=63072000");
 
-/// Adds the headers to a response. Values that the handler set stay. `tls` says whether the response is sent
-/// over TLS.
+/// Adds the headers to a response. Values that the handler set stay. `tls` says whether the
+/// response is sent over TLS.
 pub(crate) fn dress(headers: &mut HeaderMap, tls: bool) {
     headers.insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);

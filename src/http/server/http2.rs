@@ -1,5 +1,5 @@
-//! HTTP/2 (RFC 9113) over TLS. Browsers use it, because all requests and live streams of a page then share one connection;
-//! with HTTP/1.1, a browser opens at most six to each node.
+//! HTTP/2 (RFC 9113) over TLS. Browsers use it, because all requests and live streams of a page
+//! then share one connection; with HTTP/1.1, a browser opens at most six to each node.
 
 use std::{convert::Infallible, future::Future, time::Duration};
 
@@ -19,15 +19,18 @@ use super::{MAX_HEADER_BYTES, progress::Progress};
 
 /// The maximum number of requests that a connection has in progress.
 const MAX_STREAMS: u32 = 100;
-/// The maximum number of bytes that a connection buffers in each direction, for all its requests together.
+/// The maximum number of bytes that a connection buffers in each direction, for all its requests
+/// together.
 const MAX_BUFFER_BYTES: u32 = 256 * 1_024;
 /// The maximum number of bytes of a response that wait to be sent.
 const MAX_RESPONSE_BUFFER_BYTES: usize = 64 * 1_024;
-/// A client that does not answer a ping within this time has gone. A ping is sent after as long without data.
+/// A client that does not answer a ping within this time has gone. A ping is sent after as long
+/// without data.
 const PING_PERIOD: Duration = Duration::from_secs(20);
 
-/// Serves one connection until its client closes it, or until `closing` is cancelled and all its requests are answered.
-/// A client that makes the node wait for `patience` is asked to leave, and is disconnected a little later.
+/// Serves one connection until its client closes it, or until `closing` is cancelled and all its
+/// requests are answered. A client that makes the node wait for `patience` is asked to leave, and
+/// is disconnected a little later.
 pub(super) async fn serve<S, A, F>(
     stream: S,
     handler: A,

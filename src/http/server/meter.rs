@@ -1,7 +1,7 @@
 //! Counts requests and measures their duration, by route, method and status class.
 //!
-//! Invariant: the number of series is bounded. Labels are path patterns ([`patterns`]), known methods and
-//! status classes; one value stands for everything else.
+//! Invariant: the number of series is bounded. Labels are path patterns ([`patterns`]), known
+//! methods and status classes; one value stands for everything else.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -169,8 +169,8 @@ fn method_index(method: &Method) -> usize {
     named.unwrap_or(METHODS.len() - 1)
 }
 
-/// A request in progress. If it is dropped before [`Self::end`], the client has disconnected and the request
-/// is not counted.
+/// A request in progress. If it is dropped before [`Self::end`], the client has disconnected and
+/// the request is not counted.
 pub(crate) struct RequestTimer {
     meter: Arc<Meter>,
     route: usize,

@@ -1,4 +1,5 @@
-//! A request body that takes memory from the budget as it arrives, and gives it back when the request is answered.
+//! A request body that takes memory from the budget as it arrives, and gives it back when the
+//! request is answered.
 //!
 //! A write that timed out keeps its memory until the store has decided it.
 
@@ -15,8 +16,8 @@ use axum::body::{Bytes, HttpBody};
 use grapevine_server::{AcquireFuture, Reservation};
 use hyper::body::Frame;
 
-/// Returns `body`, which now reserves memory as it arrives, and the reservation. The memory is free again
-/// when all clones of the reservation are dropped.
+/// Returns `body`, which now reserves memory as it arrives, and the reservation. The memory is free
+/// again when all clones of the reservation are dropped.
 pub(crate) fn meter<B>(memory: Reservation, body: B) -> (MeteredBody<B>, Arc<BodyReservation>) {
     let reservation = Arc::new(BodyReservation {
         memory,

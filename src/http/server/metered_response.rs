@@ -23,8 +23,8 @@ const MIN_COUNTED_BYTES: usize = 256 * 1024;
 /// A response of a known size counts as at least this many bytes, for the memory of its request.
 const MIN_SMALL_BYTES: usize = 16 * 1_024;
 
-/// The size of a chunk that is handed to the connection. Smaller responses are counted only if others wait on the same
-/// connection.
+/// The size of a chunk that is handed to the connection. Smaller responses are counted only if
+/// others wait on the same connection.
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Returns true if a response fits in one chunk.
@@ -33,8 +33,8 @@ pub(crate) fn is_small(response: &Response) -> bool {
     bytes.is_some_and(|bytes| bytes <= CHUNK_BYTES as u64)
 }
 
-/// Returns `response` with a body that counts until its client has read it. The connection is closed if
-/// the client is too slow and others need the memory.
+/// Returns `response` with a body that counts until its client has read it. The connection is
+/// closed if the client is too slow and others need the memory.
 pub(crate) async fn reserve_memory(
     response_memory: &ResponseMemory,
     response: Response,

@@ -1,6 +1,7 @@
 //! Finds out how long an HTTP/2 connection has waited for its client.
 //!
-//! The socket does not show it: a client can read every byte and answer every ping, but allow no data for a response.
+//! The socket does not show it: a client can read every byte and answer every ping, but allow no
+//! data for a response.
 
 use std::{
     collections::BTreeMap,
@@ -56,7 +57,8 @@ impl Progress {
         }
     }
 
-    /// Returns how long the client has taken nothing of a response, or has had no request in progress.
+    /// Returns how long the client has taken nothing of a response, or has had no request in
+    /// progress.
     pub(super) fn waited(&self) -> Duration {
         let requests = self.requests();
         if requests.waiting.is_empty() {
@@ -105,8 +107,8 @@ impl HttpBody for TrackedBody {
             Some(tail) => Poll::Ready(Some(Ok(Frame::data(tail)))),
             None => Pin::new(&mut self.body).poll_frame(context),
         };
-        // hyper buffers a whole frame as soon as the client takes one byte of it. After the last frame it drops the body,
-        // and then no limit of time or memory would count the buffer.
+        // hyper buffers a whole frame as soon as the client takes one byte of it. After the last
+        // frame it drops the body, and then no limit of time or memory would count the buffer.
         if let Poll::Ready(Some(Ok(frame))) = &mut frame
             && let Some(data) = frame.data_mut()
             && data.len() > MAX_UNWATCHED_BYTES

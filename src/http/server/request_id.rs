@@ -1,8 +1,8 @@
 //! The id of a request. It is in the problem response, in log lines about the request, and in the
 //! `X-Request-Id` header of the response.
 //!
-//! An id from the client or a proxy is kept if it is short and plain; otherwise the node makes one. It is
-//! turned into text only when needed, so a successful request pays almost nothing for it.
+//! An id from the client or a proxy is kept if it is short and plain; otherwise the node makes one.
+//! It is turned into text only when needed, so a successful request pays almost nothing for it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,8 +13,8 @@ use grapevine_service::RequestId;
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// The maximum number of characters of an id that a client sends.
 const MAX_REQUEST_ID_CHARS: usize = 64;
-/// The step between two ids. It is odd, so all 2^64 numbers are used before one repeats, and large, so two
-/// ids do not look alike.
+/// The step between two ids. It is odd, so all 2^64 numbers are used before one repeats, and large,
+/// so two ids do not look alike.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 tokio::task_local! {

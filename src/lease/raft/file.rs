@@ -1,10 +1,11 @@
-//! `lease.redb`: what a node must remember about leases. It is not part of the store, of a bundle or of a backup.
+//! `lease.redb`: what a node must remember about leases. It is not part of the store, of a bundle
+//! or of a backup.
 //!
-//! It has the log of the voters, the id under which this node votes, and the group to which it has agreed. Every write
-//! is durable when it returns.
+//! It has the log of the voters, the id under which this node votes, and the group to which it has
+//! agreed. Every write is durable when it returns.
 //!
-//! Invariant: a copy of the file gives up its vote. Two nodes with one vote could elect two leaders, and an old copy has
-//! forgotten for whom it voted. A copy is recognized by its inode.
+//! Invariant: a copy of the file gives up its vote. Two nodes with one vote could elect two
+//! leaders, and an old copy has forgotten for whom it voted. A copy is recognized by its inode.
 
 use std::{ops::RangeBounds, path::Path, sync::Arc};
 
@@ -70,8 +71,8 @@ impl LeaseFile {
         Ok((file, voter))
     }
 
-    /// Deletes the log and the votes, and writes the value `key` in the same step. The id of the voter and its group
-    /// stay.
+    /// Deletes the log and the votes, and writes the value `key` in the same step. The id of the
+    /// voter and its group stay.
     pub(super) fn forget_votes(
         &self,
         key: &str,
@@ -147,7 +148,8 @@ impl LeaseFile {
         writing.commit().map_err(failed)
     }
 
-    /// Deletes the entries in `range`, and stores `value` under `key` in the same step if it is given.
+    /// Deletes the entries in `range`, and stores `value` under `key` in the same step if it is
+    /// given.
     pub(super) fn delete<T: Serialize>(
         &self,
         range: impl RangeBounds<u64>,

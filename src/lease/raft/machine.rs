@@ -1,7 +1,7 @@
 //! Applies the log of the voters to the leases.
 //!
-//! The leases are in memory. A snapshot of them is in the lease file, and the log after it is applied again at the
-//! start.
+//! The leases are in memory. A snapshot of them is in the lease file, and the log after it is
+//! applied again at the start.
 
 use std::sync::Arc;
 
@@ -47,7 +47,8 @@ impl KnownGroup {
         self.group.borrow().clone()
     }
 
-    /// Remembers `group`. If it is another epoch, the log and the votes of the previous epoch are deleted.
+    /// Remembers `group`. If it is another epoch, the log and the votes of the previous epoch are
+    /// deleted.
     pub(crate) fn set(&self, group: &VoterGroup) -> Result<(), LeaseFileError> {
         if self.get().is_some_and(|known| known.epoch != group.epoch) {
             self.file.forget_votes(GROUP, group)?;

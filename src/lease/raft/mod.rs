@@ -1,7 +1,8 @@
 //! Connects `openraft` with the lease file and with the other voters.
 //!
-//! `openraft` makes the voters agree on one log of changes. It calls [`log`](self::log) to store the log, `machine` to
-//! apply it, and `network` to reach the other voters. Nothing here knows what a lease means.
+//! `openraft` makes the voters agree on one log of changes. It calls [`log`](self::log) to store
+//! the log, `machine` to apply it, and `network` to reach the other voters. Nothing here knows what
+//! a lease means.
 
 mod file;
 mod log;

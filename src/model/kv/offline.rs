@@ -13,7 +13,8 @@ use crate::{
     rfc3339,
 };
 
-/// The greatest size of a value that won, in bytes. The response leaves out the bytes of a larger value.
+/// The greatest size of a value that won, in bytes. The response leaves out the bytes of a larger
+/// value.
 const MAX_WINNER_BYTES: usize = 4_096;
 
 /// An offline edit of a key-value.
@@ -98,8 +99,8 @@ impl OfflineOperation for Operation {
     }
 }
 
-/// Returns a key-value as offline clients get it. Its bytes are in `text` if they are UTF-8, else in
-/// `base64`. Both are left out if there are more than `max_bytes`.
+/// Returns a key-value as offline clients get it. Its bytes are in `text` if they are UTF-8, else
+/// in `base64`. Both are left out if there are more than `max_bytes`.
 #[must_use]
 pub fn kv_json(entity: &Entity, now_ms: u64, max_bytes: usize) -> Option<Value> {
     let value = KeyValue::read(entity, now_ms)?;

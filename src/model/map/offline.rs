@@ -14,7 +14,8 @@ use crate::{
 /// An offline edit of a map.
 #[derive(Debug)]
 enum Operation {
-    /// Changes fields, as a JSON merge patch (RFC 7396) says. A map that the client had not seen begins with them.
+    /// Changes fields, as a JSON merge patch (RFC 7396) says. A map that the client had not seen
+    /// begins with them.
     Patch(Object<String, Value>),
     Remove,
 }

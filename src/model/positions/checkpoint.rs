@@ -1,15 +1,15 @@
 //! A checkpoint: a small record, on every node, of what an incarnation held at one of its commits.
 //!
-//! Most incarnations have ended, and all nodes hold the same writes of them. So a checkpoint lists the writes
-//! of the *active* incarnations in full, and one hash for each other incarnation. A reader compares the hash
-//! with its own writes of that incarnation. If the hashes are equal, it knows what was held. If not, it
-//! assumes nothing.
+//! Most incarnations have ended, and all nodes hold the same writes of them. So a checkpoint lists
+//! the writes of the *active* incarnations in full, and one hash for each other incarnation. A
+//! reader compares the hash with its own writes of that incarnation. If the hashes are equal, it
+//! knows what was held. If not, it assumes nothing.
 //!
-//! Only the partitions with user data count. Otherwise every checkpoint would make the one before it
-//! incomplete.
+//! Only the partitions with user data count. Otherwise every checkpoint would make the one before
+//! it incomplete.
 //!
-//! Law: the cut that a reader gets from a checkpoint never contains more than was held. So a client may
-//! receive a change twice, but it misses none.
+//! Law: the cut that a reader gets from a checkpoint never contains more than was held. So a client
+//! may receive a change twice, but it misses none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,8 +86,8 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Creates a checkpoint of `stored`. An incarnation must be active if it may still write, or if its last
-    /// writes may not have reached every node yet.
+    /// Creates a checkpoint of `stored`. An incarnation must be active if it may still write, or if
+    /// its last writes may not have reached every node yet.
     #[must_use]
     pub fn new(stored: &Cut, is_active: impl Fn(ReplicaId) -> bool) -> Self {
         let StoredWrites { writes, by_hash } = StoredWrites::from_cut(stored);
@@ -138,8 +138,8 @@ impl Checkpoint {
                 .all(|hash| ours.by_hash.contains_key(hash))
     }
 
-    /// Returns the entity that stores a checkpoint. The keys of one incarnation's checkpoints are in the
-    /// order of its commits.
+    /// Returns the entity that stores a checkpoint. The keys of one incarnation's checkpoints are
+    /// in the order of its commits.
     #[must_use]
     pub fn id(origin: Origin, CheckpointKey { group, unix_ms }: CheckpointKey) -> EntityId {
         id(&format!("{origin}/{group:012x}/{unix_ms:012x}"))
@@ -159,8 +159,8 @@ impl Checkpoint {
         [format!("{origin}/{group:012x}/"), format!("{origin}/~")]
     }
 
-    /// Reads a key of [`Collection::Checkpoints`]: the incarnation as text, and which checkpoint it is.
-    /// Returns `None` for a horizon.
+    /// Reads a key of [`Collection::Checkpoints`]: the incarnation as text, and which checkpoint it
+    /// is. Returns `None` for a horizon.
     #[must_use]
     pub fn read_key(key: &str) -> Option<(&str, CheckpointKey)> {
         let (origin, rest) = key.split_once('/')?;
@@ -179,8 +179,8 @@ impl Checkpoint {
         REGISTER.read(entity)
     }
 
-    /// Returns the time at which the stored checkpoint was written. It is later than everything that the
-    /// checkpoint covers.
+    /// Returns the time at which the stored checkpoint was written. It is later than everything
+    /// that the checkpoint covers.
     #[must_use]
     pub fn written(entity: &Entity) -> Option<Timestamp> {
         entity
@@ -195,8 +195,8 @@ impl Checkpoint {
     }
 }
 
-/// The writes that every valid position covers. Nodes may forget the deletions among them. A position that
-/// lacks some of these writes is too old.
+/// The writes that every valid position covers. Nodes may forget the deletions among them. A
+/// position that lacks some of these writes is too old.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Horizon {
     /// The covered writes.
@@ -240,8 +240,8 @@ impl Horizon {
     }
 }
 
-/// Returns the cell of the write `dot` at `time` that removes a checkpoint or a horizon, or none if the
-/// entity stores nothing.
+/// Returns the cell of the write `dot` at `time` that removes a checkpoint or a horizon, or none if
+/// the entity stores nothing.
 #[must_use]
 pub fn remove_checkpoint(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
     REGISTER.remove(entity, dot, time)
@@ -277,8 +277,8 @@ pub struct CheckpointRetention {
     pub period_ms: u64,
 }
 
-/// A client with a position of another incarnation may receive some changes twice. They come from a period that is at
-/// most the age of the position, divided by this number.
+/// A client with a position of another incarnation may receive some changes twice. They come from a
+/// period that is at most the age of the position, divided by this number.
 pub(crate) const REPEAT_DIVISOR: u64 = 100;
 
 impl CheckpointRetention {
@@ -288,12 +288,12 @@ impl CheckpointRetention {
         now_ms.saturating_sub(self.good_for_ms)
     }
 
-    /// Returns the checkpoints of one incarnation that are still needed. `stored` lists its checkpoints in the
-    /// order of its commits. `ends` is true if the incarnation has ended, so that it creates no more
-    /// positions.
+    /// Returns the checkpoints of one incarnation that are still needed. `stored` lists its
+    /// checkpoints in the order of its commits. `ends` is true if the incarnation has ended, so
+    /// that it creates no more positions.
     ///
-    /// Law: for every valid position there is a checkpoint that is not later than it, and the first needed
-    /// checkpoint is not later than any valid position.
+    /// Law: for every valid position there is a checkpoint that is not later than it, and the first
+    /// needed checkpoint is not later than any valid position.
     #[must_use]
     pub fn needed(self, stored: &[CheckpointKey], now_ms: u64, ends: bool) -> Vec<CheckpointKey> {
         let good_from_ms = self.good_from_ms(now_ms);

@@ -1,7 +1,7 @@
 //! A cut: the writes that a node or a client holds, as one version vector for each partition.
 //!
-//! A cut means the same on every node. The token of a bundle contains a cut as text. The positions of clients
-//! are short names of cuts ([`Position`](crate::Position)).
+//! A cut means the same on every node. The token of a bundle contains a cut as text. The positions
+//! of clients are short names of cuts ([`Position`](crate::Position)).
 
 use grapevine_api::session::token_text::{self, InvalidToken, Packed, Vectors};
 use grapevine_crdt::{ReplicaId, Seq, VersionVector};
@@ -11,7 +11,8 @@ use crate::{PARTITIONS, PartitionId};
 
 const FORMAT: u8 = 2;
 
-/// The greatest length of the text of a cut, in bytes before base64: enough for some thousand incarnations.
+/// The greatest length of the text of a cut, in bytes before base64: enough for some thousand
+/// incarnations.
 pub(crate) const MAX_CUT_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// One version vector for each partition. The default covers nothing.

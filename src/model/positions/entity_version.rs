@@ -1,16 +1,17 @@
-//! The version of an entity: a token that names what a client had read of it. The client sends it with an
-//! edit, like the causality tokens of Riak and of Garage's K2V.
+//! The version of an entity: a token that names what a client had read of it. The client sends it
+//! with an edit, like the causality tokens of Riak and of Garage's K2V.
 //!
-//! For each incarnation, the version names the last write to the entity whose effect the client could see. It
-//! depends only on what is visible, so nodes that show the same entity return the same version.
+//! For each incarnation, the version names the last write to the entity whose effect the client
+//! could see. It depends only on what is visible, so nodes that show the same entity return the
+//! same version.
 
 use grapevine_api::session::token_text::{self, InvalidToken};
 use grapevine_crdt::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u8 = 4;
-/// The greatest length of a version, in bytes before base64: enough for a thousand incarnations that wrote to
-/// one entity, and for the counts of its numbers.
+/// The greatest length of a version, in bytes before base64: enough for a thousand incarnations
+/// that wrote to one entity, and for the counts of its numbers.
 const MAX_VERSION_BYTES: usize = 32_768;
 
 /// What a client had read of one entity. The default means that it had read nothing.
@@ -55,15 +56,15 @@ impl EntityVersion {
         self.0.covers(dot)
     }
 
-    /// Returns what the client had seen of `entity`: the last write of each incarnation that `entity` still
-    /// names.
+    /// Returns what the client had seen of `entity`: the last write of each incarnation that
+    /// `entity` still names.
     #[must_use]
     pub fn seen(&self, entity: &Entity) -> CausalContext {
         self.0.context(entity)
     }
 
-    /// Returns true if this can be a version of `entity`: it is empty, or it names a write that the entity
-    /// holds or replaced.
+    /// Returns true if this can be a version of `entity`: it is empty, or it names a write that the
+    /// entity holds or replaced.
     #[must_use]
     pub fn is_of(&self, entity: &Entity) -> bool {
         self.0.is_empty() || entity.is_empty() || !self.seen(entity).is_empty()

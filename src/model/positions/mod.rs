@@ -1,4 +1,5 @@
-//! Texts that clients keep: positions, session tokens, and versions of entities; and the checkpoints behind them.
+//! Texts that clients keep: positions, session tokens, and versions of entities; and the
+//! checkpoints behind them.
 
 pub(crate) mod checkpoint;
 pub(crate) mod cut;

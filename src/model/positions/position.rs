@@ -1,11 +1,12 @@
-//! Positions: they name how far a client has read the changes, in at most 100 characters. The length does not
-//! grow with the number of nodes and restarts.
+//! Positions: they name how far a client has read the changes, in at most 100 characters. The
+//! length does not grow with the number of nodes and restarts.
 //!
-//! A position names a *moment*: an incarnation, and the number of one of its commits. The incarnation itself
-//! knows what it held then. Every other node finds that with the checkpoints that all nodes store
-//! ([`Checkpoint`](crate::Checkpoint)).
+//! A position names a *moment*: an incarnation, and the number of one of its commits. The
+//! incarnation itself knows what it held then. Every other node finds that with the checkpoints
+//! that all nodes store ([`Checkpoint`](crate::Checkpoint)).
 //!
-//! Invariant: a client with a position has received everything that the incarnation held at that moment.
+//! Invariant: a client with a position has received everything that the incarnation held at that
+//! moment.
 
 use grapevine_api::session::{
     Moment, six_bytes,
@@ -25,8 +26,8 @@ const MAX_POSITION_BYTES: usize = 75;
 pub struct Position {
     /// The client has received everything that was held at this moment.
     pub moment: Moment,
-    /// The number of writes that the incarnation had made. It shows another node whether it lacks some of
-    /// them.
+    /// The number of writes that the incarnation had made. It shows another node whether it lacks
+    /// some of them.
     #[serde(with = "six_bytes")]
     pub own_writes: u64,
     /// The number of those writes that are in the partition of the checkpoints.

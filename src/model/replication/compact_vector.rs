@@ -1,17 +1,19 @@
-//! Compact vectors: a short encoding of a version vector for a peer that holds almost the same vector.
+//! Compact vectors: a short encoding of a version vector for a peer that holds almost the same
+//! vector.
 //!
-//! Vectors are long, because they have an entry for every past incarnation, but all nodes hold the same entries of
-//! those. So a [`CompactVector`] names some entries and gives the sum of the hashes of all others ([`vector_term`]).
-//! The receiver takes a vector that it knows, leaves out the named entries, and compares the sums. If the sums are
-//! equal, the other entries are the same as in its own vector. The two nodes need no earlier agreement, and keep no
-//! state for it. A receiver that cannot resolve the compact vector asks again in another way.
+//! Vectors are long, because they have an entry for every past incarnation, but all nodes hold the
+//! same entries of those. So a [`CompactVector`] names some entries and gives the sum of the hashes
+//! of all others ([`vector_term`]). The receiver takes a vector that it knows, leaves out the named
+//! entries, and compares the sums. If the sums are equal, the other entries are the same as in its
+//! own vector. The two nodes need no earlier agreement, and keep no state for it. A receiver that
+//! cannot resolve the compact vector asks again in another way.
 //!
-//! Law: [`CompactVector::resolve`] returns exactly the vector that the sender encoded, or nothing. It never
-//! guesses: equal sums mean equal entries, except for a collision of 128-bit sums.
+//! Law: [`CompactVector::resolve`] returns exactly the vector that the sender encoded, or nothing.
+//! It never guesses: equal sums mean equal entries, except for a collision of 128-bit sums.
 //!
-//! If no known vector fits, the receiver answers with a [`Table`]: sums over ranges of its own vector. The
-//! sender then names all entries in the ranges that differ (*spans*). One span over all replicas is the whole
-//! vector, which every receiver can resolve.
+//! If no known vector fits, the receiver answers with a [`Table`]: sums over ranges of its own
+//! vector. The sender then names all entries in the ranges that differ (*spans*). One span over all
+//! replicas is the whole vector, which every receiver can resolve.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +31,8 @@ pub(crate) const MAX_RANGES: usize = 1_024;
 /// The greatest number of replicas that a table names as likely to differ.
 pub(crate) const MAX_LIKELY: usize = 1_024;
 
-/// The smallest number of entries in a range. In a long vector, a range has about the square root of its
-/// length.
+/// The smallest number of entries in a range. In a long vector, a range has about the square root
+/// of its length.
 const MIN_RANGE: usize = 32;
 
 /// A version vector with the sum of the hashes of its entries.
@@ -67,7 +69,8 @@ impl HashedVector {
         self.vector
     }
 
-    /// Raises this vector to the least vector that includes both. Hashes only the entries that rise.
+    /// Raises this vector to the least vector that includes both. Hashes only the entries that
+    /// rise.
     pub fn join(&mut self, other: &Self) {
         if self.vector.is_empty() {
             self.clone_from(other);
@@ -128,8 +131,8 @@ pub struct CompactVector {
     rest: u128,
     /// Ranges in which every entry is named. They are sorted and do not overlap.
     spans: Vec<Span>,
-    /// The named entries, sorted by replica, without duplicates. [`Seq::ZERO`] says that the vector has no
-    /// entry for the replica. Within a span, such replicas are left out.
+    /// The named entries, sorted by replica, without duplicates. [`Seq::ZERO`] says that the vector
+    /// has no entry for the replica. Within a span, such replicas are left out.
     named: Vec<(ReplicaId, Seq)>,
 }
 
@@ -170,8 +173,9 @@ impl CompactVector {
         Self::naming(vector, above.chain(below).map(|(replica, _)| replica))
     }
 
-    /// Encodes the vector for the peer that sent `table`. It names the entries of `replicas`, the entries
-    /// that the table calls likely to differ, and all entries of each range with a different sum.
+    /// Encodes the vector for the peer that sent `table`. It names the entries of `replicas`, the
+    /// entries that the table calls likely to differ, and all entries of each range with a
+    /// different sum.
     #[must_use]
     pub fn beside(
         vector: &HashedVector,
@@ -247,8 +251,8 @@ impl CompactVector {
             .is_some_and(|span| span.contains(replica))
     }
 
-    /// Returns the encoded vector, or `None` if the entries that are not named differ from those of `known`. Call
-    /// [`Self::check`] first.
+    /// Returns the encoded vector, or `None` if the entries that are not named differ from those of
+    /// `known`. Call [`Self::check`] first.
     #[must_use]
     pub fn resolve(&self, known: &HashedVector) -> Option<HashedVector> {
         let vector = &known.vector;
@@ -285,11 +289,12 @@ impl CompactVector {
     }
 }
 
-/// The response of a peer that could not resolve a compact vector: sums over ranges of its own vector.
+/// The response of a peer that could not resolve a compact vector: sums over ranges of its own
+/// vector.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
-    /// For each range, its last replica and the sum of the hashes of its entries, without the replicas in
-    /// `likely`. A range begins after the end of the one before.
+    /// For each range, its last replica and the sum of the hashes of its entries, without the
+    /// replicas in `likely`. A range begins after the end of the one before.
     ranges: Vec<(ReplicaId, u128)>,
     /// The replicas whose entries are likely to differ, sorted, without duplicates.
     likely: Vec<ReplicaId>,

@@ -1,7 +1,7 @@
 //! The GC frontier of a partition: the writes that were garbage-collected there.
 //!
-//! Law: a node that holds no cell of a write must not accept this write from anybody if the GC frontier
-//! covers it. GC frontiers only grow. A version vector always includes its GC frontier.
+//! Law: a node that holds no cell of a write must not accept this write from anybody if the GC
+//! frontier covers it. GC frontiers only grow. A version vector always includes its GC frontier.
 
 use grapevine_crdt::{Rank, VersionVector};
 use serde::{Deserialize, Serialize};
@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 /// The garbage-collected writes of a partition. The default means that nothing was collected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frontier {
-    /// Covers the writes whose cells were collected, and all writes before them. It may also cover cells that
-    /// are still held.
+    /// Covers the writes whose cells were collected, and all writes before them. It may also cover
+    /// cells that are still held.
     pub vector: VersionVector,
-    /// The greatest time of the collected cells. An offline edit, which has its own time, must be above it.
+    /// The greatest time of the collected cells. An offline edit, which has its own time, must be
+    /// above it.
     pub rank: Rank,
 }
 

@@ -1,13 +1,13 @@
-//! The pages that a node sends of a partition besides deltas: the whole state, for a node that rejoins, and
-//! the hashes of the visible entities, for a repair.
+//! The pages that a node sends of a partition besides deltas: the whole state, for a node that
+//! rejoins, and the hashes of the visible entities, for a repair.
 
 use grapevine_crdt::{Cell, Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
 use serde::{Deserialize, Serialize};
 
 use crate::{EntityId, Frontier, short_hash};
 
-/// The name of a cell within its entity. The dot is not enough: one write may set several fields, and one of
-/// them may be garbage-collected while another stays.
+/// The name of a cell within its entity. The dot is not enough: one write may set several fields,
+/// and one of them may be garbage-collected while another stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CellName {
     /// The write that the cell belongs to.

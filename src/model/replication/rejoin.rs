@@ -1,5 +1,5 @@
-//! Rejoining: how a member takes over the whole state of a partition after it was away for so long that
-//! others collected writes that it never received.
+//! Rejoining: how a member takes over the whole state of a partition after it was away for so long
+//! that others collected writes that it never received.
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
@@ -8,9 +8,9 @@ use crate::{CellName, EntityId, Frontier};
 
 /// The state of one partition of a peer. Its cells were merged before.
 ///
-/// The member deletes every cell that the peer's vector covers and the peer does not hold, because the peer
-/// has replaced or collected it. Cells that the peer has never seen stay. They get new dots and new times, so
-/// that no tombstone of a third member can win over them.
+/// The member deletes every cell that the peer's vector covers and the peer does not hold, because
+/// the peer has replaced or collected it. Cells that the peer has never seen stay. They get new
+/// dots and new times, so that no tombstone of a third member can win over them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rejoin {
     /// The peer's vector on the first page of its state.
@@ -19,15 +19,15 @@ pub struct Rejoin {
     pub frontier: Frontier,
     /// The names of all cells that the peer holds, by entity, in the order of the ids.
     pub stored: Vec<(EntityId, Vec<CellName>)>,
-    /// True if the peer's vector did not include our GC frontier. Then the cells that only the peer has are
-    /// written again too.
+    /// True if the peer's vector did not include our GC frontier. Then the cells that only the peer
+    /// has are written again too.
     pub refresh_theirs: bool,
-    /// True if this member was evicted and comes back. Other members may already have garbage-collected the data that
-    /// the peer hides, so this data counts as collected. The step then also has the deletions of keys that the peer
-    /// holds.
+    /// True if this member was evicted and comes back. Other members may already have
+    /// garbage-collected the data that the peer hides, so this data counts as collected. The step
+    /// then also has the deletions of keys that the peer holds.
     pub returning: bool,
-    /// The new names of the cells that are written again. The writer thread sets it before the step goes to
-    /// the write-ahead log.
+    /// The new names of the cells that are written again. The writer thread sets it before the step
+    /// goes to the write-ahead log.
     pub issue: Option<Issue>,
 }
 
@@ -38,8 +38,8 @@ pub struct Issue {
     pub replica: ReplicaId,
     /// The time of the first cell. Each following cell is one tick later.
     pub time: Timestamp,
-    /// If set, this is not a rejoin but the repair of a clock: only the cells with a time before the first or
-    /// after the second of these are written again.
+    /// If set, this is not a rejoin but the repair of a clock: only the cells with a time before
+    /// the first or after the second of these are written again.
     pub outside: Option<(Timestamp, Timestamp)>,
 }
 

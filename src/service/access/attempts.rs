@@ -1,7 +1,7 @@
 //! Counts failed attempts by address. After too many, an address is refused for some seconds.
 //!
-//! A secret of 256 bits cannot be guessed, however many attempts are made. The limit protects the CPU time
-//! and the log of the node. The table of addresses is bounded too.
+//! A secret of 256 bits cannot be guessed, however many attempts are made. The limit protects the
+//! CPU time and the log of the node. The table of addresses is bounded too.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,8 @@ use grapevine_util::network::customer;
 pub(crate) const ATTEMPTS_BURST: u32 = 20;
 /// The time after which one failed attempt is forgotten.
 pub(crate) const ATTEMPT_PERIOD: Duration = Duration::from_secs(3);
-/// The maximum number of remembered addresses. Beyond it, the address that failed longest ago is forgotten.
+/// The maximum number of remembered addresses. Beyond it, the address that failed longest ago is
+/// forgotten.
 pub const MAX_ADDRESSES: usize = 4_096;
 
 /// The addresses with failed attempts.

@@ -1,4 +1,5 @@
-//! Creates, lists and revokes the grants in a store. A grant is what the cluster knows of an access token.
+//! Creates, lists and revokes the grants in a store. A grant is what the cluster knows of an access
+//! token.
 
 use std::ops::ControlFlow;
 
@@ -11,8 +12,8 @@ use grapevine_secret::Keyring;
 use grapevine_store::{BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError};
 use rand::{TryRng as _, rngs::SysRng};
 
-/// The maximum number of grants of a cluster, expired ones included. Concurrent requests may slightly exceed
-/// it.
+/// The maximum number of grants of a cluster, expired ones included. Concurrent requests may
+/// slightly exceed it.
 pub const MAX_GRANTS: usize = 10_000;
 
 /// The advice in [`GrantError::PeersUnguarded`].
@@ -34,7 +35,8 @@ pub enum GrantError {
         "the first token was already created; an admin creates more with `grapevine token new`"
     )]
     NotFirst,
-    /// Peers need no cluster secret, so anybody could join and read everything, whatever tokens there are.
+    /// Peers need no cluster secret, so anybody could join and read everything, whatever tokens
+    /// there are.
     #[error("tokens protect nothing while peers can join without a cluster secret: {SECRET_HELP}")]
     PeersUnguarded,
     /// There are already [`MAX_GRANTS`] grants.
@@ -72,8 +74,8 @@ impl Grants {
         Self { store, peers: None }
     }
 
-    /// Returns the grants in the store of a running node, whose peers must have a secret of `peers`. If peers
-    /// need no secret, the first token is refused.
+    /// Returns the grants in the store of a running node, whose peers must have a secret of
+    /// `peers`. If peers need no secret, the first token is refused.
     #[must_use]
     pub(crate) const fn for_node(store: Store, peers: Keyring) -> Self {
         Self {
@@ -82,14 +84,15 @@ impl Grants {
         }
     }
 
-    /// Returns true if a token was ever created, as far as this store knows. Then every request needs one.
+    /// Returns true if a token was ever created, as far as this store knows. Then every request
+    /// needs one.
     pub fn has_tokens(&self) -> Result<bool, StoreError> {
         let mark = self.store.snapshot().entity(&closed_id())?;
         Ok(mark.as_ref().is_some_and(is_closed))
     }
 
-    /// Creates a grant at `now_ms` (milliseconds since 1970-01-01T00:00:00Z) and returns its token, which is
-    /// never shown again.
+    /// Creates a grant at `now_ms` (milliseconds since 1970-01-01T00:00:00Z) and returns its token,
+    /// which is never shown again.
     pub async fn make(
         &self,
         draft: GrantDraft,
@@ -101,8 +104,8 @@ impl Grants {
         self.write(draft, now_ms, false).await
     }
 
-    /// Creates the first token: an admin token without limits. Fails if a token was ever created, as far as
-    /// this store knows.
+    /// Creates the first token: an admin token without limits. Fails if a token was ever created,
+    /// as far as this store knows.
     pub async fn make_first(&self, now_ms: u64) -> Result<(Grant, Bearer), GrantError> {
         let draft = GrantDraft {
             name: FIRST.to_owned(),
@@ -125,8 +128,8 @@ impl Grants {
         let peers = self.peers.clone();
         let write = move |writer: &mut BatchWriter<'_, '_>| {
             let is_guarded = peers.is_none_or(|peers| !peers.accepts(None));
-            // The mark is written first. A node that has received only the mark already requires tokens. In the other
-            // order, a node could have the token and still let everybody in.
+            // The mark is written first. A node that has received only the mark already requires
+            // tokens. In the other order, a node could have the token and still let everybody in.
             writer.write(&closed_id(), |edit| close(&edit, must_be_first, is_guarded))?;
             writer.write(&new_grant.id().entity_id(), |edit| {
                 Ok::<_, GrantError>((vec![new_grant.put(edit.dot, edit.time)], ()))

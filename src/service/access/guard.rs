@@ -1,8 +1,9 @@
 //! The guard decides whether a request is let in, by its access token.
 //!
-//! It caches recently used grants. Each has a stamp: a hash of the partition of the tokens when the grant was read.
-//! While this hash is unchanged, a request needs only the cache. After a change, the guard reads the grant again. So a
-//! revoked token is refused as soon as this node has received the revocation.
+//! It caches recently used grants. Each has a stamp: a hash of the partition of the tokens when the
+//! grant was read. While this hash is unchanged, a request needs only the cache. After a change,
+//! the guard reads the grant again. So a revoked token is refused as soon as this node has received
+//! the revocation.
 
 use std::{
     collections::BTreeMap,
@@ -67,8 +68,8 @@ struct Stamp(u64);
 impl Stamp {
     fn new(snapshot: &Snapshot, partition: PartitionId) -> Self {
         let state: &PartitionState = snapshot.state().partition(partition);
-        // A replica id is part of the vector hash only once it is claimed. Until then, `steps` shows that
-        // something changed.
+        // A replica id is part of the vector hash only once it is claimed. Until then, `steps`
+        // shows that something changed.
         let hash = state.vector_hash ^ state.digest;
         let [high, low] = [hash >> 64, hash & u128::from(u64::MAX)];
         let folded = u64::try_from(high ^ low).unwrap_or_default();
@@ -98,8 +99,8 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// Creates the guard of a node. With `open_until_first_token`, requests need no token until the first one
-    /// is created.
+    /// Creates the guard of a node. With `open_until_first_token`, requests need no token until the
+    /// first one is created.
     #[must_use]
     pub(crate) fn new(store: Store, open_until_first_token: bool) -> Self {
         let partition = PartitionId::tokens();
@@ -126,7 +127,8 @@ impl Guard {
         }
     }
 
-    /// Checks a request from `client` with the token `token`, at the time `now_ms` (milliseconds since 1970).
+    /// Checks a request from `client` with the token `token`, at the time `now_ms` (milliseconds
+    /// since 1970).
     pub(crate) fn admit(
         &self,
         token: Option<&str>,
@@ -159,7 +161,8 @@ impl Guard {
         (self.tickets.sign(id, expires_ms), expires_ms)
     }
 
-    /// Checks a request from `client` with a ticket, at the time `now_ms` (milliseconds since 1970).
+    /// Checks a request from `client` with a ticket, at the time `now_ms` (milliseconds since
+    /// 1970).
     pub(crate) fn admit_ticket(
         &self,
         ticket: &str,
@@ -181,8 +184,8 @@ impl Guard {
         Ok(Principal::By(self.remember(grant, stamp)))
     }
 
-    /// Returns true if the same request would still be let in at `now_ms`. Event streams and other long responses ask
-    /// this again and again.
+    /// Returns true if the same request would still be let in at `now_ms`. Event streams and other
+    /// long responses ask this again and again.
     #[must_use]
     pub(crate) fn still_admits(&self, principal: &Principal, now_ms: u64) -> bool {
         match principal {
@@ -260,8 +263,9 @@ impl Guard {
         Ok(closed)
     }
 
-    /// Records a failed attempt and returns the refusal. Requests with a good token never get here. So a client that
-    /// guesses tokens does not lock out others with the same address, such as those behind one proxy.
+    /// Records a failed attempt and returns the refusal. Requests with a good token never get here.
+    /// So a client that guesses tokens does not lock out others with the same address, such as
+    /// those behind one proxy.
     fn fail(&self, client: IpAddr) -> Refusal {
         let now = Instant::now();
         let mut attempts = self.attempts.lock().expect(NOT_POISONED);

@@ -1,10 +1,12 @@
-//! Access control: the grants behind access tokens, and the guard that checks the token of a request.
+//! Access control: the grants behind access tokens, and the guard that checks the token of a
+//! request.
 //!
-//! Grants are ordinary replicated data. They are created, listed and revoked here. The guard reads them from snapshots
-//! of the store, so a change applies to every request that comes after this node has received it.
+//! Grants are ordinary replicated data. They are created, listed and revoked here. The guard reads
+//! them from snapshots of the store, so a change applies to every request that comes after this
+//! node has received it.
 //!
-//! Invariants: a secret is never stored, logged or shown after its creation. Once requests need a token, this never
-//! ends.
+//! Invariants: a secret is never stored, logged or shown after its creation. Once requests need a
+//! token, this never ends.
 //!
 //! This module must not know HTTP: it gets the text of a token and the address of a client.
 

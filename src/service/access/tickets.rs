@@ -1,8 +1,8 @@
-//! Tickets: short-lived credentials for live streams. A browser opens a stream by its URL alone, and an access token must
-//! not be part of a URL, because URLs are logged in many places.
+//! Tickets: short-lived credentials for live streams. A browser opens a stream by its URL alone,
+//! and an access token must not be part of a URL, because URLs are logged in many places.
 //!
-//! A ticket names a grant and the time at which it expires. It is signed with a key that all nodes derive from the cluster
-//! secret, so every node accepts it, and no node stores it.
+//! A ticket names a grant and the time at which it expires. It is signed with a key that all nodes
+//! derive from the cluster secret, so every node accepts it, and no node stores it.
 
 use grapevine_model::GrantId;
 use grapevine_secret::Keyring;
@@ -34,8 +34,8 @@ impl Tickets {
         format!("{PREFIX}{claim}.{signature}")
     }
 
-    /// Returns the grant of a ticket and the time at which the ticket expires. Returns `None` if no node of this cluster
-    /// signed it.
+    /// Returns the grant of a ticket and the time at which the ticket expires. Returns `None` if no
+    /// node of this cluster signed it.
     pub(super) fn read(&self, ticket: &str) -> Option<(GrantId, u64)> {
         let (claim, signature) = ticket.strip_prefix(PREFIX)?.rsplit_once('.')?;
         let signature = blake3::Hash::from_hex(signature).ok()?;

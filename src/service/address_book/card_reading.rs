@@ -1,5 +1,5 @@
-//! Reads the cards of the address book, piece by piece. No snapshot is held between two pieces, so neither a large address
-//! book nor a slow client takes much memory.
+//! Reads the cards of the address book, piece by piece. No snapshot is held between two pieces, so
+//! neither a large address book nor a slow client takes much memory.
 
 use std::{
     cell::OnceCell,

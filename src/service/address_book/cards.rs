@@ -128,8 +128,8 @@ impl Service {
             let detail = "another card of the address book has this UID";
             return Err(ServiceError::conflict(Some("UID"), detail));
         }
-        // The version that the program had read may still be on its way to this node. If it does not arrive, the
-        // program's own edit may be shown as a conflict.
+        // The version that the program had read may still be on its way to this node. If it does
+        // not arrive, the program's own edit may be shown as a conflict.
         let read = put.tag(&preconditions).unwrap_or_default();
         let lacking = |snapshot: &Snapshot| {
             let partition = snapshot.state().partition(id.partition());

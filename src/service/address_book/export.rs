@@ -1,7 +1,8 @@
 //! Exports contacts as vCards or CSV.
 //!
-//! Contacts are in the order of their ids. Writes may go on meanwhile: a contact that exists all the time is exported
-//! exactly once. No snapshot is held between two chunks, so a slow client costs nothing.
+//! Contacts are in the order of their ids. Writes may go on meanwhile: a contact that exists all
+//! the time is exported exactly once. No snapshot is held between two chunks, so a slow client
+//! costs nothing.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! The cards of groups, as address book programs write them. Their members are the contacts in the group.
+//! The cards of groups, as address book programs write them. Their members are the contacts in the
+//! group.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,8 @@ const CONTACTS_AT_ONCE: usize = 500;
 type Membership = (String, String, bool);
 
 impl Service {
-    /// Adds or replaces the card `name` of a group, and changes its members. Returns true if the card is new.
+    /// Adds or replaces the card `name` of a group, and changes its members. Returns true if the
+    /// card is new.
     pub(crate) async fn put_group_card(
         &self,
         caller: &Caller,

@@ -1,7 +1,7 @@
 //! Imports files of vCards or CSV into the address book.
 //!
-//! A file is read in batches: only a few cards are in memory at a time, however many there are. While the cards of one
-//! batch are written, the next one is read.
+//! A file is read in batches: only a few cards are in memory at a time, however many there are.
+//! While the cards of one batch are written, the next one is read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,7 +34,8 @@ use crate::{
 pub(crate) const MAX_CARDS_PER_IMPORT: usize = 500_000;
 /// The maximum number of imports that run at once.
 pub(crate) const MAX_IMPORTS: usize = 4;
-/// The number of cards in a batch: enough to share a commit, and few enough to let other writes through.
+/// The number of cards in a batch: enough to share a commit, and few enough to let other writes
+/// through.
 const CARDS_AT_ONCE: usize = 512;
 /// A batch ends when its cards reach this size.
 const BYTES_AT_ONCE: usize = 8 * 1_024 * 1_024;
@@ -77,7 +78,8 @@ impl From<io::Error> for ImportError {
 }
 
 impl ImportFormat {
-    /// CSV in the charset `charset`. `map` has the fields of columns, such as `Nom=name;Tel=phone:home`.
+    /// CSV in the charset `charset`. `map` has the fields of columns, such as
+    /// `Nom=name;Tel=phone:home`.
     pub fn csv(charset: Option<String>, map: &str) -> Result<Self, ImportError> {
         let known = |label: String| {
             let encoding = Encoding::for_label(label.as_bytes());
@@ -107,7 +109,8 @@ impl ImportFormat {
     }
 }
 
-/// Returns a reader from the start of the file. Other readers of the file share its position and are moved too.
+/// Returns a reader from the start of the file. Other readers of the file share its position and
+/// are moved too.
 fn from_start(file: &File) -> io::Result<BufReader<File>> {
     let mut file = file.try_clone()?;
     file.rewind()?;
@@ -213,8 +216,8 @@ impl Service {
         })
     }
 
-    /// Begins to import `file`. [`Import::next`] imports the cards. Importing a file again changes nothing, on any
-    /// node.
+    /// Begins to import `file`. [`Import::next`] imports the cards. Importing a file again changes
+    /// nothing, on any node.
     pub async fn import_contacts(
         self: &Arc<Self>,
         permit: ImportPermit,
@@ -260,8 +263,9 @@ impl Import {
         &self.counts
     }
 
-    /// Imports the next cards, and returns their results in order; `None` after the last. The cards of a batch share a
-    /// commit, apart from those of the same contact, which are imported one after another.
+    /// Imports the next cards, and returns their results in order; `None` after the last. The cards
+    /// of a batch share a commit, apart from those of the same contact, which are imported one
+    /// after another.
     pub async fn next(&mut self) -> Result<Option<Vec<CardReport>>, ImportError> {
         let Some(batch) = self.batches.recv().await else {
             return Ok(None);

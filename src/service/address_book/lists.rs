@@ -31,8 +31,8 @@ pub struct ContactsRequest {
     pub limit: usize,
 }
 
-/// The cursor at which a page ends. `list` has the first bytes of a hash of the request, so that a cursor of a different
-/// request is refused.
+/// The cursor at which a page ends. `list` has the first bytes of a hash of the request, so that a
+/// cursor of a different request is refused.
 #[derive(Serialize, Deserialize)]
 struct ListCursor {
     list: [u8; 8],
@@ -132,8 +132,9 @@ impl ContactList {
 }
 
 impl Service {
-    /// Lists contacts in sorted order, or finds them by a search. If the client may see only some contacts, they are
-    /// listed in the order of their ids, because a cursor in a sorted list would reveal the names of others.
+    /// Lists contacts in sorted order, or finds them by a search. If the client may see only some
+    /// contacts, they are listed in the order of their ids, because a cursor in a sorted list would
+    /// reveal the names of others.
     pub async fn contacts(
         &self,
         caller: &Caller,

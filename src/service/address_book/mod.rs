@@ -1,4 +1,5 @@
-//! The operations on contacts: reads, lists, imports, exports, and the cards of address book programs.
+//! The operations on contacts: reads, lists, imports, exports, and the cards of address book
+//! programs.
 
 pub(super) mod card_reading;
 pub(super) mod cards;

@@ -61,8 +61,9 @@ impl PutCard {
         Ok(tag.map_or(CardRead::Unknown, CardRead::Version))
     }
 
-    /// Returns the tag that the program sent. The one in the card comes first, because it belongs to the text from which
-    /// the program made the card. A program that resolves conflicts itself sends the newest one as the precondition.
+    /// Returns the tag that the program sent. The one in the card comes first, because it belongs
+    /// to the text from which the program made the card. A program that resolves conflicts itself
+    /// sends the newest one as the precondition.
     pub(crate) fn tag(&self, preconditions: &Preconditions) -> Option<CardTag> {
         let own = self.sent.tag().cloned();
         own.or_else(|| sent_tag(preconditions))

@@ -25,10 +25,11 @@ impl Service {
         Ok((reply, token))
     }
 
-    /// Makes many writes in one durable commit. They run in order, and each sees the changes of those before it. A
-    /// write that fails changes nothing and does not stop the others. If a write could not be parsed, `writes` has its
-    /// error instead. Returns the replies in the same order, and the new session token. Counts with idempotency keys that
-    /// follow each other on one counter are one write.
+    /// Makes many writes in one durable commit. They run in order, and each sees the changes of
+    /// those before it. A write that fails changes nothing and does not stop the others. If a write
+    /// could not be parsed, `writes` has its error instead. Returns the replies in the same order,
+    /// and the new session token. Counts with idempotency keys that follow each other on one
+    /// counter are one write.
     pub async fn write_all(
         &self,
         caller: &Caller,
@@ -71,10 +72,11 @@ impl Service {
         Ok((replies, self.token_after(session, all_written)))
     }
 
-    /// Makes writes that belong to no session, in one durable commit: as many as fit. Returns the replies to those, and
-    /// the other writes. There is always at least one reply.
+    /// Makes writes that belong to no session, in one durable commit: as many as fit. Returns the
+    /// replies to those, and the other writes. There is always at least one reply.
     ///
-    /// A thread of the first caller's runtime may wait for the disk, so that runtime should not serve peers.
+    /// A thread of the first caller's runtime may wait for the disk, so that runtime should not
+    /// serve peers.
     pub async fn write_some(
         &self,
         caller: &Caller,

@@ -23,10 +23,12 @@ pub enum ContactCommand {
     Create {
         /// The contact.
         draft: Box<ContactDraft>,
-        /// A hash of the request, if it has an idempotency key. Repeating such a request has no further effect.
+        /// A hash of the request, if it has an idempotency key. Repeating such a request has no
+        /// further effect.
         request: Option<[u8; 32]>,
     },
-    /// Replaces or creates the contact. Its photo stays, and so does the data that is kept from an imported card.
+    /// Replaces or creates the contact. Its photo stays, and so does the data that is kept from an
+    /// imported card.
     Put(Box<ContactDraft>),
     /// Changes some fields, as a JSON merge patch (RFC 7396) says.
     Patch(Value),
@@ -54,13 +56,13 @@ pub enum ContactCommand {
     SetGroup(String, bool),
     /// Gives the address book a name, or takes it away.
     NameBook(Option<String>),
-    /// Merges another contact into this one, and deletes the other. Both happen in one commit, so a node always has at
-    /// least one of the two.
+    /// Merges another contact into this one, and deletes the other. Both happen in one commit, so a
+    /// node always has at least one of the two.
     Merge(OtherContact),
 }
 
-/// The contact that is merged into another. Only [`Service::merge_contacts`] makes it, because it checks the rights to
-/// both.
+/// The contact that is merged into another. Only [`Service::merge_contacts`] makes it, because it
+/// checks the rights to both.
 #[derive(Debug)]
 pub struct OtherContact(EntityId);
 
@@ -227,7 +229,8 @@ impl ContactCommand {
     }
 }
 
-/// Returns the tag of a photo. A photo that cannot be served has a tag too, because a precondition may refer to it.
+/// Returns the tag of a photo. A photo that cannot be served has a tag too, because a precondition
+/// may refer to it.
 #[must_use]
 pub fn photo_tag(photo: &PhotoContent) -> Tag {
     let (kind, bytes) = match photo {
@@ -295,7 +298,8 @@ fn create(
     }
 }
 
-/// Returns `cells`, and a reply with the contact after these cells. The contact is always visible then.
+/// Returns `cells`, and a reply with the contact after these cells. The contact is always visible
+/// then.
 fn changed(
     id: &EntityId,
     edit: &Edit<'_>,

@@ -6,7 +6,8 @@ use grapevine_model::{CountKey, Direction, EntityId, counter};
 use super::{Reply, Writer};
 use crate::{Preconditions, ServiceError, Tag};
 
-/// A key that would be good for longer than this comes from a wrong clock. It takes a slot of the keys that stay for ever.
+/// A key that would be good for longer than this comes from a wrong clock. It takes a slot of the
+/// keys that stay for ever.
 const MAX_KEY_LIFETIME_MS: u64 = 60 * 60 * 1_000;
 
 /// A change of a counter.
@@ -18,7 +19,8 @@ pub enum CounterCommand {
         direction: Direction,
         /// The amount.
         by: u64,
-        /// The idempotency key of the request, if it has one. Repeating such a request does not count again.
+        /// The idempotency key of the request, if it has one. Repeating such a request does not
+        /// count again.
         key: Option<CountKey>,
     },
     /// Sets the counter to 0. Counts that this node has not seen stay.
@@ -44,7 +46,8 @@ impl CounterCommand {
         }
     }
 
-    /// Returns true if the command counts up by one. Larger steps could bring the counter to its limit.
+    /// Returns true if the command counts up by one. Larger steps could bring the counter to its
+    /// limit.
     pub(super) const fn only_adds(&self) -> bool {
         matches!(
             self,

@@ -17,7 +17,8 @@ use crate::{IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, address_book::con
 /// A change of an entry.
 #[derive(Debug)]
 pub enum EntryCommand {
-    /// Adds an entry at the end of its list. An entry with an id is added only once, even if the request is repeated.
+    /// Adds an entry at the end of its list. An entry with an id is added only once, even if the
+    /// request is repeated.
     Add(ElementDraft),
     /// Replaces or adds the entry with the id of the draft.
     Put(ElementDraft),
@@ -79,7 +80,8 @@ fn find(contact: &Contact, kind: ElementKind, id: &str) -> Option<Entry> {
     entries.find(|entry| entry.id() == id)
 }
 
-/// Returns the cells that put an entry into `contact`, and a reply with the entry after these cells.
+/// Returns the cells that put an entry into `contact`, and a reply with the entry after these
+/// cells.
 fn put(
     edit: &Edit<'_>,
     contact: &Contact,
@@ -101,8 +103,8 @@ fn put(
     Ok((cells, Reply::Entry { entry, is_new }))
 }
 
-/// Answers a request whose idempotency key has already created `entry`. Fails if the entry differs from what the
-/// request asks for.
+/// Answers a request whose idempotency key has already created `entry`. Fails if the entry differs
+/// from what the request asks for.
 fn repeated(entry: Entry, draft: &ElementDraft) -> Result<Reply, ServiceError> {
     let current = ElementDraft::from(entry.clone());
     if (&current.label, &current.content) == (&draft.label, &draft.content) {

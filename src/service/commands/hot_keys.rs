@@ -1,7 +1,8 @@
 //! Hot keys: keys that one commit sets or counts several times, such as a counter of visits.
 //!
-//! The first command on a key runs as usual. Further ones of the same kind become one write: of the last value, or of the
-//! sum. That write is made before any other kind of command runs, and before the commit ends.
+//! The first command on a key runs as usual. Further ones of the same kind become one write: of the
+//! last value, or of the sum. That write is made before any other kind of command runs, and before
+//! the commit ends.
 //!
 //! Law: every reply, and the data after the commit, are as if each command had made its own write.
 
@@ -18,7 +19,8 @@ use crate::{Preconditions, ServiceError};
 /// A longer value is written at once, so that it counts for the size of its commit.
 const MAX_VALUE_BYTES: usize = 4 * 1_024;
 
-/// The greatest number of keys. Their writes may count for the limits of another request, so they must be few.
+/// The greatest number of keys. Their writes may count for the limits of another request, so they
+/// must be few.
 const MAX_KEYS: usize = 64;
 
 /// The index of a request in the commit, and of a command in the request.
@@ -88,7 +90,8 @@ impl HotKeys {
         outcome
     }
 
-    /// Makes the writes that are left. Returns the commands that failed although [`Self::run`] returned a reply.
+    /// Makes the writes that are left. Returns the commands that failed although [`Self::run`]
+    /// returned a reply.
     pub(super) fn finish(
         mut self,
         batch: &mut BatchWriter<'_, '_>,
@@ -128,7 +131,8 @@ impl HotKeys {
 }
 
 impl Unwritten {
-    /// Adds an operation, and returns its reply; `None` if it is of the other kind, or if a number would overflow.
+    /// Adds an operation, and returns its reply; `None` if it is of the other kind, or if a number
+    /// would overflow.
     fn add(&mut self, operation: &mut KeyOperation) -> Option<KeyReply> {
         match (self, operation) {
             (Self::Value(last), KeyOperation::Set { encoded, .. }) => {

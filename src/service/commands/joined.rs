@@ -1,5 +1,5 @@
-//! Joins the counts of one counter in a batch, if they have idempotency keys. So the counter records one key of the
-//! batch, and not one for each count.
+//! Joins the counts of one counter in a batch, if they have idempotency keys. So the counter
+//! records one key of the batch, and not one for each count.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,11 @@ pub(super) struct CoalescedCount {
     change: i128,
 }
 
-/// Authorizes the writes, and joins each count with the write before it to the same counter, if that is such a count too.
+/// Authorizes the writes, and joins each count with the write before it to the same counter, if
+/// that is such a count too.
 ///
-/// If `caller` may not make one of the joined counts, all are refused. Otherwise a retry with other rights would record
-/// another key, and count again.
+/// If `caller` may not make one of the joined counts, all are refused. Otherwise a retry with other
+/// rights would record another key, and count again.
 pub(super) fn authorize_and_join(
     batch: Vec<Result<Write, ServiceError>>,
     caller: &Caller,
@@ -58,7 +59,8 @@ pub(super) fn authorize_and_join(
     (writes, joined)
 }
 
-/// Adds the count `next` to the count `write`, and returns what it adds to the counter; `None` if they cannot be joined.
+/// Adds the count `next` to the count `write`, and returns what it adds to the counter; `None` if
+/// they cannot be joined.
 fn join(write: &mut Write, next: &Write) -> Option<i128> {
     let (
         Command::Counter(CounterCommand::Count {
@@ -85,7 +87,8 @@ fn join(write: &mut Write, next: &Write) -> Option<i128> {
     })
 }
 
-/// Adds the replies to the `joined` counts. Each reply shows the counter without the counts after it.
+/// Adds the replies to the `joined` counts. Each reply shows the counter without the counts after
+/// it.
 pub(super) fn reply_to_all(mut replies: Replies, joined: &[CoalescedCount]) -> Replies {
     let mut added = Vec::with_capacity(joined.len());
     for count in joined.iter().rev() {

@@ -1,8 +1,10 @@
-//! Commands on keys, as Redis has them: a key holds a value of one type, and one command may name several keys.
+//! Commands on keys, as Redis has them: a key holds a value of one type, and one command may name
+//! several keys.
 //!
-//! A [`KeysCommand`] takes effect as a whole. Its operations run in order, and nothing comes between them. Those that only
-//! read also run on a [`Reader`], without a write. `found` looks for a key in all collections, `operation` changes it, and
-//! `query` reads it. `docs/decisions/one-key-space.md` has the rules.
+//! A [`KeysCommand`] takes effect as a whole. Its operations run in order, and nothing comes
+//! between them. Those that only read also run on a [`Reader`], without a write. `found` looks for
+//! a key in all collections, `operation` changes it, and `query` reads it.
+//! `docs/decisions/one-key-space.md` has the rules.
 
 mod found;
 mod listing;
@@ -77,7 +79,8 @@ pub enum KeyOperation {
     },
 }
 
-/// A condition for a change of the time at which a key expires. A key that never expires counts as the latest.
+/// A condition for a change of the time at which a key expires. A key that never expires counts as
+/// the latest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpiryCondition {
     /// None.
@@ -131,8 +134,8 @@ pub enum KeyReply {
 }
 
 impl KeyOperation {
-    /// Returns the operation that stores `bytes`. They expire at `expires_ms` (milliseconds since 1970), if that is
-    /// given. `exists` says whether the key must exist, or must not.
+    /// Returns the operation that stores `bytes`. They expire at `expires_ms` (milliseconds since
+    /// 1970), if that is given. `exists` says whether the key must exist, or must not.
     pub fn set(
         bytes: &[u8],
         expires_ms: Option<u64>,
@@ -142,8 +145,8 @@ impl KeyOperation {
         Ok(Self::Set { encoded, exists })
     }
 
-    /// Returns the operation that sets fields of a map, or deletes those without a value. Its result is the number of
-    /// fields that it creates or deletes.
+    /// Returns the operation that sets fields of a map, or deletes those without a value. Its
+    /// result is the number of fields that it creates or deletes.
     pub fn change_fields(
         changes: impl Iterator<Item = (String, Option<Vec<u8>>)>,
     ) -> Result<Self, ServiceError> {
@@ -156,7 +159,8 @@ impl KeyOperation {
             .map(Self::ChangeFields)
     }
 
-    /// Returns the operation that adds members to a set. Its result is the number of those that were not in it.
+    /// Returns the operation that adds members to a set. Its result is the number of those that
+    /// were not in it.
     pub fn add_members(set: SetKey, members: Vec<Bytes>) -> Result<Self, ServiceError> {
         if members.iter().any(|member| member.len() > MAX_MEMBER_BYTES) {
             return Err(InvalidSet::LongMember.into());
@@ -178,7 +182,8 @@ impl KeyOperation {
         }
     }
 
-    /// Returns the collection that an access token must allow. `only` is the one that it is limited to.
+    /// Returns the collection that an access token must allow. `only` is the one that it is limited
+    /// to.
     const fn collection(&self, only: Collection) -> Collection {
         match self {
             Self::Read(query) => query.collection(only),
@@ -196,15 +201,15 @@ impl KeyOperation {
     }
 }
 
-/// Returns the entity with the same key in another collection, but not in [`Collection::Sets`]. It is in the same
-/// partition.
+/// Returns the entity with the same key in another collection, but not in [`Collection::Sets`]. It
+/// is in the same partition.
 fn at(id: &EntityId, collection: Collection) -> EntityId {
     let at = EntityId::in_partition(id.partition(), collection, id.key());
     at.expect("the keys of these collections are alike")
 }
 
-/// Returns what has the key `id` in `collection`, which is one of [`KEY_COLLECTIONS`]. Of a set, it is the id that stands
-/// for the whole set.
+/// Returns what has the key `id` in `collection`, which is one of [`KEY_COLLECTIONS`]. Of a set, it
+/// is the id that stands for the whole set.
 fn id_in(id: &EntityId, collection: Collection) -> Result<EntityId, ServiceError> {
     match collection {
         Collection::Sets => Ok(SetKey::new(id.key())?.id()),
@@ -221,7 +226,8 @@ impl KeysCommand {
         operations.all(|(_, operation)| matches!(operation, KeyOperation::Read(_)))
     }
 
-    /// Returns the role that a client needs. `only` is the collection that its access token is limited to.
+    /// Returns the role that a client needs. `only` is the collection that its access token is
+    /// limited to.
     pub(super) fn role(&self, only: Option<Collection>) -> Role {
         let Self(operations) = self;
         let role = |operation: &KeyOperation| match operation {
@@ -275,7 +281,8 @@ impl KeysCommand {
     }
 }
 
-/// Collects the results of the operations of one command. Fails if the values are too large together.
+/// Collects the results of the operations of one command. Fails if the values are too large
+/// together.
 fn collect(
     replies: impl ExactSizeIterator<Item = Result<KeyReply, ServiceError>>,
 ) -> Result<Vec<KeyReply>, ServiceError> {
@@ -329,8 +336,8 @@ impl KeyReply {
 }
 
 impl Reader {
-    /// Runs a command that only reads. Adds the size of the entities that it reads to `read_bytes`, and fails if that
-    /// becomes too much.
+    /// Runs a command that only reads. Adds the size of the entities that it reads to `read_bytes`,
+    /// and fails if that becomes too much.
     pub fn keys(
         &self,
         command: &KeysCommand,

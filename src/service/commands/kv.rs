@@ -38,7 +38,8 @@ impl Service {
         Ok(KvCommand::Put(kv::encode(content_type, bytes, expires_ms)?))
     }
 
-    /// Returns the time at which something with a lifetime of `ttl_s` seconds expires (milliseconds since 1970).
+    /// Returns the time at which something with a lifetime of `ttl_s` seconds expires (milliseconds
+    /// since 1970).
     pub fn expires_ms(&self, ttl_s: Option<u64>) -> Result<Option<u64>, ServiceError> {
         if ttl_s.is_some_and(|seconds| !(1..=MAX_TTL_S).contains(&seconds)) {
             let detail = format!("ttl must be a whole number of seconds from 1 to {MAX_TTL_S}");

@@ -26,7 +26,8 @@ pub enum MapCommand {
         /// When the map expires, if it does (milliseconds since 1970).
         expires_ms: Option<u64>,
     },
-    /// Changes some fields, as a JSON merge patch (RFC 7396) says. Creates the map if it is missing.
+    /// Changes some fields, as a JSON merge patch (RFC 7396) says. Creates the map if it is
+    /// missing.
     Patch {
         /// The changes. A null deletes its field.
         patch: Object<String, Value>,
@@ -130,7 +131,8 @@ impl MapCommand {
                 }
                 Self::Delete => {
                     preconditions.check_write(of_map)?;
-                    // An earlier holder of the lease may have written a map that has not arrived here yet.
+                    // An earlier holder of the lease may have written a map that has not arrived
+                    // here yet.
                     let is_new_holder = preconditions.lease.as_ref() > edit.entity.fence();
                     not_found = (is_new && !is_new_holder).then(no_map);
                     Ok((write.delete(), Reply::Deleted))

@@ -1,8 +1,9 @@
-//! The commands with which clients change data. A single request, a batch and an edit by an offline client all run the
-//! same [`Command`]s.
+//! The commands with which clients change data. A single request, a batch and an edit by an offline
+//! client all run the same [`Command`]s.
 //!
-//! [`Command::run`] decides what a write changes and what it returns. It runs on the writer's thread, so it sees the
-//! stored data as it is, and its preconditions hold at the moment of the write.
+//! [`Command::run`] decides what a write changes and what it returns. It runs on the writer's
+//! thread, so it sees the stored data as it is, and its preconditions hold at the moment of the
+//! write.
 
 mod cards;
 mod command;

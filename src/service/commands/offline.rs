@@ -11,14 +11,16 @@ use grapevine_model::{EntityId, MergeContext, OfflineEdit};
 use super::{Reply, Writer};
 use crate::ServiceError;
 
-/// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`] explains the times.
+/// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`]
+/// explains the times.
 #[derive(Debug)]
 pub struct OfflineCommand {
     pub(crate) edit: OfflineEdit,
     pub(crate) requested_time: Timestamp,
     pub(crate) forgotten: Rank,
     pub(crate) until: Timestamp,
-    /// The writes of the earlier edits of this request to the same entity. The client had seen them.
+    /// The writes of the earlier edits of this request to the same entity. The client had seen
+    /// them.
     pub(crate) own: Arc<Mutex<BTreeSet<Dot>>>,
 }
 

@@ -106,7 +106,8 @@ impl Reply {
         EntityId::new(Collection::Topics, format!("{topic}{GROUP_SEPARATOR}{id}")).ok()
     }
 
-    /// Returns the approximate size of the reply in bytes. Replies that are always small count as 0.
+    /// Returns the approximate size of the reply in bytes. Replies that are always small count
+    /// as 0.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Message(message) => message.author.len() + message.body.len(),

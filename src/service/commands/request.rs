@@ -8,15 +8,15 @@ use super::{
 };
 use crate::{ServiceError, WriteReceipt};
 
-/// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes are refused before
-/// they run, because even a small write may return a large entity.
+/// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
+/// are refused before they run, because even a small write may return a large entity.
 const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
 
 /// The reply to a write, with the writes that a node must have to show the result.
 pub(super) type Outcome = Result<(Reply, Vec<WriteReceipt>), ServiceError>;
 
-/// Passes the writes to `run` in order, until the commit is full. `run` also gets the index of the write, and adds the size
-/// of the entities that it reads to its last argument.
+/// Passes the writes to `run` in order, until the commit is full. `run` also gets the index of the
+/// write, and adds the size of the entities that it reads to its last argument.
 pub(super) fn run_all(
     writes: Vec<Result<Write, ServiceError>>,
     batch: &mut BatchWriter<'_, '_>,

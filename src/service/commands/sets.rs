@@ -34,8 +34,8 @@ impl SetCommand {
     }
 }
 
-/// Adds members to a set, or removes them. Returns the number of members that were not in the set before, or that are not
-/// any more.
+/// Adds members to a set, or removes them. Returns the number of members that were not in the set
+/// before, or that are not any more.
 pub(super) fn change(
     set: &SetKey,
     members: &[impl AsRef<[u8]>],

@@ -1,8 +1,9 @@
 //! Commits the requests of all clients without a session together.
 //!
-//! One task gathers the requests that have arrived. It makes a small commit on its own thread, which then waits for the
-//! disk (`docs/decisions/redis-commits.md`). It hands a large one to the writer thread. The requests can share the
-//! writes of [hot keys](super::hot_keys). Each request still has its own limits, and nothing comes between its writes.
+//! One task gathers the requests that have arrived. It makes a small commit on its own thread,
+//! which then waits for the disk (`docs/decisions/redis-commits.md`). It hands a large one to the
+//! writer thread. The requests can share the writes of [hot keys](super::hot_keys). Each request
+//! still has its own limits, and nothing comes between its writes.
 
 use grapevine_store::{BatchWriter, CommitThread, Store, StoreError};
 use tokio::sync::{mpsc, oneshot};
@@ -17,10 +18,12 @@ use crate::ServiceError;
 
 /// The greatest number of requests in a commit, and in the queue. Further clients wait.
 const MAX_REQUESTS: usize = 1_024;
-/// A commit takes no more requests once it has read and written about this many bytes, or has run this many writes.
+/// A commit takes no more requests once it has read and written about this many bytes, or has run
+/// this many writes.
 const MAX_BYTES: usize = 4 * 1_024 * 1_024;
 const MAX_WRITES: usize = 4_096;
-/// A commit of more writes goes to the writer thread, so that this thread can read the next ones meanwhile.
+/// A commit of more writes goes to the writer thread, so that this thread can read the next ones
+/// meanwhile.
 const MAX_OWN_WRITES: usize = 256;
 /// How often the connections may read more requests before a commit.
 const MAX_GATHER_ROUNDS: usize = 16;
@@ -77,7 +80,8 @@ async fn keep_committing(store: Store, mut queue: mpsc::Receiver<(Request, Clien
     }
 }
 
-/// Lets the connections run as long as they bring more requests. Returns the thread for their commit.
+/// Lets the connections run as long as they bring more requests. Returns the thread for their
+/// commit.
 async fn gather(
     queue: &mut mpsc::Receiver<(Request, Client)>,
     waiting: &mut Vec<(Request, Client)>,

@@ -1,8 +1,9 @@
 //! Changes of topics and their messages.
 //!
-//! The id of a message is the hybrid logical time at which it was posted, later than every time that this node knows.
-//! With an idempotency key, the node first stores the id in a record for the key, where a retry finds it. Two nodes
-//! that do not know of each other's record may each post a message; then the record decides which one is listed.
+//! The id of a message is the hybrid logical time at which it was posted, later than every time
+//! that this node knows. With an idempotency key, the node first stores the id in a record for the
+//! key, where a retry finds it. Two nodes that do not know of each other's record may each post a
+//! message; then the record decides which one is listed.
 
 use grapevine_api::{Message, MessageBody, RetentionBody};
 use grapevine_crdt::LwwMap;
@@ -20,7 +21,8 @@ pub enum TopicCommand {
     Post {
         /// The content.
         draft: MessageDraft,
-        /// The digest of the idempotency key, if the request has one. The message is then posted once.
+        /// The digest of the idempotency key, if the request has one. The message is then posted
+        /// once.
         request: Option<[u8; 16]>,
     },
     /// Deletes a message.
@@ -30,7 +32,8 @@ pub enum TopicCommand {
 }
 
 impl Service {
-    /// Returns the write that posts a message to `topic`. `request` is the digest of the idempotency key.
+    /// Returns the write that posts a message to `topic`. `request` is the digest of the
+    /// idempotency key.
     pub fn post_message(
         &self,
         topic: &Topic,
@@ -65,8 +68,8 @@ impl Service {
         Ok(topic.message_id(&id))
     }
 
-    /// Returns the write that sets how many messages `topic` keeps, and for how long. The limits of the node are the
-    /// highest values.
+    /// Returns the write that sets how many messages `topic` keeps, and for how long. The limits of
+    /// the node are the highest values.
     pub fn set_retention(
         &self,
         topic: &Topic,

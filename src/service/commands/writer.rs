@@ -8,8 +8,8 @@ use grapevine_store::{BatchWriter, Edit};
 use super::maps::write_of;
 use crate::{ServiceError, WriteReceipt, fencing};
 
-/// The approximate size limit for all entities that one request reads to change them. All other writes wait meanwhile,
-/// because there is only one writer.
+/// The approximate size limit for all entities that one request reads to change them. All other
+/// writes wait meanwhile, because there is only one writer.
 pub(super) const MAX_READ_BYTES: usize = 256 * 1_024 * 1_024;
 /// The approximate size of a cell without its value.
 const MIN_CELL_BYTES: usize = 64;

@@ -23,7 +23,8 @@ const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
 const LOST_AFTER: Duration = Duration::from_secs(5 * 60);
 
 impl Service {
-    /// Returns a page of at most `limit` changes that pass `filter`, since a position. Messages are not among them.
+    /// Returns a page of at most `limit` changes that pass `filter`, since a position. Messages are
+    /// not among them.
     pub async fn changes(
         &self,
         caller: &Caller,
@@ -61,8 +62,8 @@ impl Service {
         .await
     }
 
-    /// Waits until this node holds what the client has already seen. Otherwise the client would get older data, and
-    /// would never learn that something it saw was lost.
+    /// Waits until this node holds what the client has already seen. Otherwise the client would get
+    /// older data, and would never learn that something it saw was lost.
     pub(crate) async fn wait_for_position(
         &self,
         caller: &Caller,
@@ -117,8 +118,8 @@ const fn is_listed(collection: Collection) -> bool {
     }
 }
 
-/// Returns the change of an entity, with its current value. A key-value with more than `max_value_bytes` is shown
-/// without its bytes. Returns `None` if the entity is not for users.
+/// Returns the change of an entity, with its current value. A key-value with more than
+/// `max_value_bytes` is shown without its bytes. Returns `None` if the entity is not for users.
 pub(crate) fn change(
     id: &EntityId,
     entity: &Entity,

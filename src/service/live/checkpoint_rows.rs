@@ -1,5 +1,5 @@
-//! Reads the stored checkpoints. All functions are pure and work on anything that can be read as rows, so the
-//! simulation uses them too.
+//! Reads the stored checkpoints. All functions are pure and work on anything that can be read as
+//! rows, so the simulation uses them too.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,8 +12,8 @@ use grapevine_model::{
 };
 use grapevine_store::{Range, Rows, State, StoreError, list_within, read_entity};
 
-/// Returns what an incarnation held at a moment, or a little earlier. `None` if deletions since then may have
-/// been garbage-collected.
+/// Returns what an incarnation held at a moment, or a little earlier. `None` if deletions since
+/// then may have been garbage-collected.
 pub fn cut_at<R: Rows + ?Sized>(
     rows: &R,
     state: &State,
@@ -70,9 +70,9 @@ pub fn knows<R: Rows + ?Sized>(rows: &R, moment: Moment) -> Result<bool, StoreEr
     Ok(!stored_ids(rows, &from, &to)?.is_empty())
 }
 
-/// Returns true if this node holds everything that an incarnation held at a moment. Each later checkpoint of that
-/// incarnation covers the moment too. The newest is checked first, because it differs least from the present state of
-/// the other incarnations.
+/// Returns true if this node holds everything that an incarnation held at a moment. Each later
+/// checkpoint of that incarnation covers the moment too. The newest is checked first, because it
+/// differs least from the present state of the other incarnations.
 pub fn holds<R: Rows + ?Sized>(
     rows: &R,
     state: &State,
@@ -169,7 +169,8 @@ impl PrunePlan {
             }
         }
         let before = horizon(rows)?;
-        // Unless one of the checkpoints is old enough, the horizon could cover deletions that are only a moment old.
+        // Unless one of the checkpoints is old enough, the horizon could cover deletions that are
+        // only a moment old.
         let covered = covered.filter(|_| is_old && all_reported);
         tidying.horizon = covered.filter(|covered| !before.cut.includes(&covered.cut));
         if let Some(horizon) = &mut tidying.horizon {

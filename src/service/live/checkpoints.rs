@@ -1,11 +1,11 @@
-//! Writes checkpoints. A checkpoint tells all nodes what this node holds. So the positions that this node gave to
-//! clients are valid on every node, even after this node is gone.
+//! Writes checkpoints. A checkpoint tells all nodes what this node holds. So the positions that
+//! this node gave to clients are valid on every node, even after this node is gone.
 //!
-//! Old checkpoints are thinned out and finally deleted. The *horizon* then rises: it is what every valid
-//! position covers. Deletions within the horizon may be garbage-collected.
+//! Old checkpoints are thinned out and finally deleted. The *horizon* then rises: it is what every
+//! valid position covers. Deletions within the horizon may be garbage-collected.
 //!
-//! Invariant: only a change to user data causes a checkpoint. A checkpoint never causes another one, so a cluster
-//! without client writes comes to rest.
+//! Invariant: only a change to user data causes a checkpoint. A checkpoint never causes another
+//! one, so a cluster without client writes comes to rest.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -27,8 +27,8 @@ use crate::{
     },
 };
 
-/// A checkpoint lists an incarnation in full if its writes arrived within this time, because more of them may
-/// be on the way.
+/// A checkpoint lists an incarnation in full if its writes arrived within this time, because more
+/// of them may be on the way.
 const ACTIVE_FOR_MS: u64 = 10 * 60 * 1_000;
 
 /// How long deletions are remembered, and how much space they may take.
@@ -36,7 +36,8 @@ const ACTIVE_FOR_MS: u64 = 10 * 60 * 1_000;
 pub struct TombstoneRetention {
     /// How long positions are valid and checkpoints are kept.
     pub keeping: CheckpointRetention,
-    /// The maximum size in bytes of remembered deletions. Above this limit, the oldest are forgotten sooner.
+    /// The maximum size in bytes of remembered deletions. Above this limit, the oldest are
+    /// forgotten sooner.
     pub max_bytes: u64,
 }
 
@@ -59,7 +60,8 @@ struct LastCheckpoint {
     incarnation: Option<ReplicaId>,
     /// The last commit that it covers.
     changed: u64,
-    /// The id of the checkpoint. Another node deletes the checkpoint if it believes that this incarnation has ended.
+    /// The id of the checkpoint. Another node deletes the checkpoint if it believes that this
+    /// incarnation has ended.
     id: Option<EntityId>,
     activity: Activity,
 }
@@ -101,7 +103,8 @@ impl Checkpoints {
         self.publish().await
     }
 
-    /// Writes a checkpoint if user data has changed since the last one, or if this incarnation has none.
+    /// Writes a checkpoint if user data has changed since the last one, or if this incarnation has
+    /// none.
     pub async fn publish(&self) -> Result<(), StoreError> {
         let mut published = self.published.lock().await;
         let snapshot = self.store.snapshot();
@@ -148,7 +151,8 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// Returns the current snapshot and its position. Writes a checkpoint first if this incarnation has none.
+    /// Returns the current snapshot and its position. Writes a checkpoint first if this incarnation
+    /// has none.
     pub async fn now(&self) -> Result<(Arc<Snapshot>, Position), StoreError> {
         loop {
             let snapshot = self.store.snapshot();
@@ -159,8 +163,8 @@ impl Checkpoints {
         }
     }
 
-    /// Replaces all writes in `token` that this node holds by one moment of this incarnation. A checkpoint
-    /// follows soon, which tells other nodes what that moment covers.
+    /// Replaces all writes in `token` that this node holds by one moment of this incarnation. A
+    /// checkpoint follows soon, which tells other nodes what that moment covers.
     pub fn shorten(&self, token: &mut SessionToken) {
         let snapshot = self.store.snapshot();
         let Some(position) = self.positions.at(&snapshot) else {
@@ -188,8 +192,8 @@ impl Checkpoints {
         &self.positions
     }
 
-    /// Deletes the checkpoints that are no longer needed, and raises the horizon. Each key is handled only by
-    /// the node for which `is_chosen` returns true.
+    /// Deletes the checkpoints that are no longer needed, and raises the horizon. Each key is
+    /// handled only by the node for which `is_chosen` returns true.
     pub async fn tidy(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
         let snapshot = self.store.snapshot();
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
@@ -209,7 +213,8 @@ impl Checkpoints {
         Ok(())
     }
 
-    /// How long a position is valid, and how long a repeated offline edit is recognized, in milliseconds.
+    /// How long a position is valid, and how long a repeated offline edit is recognized, in
+    /// milliseconds.
     #[must_use]
     pub const fn good_for_ms(&self) -> u64 {
         self.tombstone_retention.keeping.good_for_ms
@@ -220,8 +225,8 @@ impl Checkpoints {
         self.positions.horizon(&self.store.snapshot())
     }
 
-    /// Returns how long to keep deletions: as long as the settings say, or shorter if they take too much
-    /// space.
+    /// Returns how long to keep deletions: as long as the settings say, or shorter if they take too
+    /// much space.
     fn keeping(&self, state: &State) -> CheckpointRetention {
         let TombstoneRetention { keeping, max_bytes } = self.tombstone_retention;
         let bytes = state
@@ -247,8 +252,8 @@ impl Checkpoints {
         let id = Horizon::id(Origin::from(self.replica().await?));
         let put = move |edit: Edit<'_>| Ok((vec![horizon.put(edit.dot, edit.time)], ()));
         self.write(id.clone(), put).await?;
-        // The new horizon includes the others. One incarnation writes both, so a node that learns of the
-        // deletions has the new horizon already.
+        // The new horizon includes the others. One incarnation writes both, so a node that learns
+        // of the deletions has the new horizon already.
         for (other, _) in horizons(snapshot)? {
             if other != id {
                 self.remove(other).await?;
@@ -265,7 +270,8 @@ impl Checkpoints {
         self.write(id, remove).await
     }
 
-    /// Returns the replica id of this incarnation, and starts the incarnation if it has not written yet.
+    /// Returns the replica id of this incarnation, and starts the incarnation if it has not written
+    /// yet.
     async fn replica(&self) -> Result<ReplicaId, StoreError> {
         let id = EntityId::new(Collection::Checkpoints, "?").expect("a key of one byte is valid");
         self.write(id, |edit| Ok((Vec::new(), edit.dot.replica)))

@@ -1,7 +1,8 @@
-//! The events that listeners get. Events are shared: each change is rendered once, however many clients listen.
+//! The events that listeners get. Events are shared: each change is rendered once, however many
+//! clients listen.
 //!
-//! Waiting events take memory. When they take too much, the oldest are dropped, and a listener that had not received
-//! them is told that it was too slow.
+//! Waiting events take memory. When they take too much, the oldest are dropped, and a listener that
+//! had not received them is told that it was too slow.
 
 use std::{
     collections::VecDeque,
@@ -50,7 +51,8 @@ pub struct Changes {
 pub struct ChangeItem {
     /// The changed entity.
     pub id: EntityId,
-    /// The JSON of an [`api::Change`](grapevine_api::Change), or of an [`api::Message`](grapevine_api::Message).
+    /// The JSON of an [`api::Change`](grapevine_api::Change), or of an
+    /// [`api::Message`](grapevine_api::Message).
     pub json: Bytes,
     /// The commit after which the entity was read.
     pub(super) group: u64,
@@ -80,7 +82,8 @@ impl Changes {
         self.encoded.get_or_init(encode).clone()
     }
 
-    /// Returns the approximate size in memory: the JSON, and a copy of it in the encoding of the protocol.
+    /// Returns the approximate size in memory: the JSON, and a copy of it in the encoding of the
+    /// protocol.
     fn bytes(&self) -> usize {
         2 * self.items.iter().map(|item| item.json.len()).sum::<usize>()
     }

@@ -1,11 +1,14 @@
-//! The feed sends every change that this node receives, from clients or from peers, to all listeners.
+//! The feed sends every change that this node receives, from clients or from peers, to all
+//! listeners.
 //!
-//! One task receives each commit, renders its changes once, and sends them to the channel of the clients that watch
-//! everything and to the channels of the topics. A channel holds a bounded number of events. A listener that reads too
-//! slowly is told so and disconnected; nobody waits for it.
+//! One task receives each commit, renders its changes once, and sends them to the channel of the
+//! clients that watch everything and to the channels of the topics. A channel holds a bounded
+//! number of events. A listener that reads too slowly is told so and disconnected; nobody waits for
+//! it.
 //!
-//! Invariant: a listener that subscribes first and takes a snapshot afterwards misses nothing, because every later
-//! change comes through the channel. If the task cannot keep up with the store, all listeners are disconnected.
+//! Invariant: a listener that subscribes first and takes a snapshot afterwards misses nothing,
+//! because every later change comes through the channel. If the task cannot keep up with the store,
+//! all listeners are disconnected.
 
 use std::{
     collections::BTreeMap,
@@ -121,8 +124,8 @@ impl Feed {
         channel.map_or(0, broadcast::Sender::receiver_count)
     }
 
-    /// Returns a permit for a listener. If all are taken, the feed looks for listeners whose connection is dead, so that
-    /// a permit becomes free soon.
+    /// Returns a permit for a listener. If all are taken, the feed looks for listeners whose
+    /// connection is dead, so that a permit becomes free soon.
     pub(crate) fn try_acquire(&self, caller: &Caller) -> Result<ListenerPermit, ServiceError> {
         let permit = self.permits.clone().try_acquire_owned();
         let reserved = self.max_listeners / RESERVED_PERMIT_RATIO;
@@ -170,7 +173,8 @@ impl Feed {
             let channels = self.channels.clone();
             tokio::spawn(async move {
                 let _panicked = running.await;
-                // The listeners now find their channels closed. The next listener starts a new task.
+                // The listeners now find their channels closed. The next listener starts a new
+                // task.
                 lock(&channels).take();
             });
             Channels {
@@ -274,7 +278,8 @@ impl Task {
         }
     }
 
-    /// Sends the changes to the watching clients. If they are many, a pause begins, in which further changes gather.
+    /// Sends the changes to the watching clients. If they are many, a pause begins, in which
+    /// further changes gather.
     fn send_changes(&mut self) {
         let Some(group) = self.unsent.last().map(|last| last.group) else {
             return;
@@ -303,8 +308,8 @@ impl Task {
         }
     }
 
-    /// Sends extra heartbeats to find dead connections. The other side answers the first one with a reset, and the
-    /// second one fails.
+    /// Sends extra heartbeats to find dead connections. The other side answers the first one with a
+    /// reset, and the second one fails.
     fn find_dead_connections(&mut self) {
         if self.is_full.swap(false, Ordering::Relaxed) {
             self.extra_beats = 2;
@@ -334,7 +339,8 @@ fn position_at(positions: &Positions, snapshot: &Snapshot) -> Option<String> {
     position.map(|position| Since::Position(position).to_text())
 }
 
-/// Returns a message as the listeners of its topic get it. Returns `None` if there is none, or if it cannot be read.
+/// Returns a message as the listeners of its topic get it. Returns `None` if there is none, or if
+/// it cannot be read.
 pub(crate) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()??;
     let message = listed_message(snapshot, id, &entity).ok()??;
@@ -345,8 +351,8 @@ pub(crate) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeI
     })
 }
 
-/// Returns a change as watching clients get it, with the entity as it is in `snapshot`. Returns `None` if the entity is
-/// not for users, or if it cannot be read.
+/// Returns a change as watching clients get it, with the entity as it is in `snapshot`. Returns
+/// `None` if the entity is not for users, or if it cannot be read.
 pub(crate) fn change_item(snapshot: &Snapshot, id: &EntityId, now_ms: u64) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()?.unwrap_or_default();
     let mut change = change(id, &entity, now_ms, MAX_INLINE_BYTES)?;

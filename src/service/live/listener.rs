@@ -1,8 +1,10 @@
-//! A listener: a client that first gets the changes it missed, page by page, and then every new one.
+//! A listener: a client that first gets the changes it missed, page by page, and then every new
+//! one.
 //!
-//! The listener subscribes to the feed before it reads the store, so that it misses nothing in between. The position of
-//! the client says what it missed, so any node can continue where another stopped. A change may be sent twice, but is
-//! never left out. A listener that is too slow for the feed is told so and disconnected.
+//! The listener subscribes to the feed before it reads the store, so that it misses nothing in
+//! between. The position of the client says what it missed, so any node can continue where another
+//! stopped. A change may be sent twice, but is never left out. A listener that is too slow for the
+//! feed is told so and disconnected.
 
 use std::{collections::VecDeque, mem, ops::ControlFlow, sync::Arc};
 
@@ -25,7 +27,8 @@ const PAGE: DeltaBudget = DeltaBudget {
     entities: 256,
     bytes: 1_048_576,
 };
-/// The maximum number of missed messages that are looked up one by one. If there are more, the whole topic is scanned.
+/// The maximum number of missed messages that are looked up one by one. If there are more, the
+/// whole topic is scanned.
 const MAX_MESSAGE_LOOKUPS: usize = 10_000;
 
 /// The changes that a client watches.
@@ -59,8 +62,8 @@ enum Subject {
     Messages(Topic),
 }
 
-/// The commit up to which a listener has everything. A snapshot would keep old pages and memtables in use for as long as
-/// the client listens.
+/// The commit up to which a listener has everything. A snapshot would keep old pages and memtables
+/// in use for as long as the client listens.
 struct SendCursor {
     group: u64,
     position: Option<Position>,
@@ -93,7 +96,8 @@ pub struct Listener {
     subject: Subject,
     events: Events,
     sent: SendCursor,
-    /// Whether a change from the feed was sent already. Until then, skipped events can be read from the store again.
+    /// Whether a change from the feed was sent already. Until then, skipped events can be read from
+    /// the store again.
     is_live: bool,
     missed: Backlog,
     /// The first event to send.
@@ -132,13 +136,15 @@ impl Service {
             catching_up: None,
             _permit: permit,
         };
-        // Read the first page now, so that a position that is too old is refused before anything is sent.
+        // Read the first page now, so that a position that is too old is refused before anything is
+        // sent.
         let first = listener.read_missed().await?;
         listener.first = Some(first.unwrap_or_else(|| listener.up_to_here(Vec::new())));
         Ok(listener)
     }
 
-    /// Listens to the messages of a topic: since a position, from the time `from` on, or from now on.
+    /// Listens to the messages of a topic: since a position, from the time `from` on, or from now
+    /// on.
     pub async fn listen(
         self: Arc<Self>,
         caller: Caller,
@@ -235,7 +241,8 @@ impl Listener {
                     event => return event,
                 },
                 Err(RecvError::Lagged(_)) if !self.is_live => {
-                    // The listener was busy with missed changes. The skipped events can be read from the store again.
+                    // The listener was busy with missed changes. The skipped events can be read
+                    // from the store again.
                     if let Err(_logged) = self.read_again().await {
                         return Event::End;
                     }

@@ -1,4 +1,5 @@
-//! Changes for clients that follow them: feeds, listeners, and the positions from which a client continues.
+//! Changes for clients that follow them: feeds, listeners, and the positions from which a client
+//! continues.
 
 pub(super) mod changes;
 pub(super) mod checkpoint_rows;

@@ -1,10 +1,11 @@
 //! Positions: how far a client has read the changes.
 //!
-//! This incarnation remembers in memory what it held at each position that it gave. So a client that stays with this
-//! node gets every change once. Any other position is found by its checkpoint, which may be a little older.
+//! This incarnation remembers in memory what it held at each position that it gave. So a client
+//! that stays with this node gets every change once. Any other position is found by its checkpoint,
+//! which may be a little older.
 //!
-//! Invariant: a client continues at its position or earlier, never later. If deletions since its position may
-//! have been garbage-collected, the client must start again.
+//! Invariant: a client continues at its position or earlier, never later. If deletions since its
+//! position may have been garbage-collected, the client must start again.
 
 use std::{
     collections::BTreeMap,
@@ -20,8 +21,8 @@ use crate::live::{
     reading::{ChangesRead, PositionError, read_since},
 };
 
-/// The maximum number of moments that are remembered in memory. Above this limit, every other moment of the older half
-/// is forgotten.
+/// The maximum number of moments that are remembered in memory. Above this limit, every other
+/// moment of the older half is forgotten.
 const MAX_MOMENTS: usize = 2_048;
 const NOT_POISONED: &str = "no holder of the lock panics";
 
@@ -72,8 +73,8 @@ impl Positions {
         }
     }
 
-    /// Returns the position of a client that has read everything in `snapshot`. `None` while this incarnation
-    /// has no checkpoint.
+    /// Returns the position of a client that has read everything in `snapshot`. `None` while this
+    /// incarnation has no checkpoint.
     #[must_use]
     pub fn at(&self, snapshot: &Snapshot) -> Option<Position> {
         let mut moments = self.moments();
@@ -142,13 +143,14 @@ impl Positions {
         Ok(is_behind.then_some(upto.origin))
     }
 
-    /// Counts the writes that are missing in `state`, of those that the incarnation of `position` had made by then.
+    /// Counts the writes that are missing in `state`, of those that the incarnation of `position`
+    /// had made by then.
     #[must_use]
     pub fn lacking(position: &Position, state: &State) -> u64 {
         let partition = state.partition(PartitionId::checkpoints());
         let mut replicas = partition.vector.iter().map(|(replica, _)| replica);
-        // An incarnation writes a checkpoint before it gives a position. If none is here, all its writes count as
-        // missing.
+        // An incarnation writes a checkpoint before it gives a position. If none is here, all its
+        // writes count as missing.
         let replica = replicas.find(|replica| Origin::from(*replica) == position.moment.origin);
         let Some(replica) = replica else {
             return position.own_writes;
@@ -170,8 +172,8 @@ impl Positions {
         cut.ok_or(PositionError::Gone)
     }
 
-    /// Returns true if this node holds everything that an incarnation held at a moment. Blocks while it
-    /// reads.
+    /// Returns true if this node holds everything that an incarnation held at a moment. Blocks
+    /// while it reads.
     pub fn holds(&self, snapshot: &Snapshot, moment: Moment) -> Result<bool, StoreError> {
         Ok(self.is_ours(moment) || holds(snapshot, snapshot.state(), moment)?)
     }
@@ -190,8 +192,8 @@ impl Positions {
         Ok(horizon)
     }
 
-    /// Returns the next page of changes after `begins`, with the entities that `takes` accepts. `position` is
-    /// the position of `snapshot`. Blocks while it reads.
+    /// Returns the next page of changes after `begins`, with the entities that `takes` accepts.
+    /// `position` is the position of `snapshot`. Blocks while it reads.
     pub fn read(
         &self,
         snapshot: &Snapshot,

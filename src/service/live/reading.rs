@@ -1,5 +1,5 @@
-//! Reads the changes since a position, page by page. The functions are pure and work on anything that can be
-//! read as rows.
+//! Reads the changes since a position, page by page. The functions are pure and work on anything
+//! that can be read as rows.
 //!
 //! Invariant: every node that sends a page has all writes of the moment that the client reaches.
 //! So an entity without later writes is the same for all pages, and the cursor cannot pass it
@@ -19,7 +19,8 @@ use crate::live::checkpoint_rows::covered_moment;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PositionError {
-    /// The position is too old, or its incarnation is lost together with writes that no other node has.
+    /// The position is too old, or its incarnation is lost together with writes that no other node
+    /// has.
     #[error(
         "this position is no longer valid: it is too old, or the node that gave it is lost together with writes \
          that no other node has; read everything again, without a position"
@@ -47,9 +48,9 @@ impl ChangesRead {
     }
 }
 
-/// Reads the next page of changes after `begins`, with the entities that `takes` accepts. `state` is the
-/// state of `rows`, and `position` the position of a client that has read all of them. `cut` returns what was
-/// held at a moment.
+/// Reads the next page of changes after `begins`, with the entities that `takes` accepts. `state`
+/// is the state of `rows`, and `position` the position of a client that has read all of them. `cut`
+/// returns what was held at a moment.
 pub fn read_since<R: Rows + ?Sized>(
     rows: &R,
     (state, position): (&State, Position),

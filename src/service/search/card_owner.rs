@@ -1,4 +1,5 @@
-//! Finds the contact that a card belongs to. [`card_identity`](grapevine_contacts::identity) has the rules.
+//! Finds the contact that a card belongs to. [`card_identity`](grapevine_contacts::identity) has
+//! the rules.
 
 use std::ops::ControlFlow;
 

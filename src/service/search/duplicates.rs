@@ -1,4 +1,5 @@
-//! Finds contacts that may be the same person: they share a phone number, an e-mail address or a name.
+//! Finds contacts that may be the same person: they share a phone number, an e-mail address or a
+//! name.
 
 use std::{mem, ops::ControlFlow};
 
@@ -29,10 +30,12 @@ pub struct DuplicateCursor {
     value: String,
 }
 
-/// Calls `visit` for each group after `after`: first by phone number, then by e-mail address, then by name.
-/// Returns the cursor after which the next page begins, or `None` if this was the last page.
+/// Calls `visit` for each group after `after`: first by phone number, then by e-mail address, then
+/// by name. Returns the cursor after which the next page begins, or `None` if this was the last
+/// page.
 ///
-/// Cost: one index row for each number, address and name, and one seek for each contact that is listed.
+/// Cost: one index row for each number, address and name, and one seek for each contact that is
+/// listed.
 pub fn list_duplicates<E: From<StoreError>>(
     rows: &dyn Rows,
     mut after: Option<DuplicateCursor>,

@@ -12,8 +12,8 @@ pub(crate) fn group_members(rows: &dyn Rows, group: &str) -> Result<BTreeSet<Str
     ids(rows, IndexList::Groups, group)
 }
 
-/// Returns the ids of the cards that address book programs have made for a group. With a `UID` after
-/// `AWAITED`: those that wait for a contact with it.
+/// Returns the ids of the cards that address book programs have made for a group. With a `UID`
+/// after `AWAITED`: those that wait for a contact with it.
 pub(crate) fn group_cards(rows: &dyn Rows, group: &str) -> Result<BTreeSet<String>, StoreError> {
     ids(rows, IndexList::GroupCards, group)
 }

@@ -11,14 +11,15 @@ use super::walk::{
     Budget, CONTACT_WORK, FoundContact, VisitOutcome, after_prefix, load_contact, walk,
 };
 
-/// A group of at most this many contacts is read and sorted on request. For a larger group, the sorted list
-/// of all contacts is read and filtered.
+/// A group of at most this many contacts is read and sorted on request. For a larger group, the
+/// sorted list of all contacts is read and filtered.
 const MAX_SORTED: usize = 1_000;
 /// How many rows of a list are read at once.
 const ROWS_AT_ONCE: usize = 64;
 
-/// Calls `visit` for each contact after the sort key `after` in `order`; with a `group`, only for its contacts.
-/// Returns the sort key after which the next page begins, or `None` if this was the last page.
+/// Calls `visit` for each contact after the sort key `after` in `order`; with a `group`, only for
+/// its contacts. Returns the sort key after which the next page begins, or `None` if this was the
+/// last page.
 ///
 /// Cost: one seek, and one for each contact. For a small group: one for each contact of the group.
 pub fn list_contacts<E: From<StoreError>>(
@@ -82,7 +83,8 @@ impl SortKeys {
         }
     }
 
-    /// The sort keys of a group's contacts; `None` if the group is too large to be sorted on request.
+    /// The sort keys of a group's contacts; `None` if the group is too large to be sorted on
+    /// request.
     fn for_group(
         rows: &dyn Rows,
         order: ContactOrder,

@@ -1,10 +1,11 @@
-//! Reads the address book through the store's contact index: sorted lists, search, duplicates, and the
-//! contact that a card belongs to.
+//! Reads the address book through the store's contact index: sorted lists, search, duplicates, and
+//! the contact that a card belongs to.
 //!
-//! Each page is read from one snapshot and ends with the cursor after which the next page begins. A cursor is a
-//! row of the index, so contacts that are written between two pages do not move others, and no contact comes
-//! twice. Every page limits the rows that it reads and the contacts that it looks up. Each contact is read
-//! before it is shown: a damaged index may hide a contact, but it never shows one that does not exist.
+//! Each page is read from one snapshot and ends with the cursor after which the next page begins. A
+//! cursor is a row of the index, so contacts that are written between two pages do not move others,
+//! and no contact comes twice. Every page limits the rows that it reads and the contacts that it
+//! looks up. Each contact is read before it is shown: a damaged index may hide a contact, but it
+//! never shows one that does not exist.
 //!
 //! This module must not know HTTP, nor how rows are stored.
 

@@ -1,5 +1,6 @@
-//! Compares the address book with a simple model that reads every contact: lists, search and duplicates give
-//! the same results, page by page, also while contacts are written between the pages.
+//! Compares the address book with a simple model that reads every contact: lists, search and
+//! duplicates give the same results, page by page, also while contacts are written between the
+//! pages.
 
 use std::{
     cell::Cell,

@@ -7,8 +7,8 @@ use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Rows, StoreError, Table, read_entity};
 
-/// Maximum work of one page, in units: an index row costs 1, a contact that is read costs `CONTACT_WORK`,
-/// and 1 more for each KiB that it holds.
+/// Maximum work of one page, in units: an index row costs 1, a contact that is read costs
+/// `CONTACT_WORK`, and 1 more for each KiB that it holds.
 pub(crate) const MAX_WORK_PER_PAGE: usize = 50_000;
 /// The work of reading a contact.
 pub(super) const CONTACT_WORK: usize = 10;
@@ -46,8 +46,8 @@ pub(super) struct FoundContact {
     pub(super) terms: ContactTerms,
 }
 
-/// Reads the contact `id`; `None` if it is not visible. A page may exceed its limit by the size of one
-/// contact.
+/// Reads the contact `id`; `None` if it is not visible. A page may exceed its limit by the size of
+/// one contact.
 pub(super) fn load_contact(
     rows: &dyn Rows,
     id: &str,
@@ -92,8 +92,8 @@ pub(super) fn walk<T, E: From<StoreError>>(
     ended
 }
 
-/// Returns the first key after all keys that begin with `prefix`. At least one byte of `prefix` must be less
-/// than 255.
+/// Returns the first key after all keys that begin with `prefix`. At least one byte of `prefix`
+/// must be less than 255.
 pub(super) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {

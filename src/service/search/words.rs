@@ -1,12 +1,14 @@
-//! Search: finds the contacts in which every word of the query is the beginning of some word. It reads only
-//! contacts that have the rarest word.
+//! Search: finds the contacts in which every word of the query is the beginning of some word. It
+//! reads only contacts that have the rarest word.
 //!
-//! A query is answered in *legs*. Each reading of the query has two. The first leg finds the contacts that have all
-//! words in their names. It is left out if the reading has only one word. The second leg finds all others.
+//! A query is answered in *legs*. Each reading of the query has two. The first leg finds the
+//! contacts that have all words in their names. It is left out if the reading has only one word.
+//! The second leg finds all others.
 //!
-//! In each leg, one word is the *driver*: the one with the fewest index rows. The leg walks the driver's rows: exact
-//! matches before longer words, and names before other fields. A contact may have several of these rows. It is shown
-//! only at the first one. So a cursor is a leg, its driver and a row, and the server keeps no state between pages.
+//! In each leg, one word is the *driver*: the one with the fewest index rows. The leg walks the
+//! driver's rows: exact matches before longer words, and names before other fields. A contact may
+//! have several of these rows. It is shown only at the first one. So a cursor is a leg, its driver
+//! and a row, and the server keeps no state between pages.
 
 use std::ops::ControlFlow;
 
@@ -79,8 +81,9 @@ impl Stretch {
     }
 }
 
-/// Calls `visit` for each contact that `query` finds after `after`, best match first; with a `group`, only
-/// for its contacts. Returns the cursor after which the next page begins, or `None` if this was the last page.
+/// Calls `visit` for each contact that `query` finds after `after`, best match first; with a
+/// `group`, only for its contacts. Returns the cursor after which the next page begins, or `None`
+/// if this was the last page.
 pub fn search<E: From<StoreError>>(
     rows: &dyn Rows,
     query: &ContactQuery,
@@ -135,7 +138,8 @@ pub fn search<E: From<StoreError>>(
     Ok(None)
 }
 
-/// Returns the index of the word with the fewest rows; if all words have many rows, that of the longest.
+/// Returns the index of the word with the fewest rows; if all words have many rows, that of the
+/// longest.
 fn rarest(
     rows: &dyn Rows,
     words: &[String],
@@ -233,8 +237,8 @@ impl Leg<'_> {
         Ok(None)
     }
 
-    /// Decides from the row alone whether its contact may belong here. This saves reading contacts that have
-    /// the driver in their names, but not the other words.
+    /// Decides from the row alone whether its contact may belong here. This saves reading contacts
+    /// that have the driver in their names, but not the other words.
     fn may_show(&self, cursor: &SearchCursor, stretch: Stretch, row: IndexRow<'_>) -> bool {
         let has =
             |word: &String| name_words(row.name).any(|found| found.starts_with(word.as_str()));
@@ -277,8 +281,8 @@ fn first_row<'a>(terms: &'a ContactTerms, driver: &'a str) -> Option<(IndexList,
     .map(|(_, list, word)| (list, word))
 }
 
-/// Returns the first of `words` that begins with `driver`: the exact word if it is there, else the least. The
-/// flag says whether the word is longer than `driver`.
+/// Returns the first of `words` that begins with `driver`: the exact word if it is there, else the
+/// least. The flag says whether the word is longer than `driver`.
 fn first_of<'a>(words: impl Iterator<Item = &'a str>, driver: &str) -> Option<(bool, &'a str)> {
     words
         .filter(|word| word.starts_with(driver))

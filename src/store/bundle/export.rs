@@ -1,8 +1,8 @@
 //! Writes a bundle from a store, partition by partition.
 //!
-//! All pages of a partition are read from one snapshot, so that the partition is complete. The next partition
-//! may come from a later snapshot, so that no snapshot is kept for long. Only a backup reads everything from
-//! one snapshot.
+//! All pages of a partition are read from one snapshot, so that the partition is complete. The next
+//! partition may come from a later snapshot, so that no snapshot is kept for long. Only a backup
+//! reads everything from one snapshot.
 
 use std::sync::Arc;
 
@@ -24,8 +24,8 @@ const PAGE: DeltaBudget = DeltaBudget {
 /// The size of a piece, in bytes. The section that reaches it is the last of the piece.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// A bundle that is written piece by piece. Making a piece blocks the thread. Between two pieces, the export
-/// holds a snapshot, which pins its data, but no thread.
+/// A bundle that is written piece by piece. Making a piece blocks the thread. Between two pieces,
+/// the export holds a snapshot, which pins its data, but no thread.
 pub struct Export {
     source: Source,
     since: Cut,

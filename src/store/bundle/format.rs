@@ -1,9 +1,9 @@
 //! The file format of a bundle: a magic number, a version, sections, and a checksum.
 //!
-//! A section is a length (4 bytes, big-endian, at most [`MAX_SECTION_BYTES`]) and a [`Section`] encoded with
-//! [`codec`](grapevine_util::codec). The first is [`Section::Header`]. Then follow, for each partition in order, a
-//! [`Section::Partition`] and its [`Section::Page`]s. [`Section::End`] is the last. The checksum is the
-//! BLAKE3 hash of everything before it.
+//! A section is a length (4 bytes, big-endian, at most [`MAX_SECTION_BYTES`]) and a [`Section`]
+//! encoded with [`codec`](grapevine_util::codec). The first is [`Section::Header`]. Then follow,
+//! for each partition in order, a [`Section::Partition`] and its [`Section::Page`]s.
+//! [`Section::End`] is the last. The checksum is the BLAKE3 hash of everything before it.
 
 use std::io::{self, ErrorKind, Read, Write};
 
@@ -20,8 +20,8 @@ const MAGIC: &[u8; 8] = b"GVBUNDLE";
 /// The version of the format. Files of other versions are refused.
 pub(crate) const BUNDLE_VERSION: u8 = 6;
 
-/// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers. One entity must
-/// fit, because it is never split.
+/// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.
+/// One entity must fit, because it is never split.
 pub const MAX_SECTION_BYTES: usize = 112 * 1024 * 1024;
 
 const CHECKSUM_BYTES: usize = 32;
@@ -49,8 +49,8 @@ pub(super) enum Section {
     End { partitions: u64, entities: u64 },
 }
 
-/// The reason why a bundle cannot be written or imported. Unless a variant says otherwise, nothing was
-/// changed.
+/// The reason why a bundle cannot be written or imported. Unless a variant says otherwise, nothing
+/// was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
     /// The file cannot be read or written.
@@ -101,8 +101,8 @@ pub enum BundleError {
         "this bundle has only a part of the data; restore from a backup, or from a bundle that was exported without a token"
     )]
     Partial,
-    /// One side has garbage-collected deletions that the other side does not have. If this is found while the
-    /// bundle is applied, the partitions before this one are imported.
+    /// One side has garbage-collected deletions that the other side does not have. If this is found
+    /// while the bundle is applied, the partitions before this one are imported.
     #[error(
         "in partition {partition}, one side has garbage-collected deletions that the other has not seen; \
          connect the nodes over a network"
@@ -111,8 +111,8 @@ pub enum BundleError {
         /// The partition.
         partition: PartitionId,
     },
-    /// One side was evicted and has not rejoined yet. If this is found while the bundle is applied, the
-    /// partitions before this one are imported.
+    /// One side was evicted and has not rejoined yet. If this is found while the bundle is applied,
+    /// the partitions before this one are imported.
     #[error(
         "the {} was evicted from the cluster while it was away; connect it to a member over a network first",
         if *.ours { "node that imports the bundle" } else { "node that wrote the bundle" }
@@ -129,8 +129,8 @@ pub enum BundleError {
     /// Some data cannot be encoded.
     #[error("{0}")]
     Codec(#[from] CodecError),
-    /// The store failed. If this happens while the bundle is applied, the applied part stays; import the
-    /// bundle again.
+    /// The store failed. If this happens while the bundle is applied, the applied part stays;
+    /// import the bundle again.
     #[error("{0}")]
     Store(#[from] StoreError),
 }
@@ -235,7 +235,8 @@ impl<R: Read> BundleReader<R> {
         Ok(())
     }
 
-    /// Reads `count` bytes. The buffer grows only as data arrives, so a wrong length cannot reserve memory.
+    /// Reads `count` bytes. The buffer grows only as data arrives, so a wrong length cannot reserve
+    /// memory.
     fn take(&mut self, count: usize) -> Result<Vec<u8>, BundleError> {
         let mut bytes = Vec::new();
         let limit = u64::try_from(count).unwrap_or(u64::MAX);

@@ -46,8 +46,9 @@ impl PartitionHead {
         }))
     }
 
-    /// Returns how many of the required writes are missing in `ours`, the same partition of this node.
-    /// Returns an error if one side has garbage-collected deletions that the other does not have.
+    /// Returns how many of the required writes are missing in `ours`, the same partition of this
+    /// node. Returns an error if one side has garbage-collected deletions that the other does not
+    /// have.
     pub fn missing(&self, ours: &PartitionState) -> Result<u64, BundleError> {
         // A node without data cannot have anything that was garbage-collected on the other side.
         let empty = ours.vector.is_empty() && ours.unclaimed == 0;

@@ -16,7 +16,8 @@ use super::{
 };
 use crate::{Store, StoreError};
 
-/// How far the clock of a bundle may be ahead of this node's clock. The limit is the same as for peers.
+/// How far the clock of a bundle may be ahead of this node's clock. The limit is the same as for
+/// peers.
 const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
 /// How many steps may wait for the store at once.
 const MAX_PENDING_OPS: usize = 8;
@@ -63,8 +64,8 @@ pub fn verify(input: impl Read) -> Result<ImportStats, BundleError> {
     Ok(imported)
 }
 
-/// Checks that `input` is a complete bundle of everything, such as a backup. Returns its header and what it
-/// contains.
+/// Checks that `input` is a complete bundle of everything, such as a backup. Returns its header and
+/// what it contains.
 pub(crate) fn verify_backup(input: impl Read) -> Result<(BundleHeader, ImportStats), BundleError> {
     walk(input, &mut |_, piece| match piece {
         Piece::Partition(head) if !head.base.is_empty() => Err(BundleError::Partial),
@@ -73,8 +74,8 @@ pub(crate) fn verify_backup(input: impl Read) -> Result<(BundleHeader, ImportSta
 }
 
 impl Importer {
-    /// Imports the bundle `input`, or refuses it before anything is applied. Blocks, so call it on a thread
-    /// of a runtime where that is allowed.
+    /// Imports the bundle `input`, or refuses it before anything is applied. Blocks, so call it on
+    /// a thread of a runtime where that is allowed.
     pub fn import(&self, mut input: impl Read + Seek) -> Result<ImportStats, BundleError> {
         let mut missing: u64 = 0;
         let (header, mut imported) = walk(&mut input, &mut |header, piece| {
@@ -132,12 +133,13 @@ impl Importer {
         Ok(imported)
     }
 
-    /// Returns how many of the writes that the partition needs are missing here. The bundle comes from the
-    /// store `writer`.
+    /// Returns how many of the writes that the partition needs are missing here. The bundle comes
+    /// from the store `writer`.
     ///
     /// Bundles from an evicted store are refused, because they may bring back what others have
-    /// garbage-collected without it. The store must rejoin first. Data that is on its way when the eviction
-    /// becomes known does no harm: as with peers, nothing that it could bring back has been collected yet.
+    /// garbage-collected without it. The store must rejoin first. Data that is on its way when the
+    /// eviction becomes known does no harm: as with peers, nothing that it could bring back has
+    /// been collected yet.
     fn check(&self, writer: Uuid, head: &PartitionHead) -> Result<u64, BundleError> {
         let ahead_ms = head.clock.unix_ms().saturating_sub(self.now_unix_ms);
         if ahead_ms > MAX_CLOCK_AHEAD_MS {

@@ -1,14 +1,14 @@
 //! Bundles: files that carry data between nodes without a common network.
 //!
-//! For each partition, a bundle has the same pages of a delta that peers exchange, the version vector that
-//! the importing node needs, the vector that it reaches, and the GC frontier. `format` is the file format,
-//! `export` writes a bundle from snapshots, and `import` reads one into a store. A backup is a bundle of
-//! everything, at one moment; `restore` makes a store from it.
+//! For each partition, a bundle has the same pages of a delta that peers exchange, the version
+//! vector that the importing node needs, the vector that it reaches, and the GC frontier. `format`
+//! is the file format, `export` writes a bundle from snapshots, and `import` reads one into a
+//! store. A backup is a bundle of everything, at one moment; `restore` makes a store from it.
 //!
-//! Invariants: a file is refused as a whole, before anything is applied, if it is damaged, incomplete or from
-//! another cluster, if it needs writes that are missing here, or if it comes from or goes to an evicted
-//! store. The content is merged like a delta from a peer, so importing a bundle twice, or an older one after
-//! a newer one, changes nothing.
+//! Invariants: a file is refused as a whole, before anything is applied, if it is damaged,
+//! incomplete or from another cluster, if it needs writes that are missing here, or if it comes
+//! from or goes to an evicted store. The content is merged like a delta from a peer, so importing a
+//! bundle twice, or an older one after a newer one, changes nothing.
 //!
 //! This module must not know HTTP, peers, or the command line.
 

@@ -1,16 +1,16 @@
 //! Makes a data directory from a backup.
 //!
-//! The result is a new store with its own id, and its first write begins a new incarnation. So its writes can
-//! never have the name of another write (invariant 2), whatever the node of the backup did afterwards. The
-//! store has the data, version vectors and GC frontiers of that node, and pulls later writes from its
-//! cluster. Where the cluster has garbage-collected something that the backup does not cover, the store
-//! rejoins (invariant 9), like every member that was away. No member waits for its reports before it is on
-//! the member list (invariant 8). It does not keep the id of the backup, because the node of the backup may
-//! still run or come back: two stores with one id would remove each other from the member list as earlier
-//! incarnations.
+//! The result is a new store with its own id, and its first write begins a new incarnation. So its
+//! writes can never have the name of another write (invariant 2), whatever the node of the backup
+//! did afterwards. The store has the data, version vectors and GC frontiers of that node, and pulls
+//! later writes from its cluster. Where the cluster has garbage-collected something that the backup
+//! does not cover, the store rejoins (invariant 9), like every member that was away. No member
+//! waits for its reports before it is on the member list (invariant 8). It does not keep the id of
+//! the backup, because the node of the backup may still run or come back: two stores with one id
+//! would remove each other from the member list as earlier incarnations.
 //!
-//! Invariants: the whole file is read and checked before anything is created. The store's files get their
-//! final names only when everything is durable, and one of them alone does not open.
+//! Invariants: the whole file is read and checked before anything is created. The store's files get
+//! their final names only when everything is durable, and one of them alone does not open.
 
 use std::{
     collections::BTreeSet,
@@ -64,8 +64,8 @@ pub enum RestoreError {
     Store(#[from] StoreError),
 }
 
-/// Makes a store in `directory`, which must be empty or missing, from the backup `file`. Blocks, so call it
-/// on a thread of a runtime where that is allowed.
+/// Makes a store in `directory`, which must be empty or missing, from the backup `file`. Blocks, so
+/// call it on a thread of a runtime where that is allowed.
 pub fn restore(
     file: &Path,
     directory: &Path,
@@ -98,8 +98,8 @@ pub fn restore(
     }
 }
 
-/// Makes sure that the directory exists and is empty. Removes what an interrupted restore left there. Returns
-/// true if it created the directory.
+/// Makes sure that the directory exists and is empty. Removes what an interrupted restore left
+/// there. Returns true if it created the directory.
 fn prepare(directory: &Path) -> Result<bool, RestoreError> {
     let failed = |source| RestoreError::Directory {
         directory: directory.to_owned(),
@@ -243,8 +243,8 @@ mod tests {
         assert_eq!(outcome.expect("the write is durable"), Outcome::Applied);
     }
 
-    /// Makes a store with a few contacts, one of them deleted and one garbage-collected, and its backup in
-    /// `file`.
+    /// Makes a store with a few contacts, one of them deleted and one garbage-collected, and its
+    /// backup in `file`.
     async fn backed_up(directory: &Path, file: &Path) -> Store {
         let store = opened(directory);
         for number in 0..300 {

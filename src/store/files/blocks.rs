@@ -1,12 +1,13 @@
 //! The encoding of long version vectors on disk: the settled blocks and the GC frontiers.
 //!
-//! All partitions contain the same incarnations. So one table for the whole file gives each incarnation a
-//! small number, and a vector is a list of numbers and sequence numbers. The list is sorted by replica id,
-//! and each number is stored as the difference from the one before. Numbers are given in the order in which
-//! incarnations first appear. That is mostly the order of their ids, so most differences are 1.
+//! All partitions contain the same incarnations. So one table for the whole file gives each
+//! incarnation a small number, and a vector is a list of numbers and sequence numbers. The list is
+//! sorted by replica id, and each number is stored as the difference from the one before. Numbers
+//! are given in the order in which incarnations first appear. That is mostly the order of their
+//! ids, so most differences are 1.
 //!
-//! Invariants: a number always means the same incarnation, and numbers have no gaps. A number is written in
-//! the same transaction as the first vector that uses it.
+//! Invariants: a number always means the same incarnation, and numbers have no gaps. A number is
+//! written in the same transaction as the first vector that uses it.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,8 @@ pub(crate) const REPLICAS_NAME: &str = "replicas_v1";
 
 const FORMAT: u8 = 1;
 
-/// For each incarnation, the difference of its number from the previous one, and its sequence number.
+/// For each incarnation, the difference of its number from the previous one, and its sequence
+/// number.
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredVector(Vec<(i64, u64)>);
 
@@ -177,7 +179,8 @@ mod tests {
     #[test]
     fn a_decoded_vector_or_frontier_equals_the_encoded_one() {
         let mut replicas = Replicas::default();
-        // The second vector has an incarnation between the numbered ones, and larger sequence numbers.
+        // The second vector has an incarnation between the numbered ones, and larger sequence
+        // numbers.
         for entries in [&[(1, 5), (9, 6)][..], &[(1, 6), (4, 300), (9, 70_000)], &[]] {
             let vector = vector(entries);
             let bytes = replicas

@@ -1,7 +1,7 @@
 //! `data.redb`: all rows up to one group number, the *mark*, in tables that are sorted by key.
 //!
-//! Invariant: one transaction writes the rows, vectors, digests, clock and mark of a flush. So the mark
-//! always fits the rows.
+//! Invariant: one transaction writes the rows, vectors, digests, clock and mark of a flush. So the
+//! mark always fits the rows.
 
 use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc};
 
@@ -90,8 +90,8 @@ pub(crate) struct Data {
 }
 
 impl Data {
-    /// Uses an open database. In a new one it creates the tables and stores `new_store_id`. Readers raise
-    /// `alarm` if the file fails.
+    /// Uses an open database. In a new one it creates the tables and stores `new_store_id`. Readers
+    /// raise `alarm` if the file fails.
     pub(crate) fn new(
         database: Database,
         new_store_id: Uuid,
@@ -167,9 +167,9 @@ impl Data {
         Ok(identity.boots)
     }
 
-    /// Writes the mark again, durably. If the last commit failed, reads may show a mark that the disk does
-    /// not have, and the write-ahead log must not be trimmed up to it. The rows are safe: with quick repair,
-    /// a commit syncs them before the page that refers to them.
+    /// Writes the mark again, durably. If the last commit failed, reads may show a mark that the
+    /// disk does not have, and the write-ahead log must not be trimmed up to it. The rows are safe:
+    /// with quick repair, a commit syncs them before the page that refers to them.
     pub(crate) fn settle(&self) -> Result<(), StoreError> {
         let mark: Mark = self.meta(MARK)?;
         let transaction = self.begin()?;
@@ -186,8 +186,9 @@ impl Data {
         Ok(found == Some(self.schema.index_version()))
     }
 
-    /// Builds the search index from the entities, unless a current one exists. It uses many transactions to
-    /// limit the memory. After an interruption, the next start builds the index from the beginning.
+    /// Builds the search index from the entities, unless a current one exists. It uses many
+    /// transactions to limit the memory. After an interruption, the next start builds the index
+    /// from the beginning.
     pub(crate) fn build_search_index(&self) -> Result<(), StoreError> {
         if self.has_current_search()? {
             return Ok(());
@@ -263,8 +264,8 @@ impl Data {
             let partition = parse_partition_key(PARTITIONS_NAME, key.value())?;
             let stored: StoredPartition = decode(PARTITIONS_NAME, value.value())?;
             let state = &mut partitions[partition.index()];
-            // The hashes are not computed again: that would make a start slower with every incarnation.
-            // `verify` checks them.
+            // The hashes are not computed again: that would make a start slower with every
+            // incarnation. `verify` checks them.
             state.vector_hash = stored.vector_hash;
             state.frontier_hash = stored.frontier_hash;
             state.digest = stored.digest;
@@ -310,8 +311,8 @@ impl Data {
         Ok((mark, state))
     }
 
-    /// Writes `rows`, the difference between the states `before` and `after`, and `mark`, in one durable
-    /// transaction.
+    /// Writes `rows`, the difference between the states `before` and `after`, and `mark`, in one
+    /// durable transaction.
     pub(crate) fn apply(
         &self,
         rows: &Generation,
@@ -362,16 +363,16 @@ impl Data {
         Ok(size.saturating_sub(used) * 100 / size.max(1))
     }
 
-    /// Returns true if the file can still be written to. After an error, redb refuses writes until the file
-    /// is reopened.
+    /// Returns true if the file can still be written to. After an error, redb refuses writes until
+    /// the file is reopened.
     pub(crate) fn is_good(&self) -> bool {
         self.begin()
             .and_then(|transaction| transaction.abort().map_err(StoreError::storage))
             .is_ok()
     }
 
-    /// Begins a durable write transaction. It also saves the state of the allocator, so that opening the file
-    /// after a crash does not read all of it.
+    /// Begins a durable write transaction. It also saves the state of the allocator, so that
+    /// opening the file after a crash does not read all of it.
     fn begin(&self) -> Result<WriteTransaction, StoreError> {
         let mut transaction = self.database.begin_write().map_err(StoreError::storage)?;
         transaction.set_quick_repair(true);
@@ -401,7 +402,8 @@ fn decode<T: DeserializeOwned>(table: &'static str, bytes: &[u8]) -> Result<T, S
     codec::decode_versioned(FORMAT, bytes).map_err(|source| StoreError::Row { table, source })
 }
 
-/// Changes rows of a table. `change` passes each one to the function that it gets, in the order of their keys.
+/// Changes rows of a table. `change` passes each one to the function that it gets, in the order of
+/// their keys.
 fn put_rows(
     transaction: &WriteTransaction,
     table: Table,
@@ -430,8 +432,8 @@ fn put_meta<T: Serialize>(
     Ok(())
 }
 
-/// Writes the partitions that differ. Equal partitions share their memory, so a comparison of pointers finds
-/// them.
+/// Writes the partitions that differ. Equal partitions share their memory, so a comparison of
+/// pointers finds them.
 fn put_state(
     transaction: &WriteTransaction,
     before: &State,
@@ -493,7 +495,8 @@ fn put_state(
     Ok(())
 }
 
-/// Returns the numbers of the replicas, and reads them at the first call: few flushes write a long vector.
+/// Returns the numbers of the replicas, and reads them at the first call: few flushes write a long
+/// vector.
 fn numbers_in<'a>(
     numbers: &'a mut Option<Replicas>,
     table: &OpenForWrite<'_>,
@@ -504,8 +507,9 @@ fn numbers_in<'a>(
     Ok(numbers.get_or_insert_default())
 }
 
-/// Writes the recent part of a vector, one row for each replica. The rows are deleted when the entries move
-/// into the settled block, which is written whenever it changes. Block and rows together are the vector.
+/// Writes the recent part of a vector, one row for each replica. The rows are deleted when the
+/// entries move into the settled block, which is written whenever it changes. Block and rows
+/// together are the vector.
 fn put_recent(
     vectors: &mut OpenForWrite<'_>,
     id: PartitionId,

@@ -28,8 +28,8 @@ pub(crate) struct DataView {
     pub(super) long_values: OpenTable,
     pub(super) alarm: Arc<Alarm>,
     pub(super) number: FileNumber,
-    /// For each partition and each of the first collections: whether it has entities. A Redis command looks for its key in
-    /// four collections, and mostly three of them are empty.
+    /// For each partition and each of the first collections: whether it has entities. A Redis
+    /// command looks for its key in four collections, and mostly three of them are empty.
     pub(super) has_entities: Vec<[OnceLock<bool>; 8]>,
 }
 

@@ -12,23 +12,24 @@ use super::{reserve, write_back::WriteBack};
 
 /// Opens the files of a store.
 pub(crate) trait Disk: Send + Sync + 'static {
-    /// Opens or creates the write-ahead log at `path`. Returns [`ErrorKind::WouldBlock`] if it is open
-    /// already.
+    /// Opens or creates the write-ahead log at `path`. Returns [`ErrorKind::WouldBlock`] if it is
+    /// open already.
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, std::io::Error>;
 
     /// Opens or creates `data.redb` at `path`, with a cache of `cache_bytes`.
     fn open_data(&self, path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError>;
 
-    /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in `data.redb`
-    /// yet. If nothing is left, it gives the reserve free for deletions.
+    /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in
+    /// `data.redb` yet. If nothing is left, it gives the reserve free for deletions.
     fn has_space(&self, directory: &Path, pending: u64) -> bool;
 
-    /// Checks that the files in `directory` can grow again. `longest` is the length of the longest one.
+    /// Checks that the files in `directory` can grow again. `longest` is the length of the longest
+    /// one.
     fn check_space(&self, directory: &Path, longest: u64) -> Result<(), std::io::Error>;
 }
 
-/// The free space that a full disk must have again before the store writes to it. With less, the next batch
-/// would fail too.
+/// The free space that a full disk must have again before the store writes to it. With less, the
+/// next batch would fail too.
 const MIN_FREE_BYTES: usize = 4 * 1024 * 1024;
 
 /// A temporary file that tests whether there is space.
@@ -76,8 +77,8 @@ fn open_file(path: &Path) -> Result<File, std::io::Error> {
     options.open(path)
 }
 
-/// Writes a small file and then extends it: only the write fails on a full disk, and only the extension fails
-/// at a file size limit.
+/// Writes a small file and then extends it: only the write fails on a full disk, and only the
+/// extension fails at a file size limit.
 fn probe(path: &Path, longest: u64) -> Result<(), std::io::Error> {
     let mut file = File::create(path)?;
     file.write_all(&vec![0; MIN_FREE_BYTES])?;
@@ -85,8 +86,8 @@ fn probe(path: &Path, longest: u64) -> Result<(), std::io::Error> {
     file.set_len(longest.saturating_add(MIN_FREE_BYTES as u64))
 }
 
-/// Empties a file whose creation was interrupted by a crash. redb writes the magic number last, and does not
-/// open a file without one, although such a file cannot hold data.
+/// Empties a file whose creation was interrupted by a crash. redb writes the magic number last, and
+/// does not open a file without one, although such a file cannot hold data.
 pub(crate) fn discard_unfinished(path: &Path) -> Result<(), std::io::Error> {
     let mut file = match OpenOptions::new().read(true).write(true).open(path) {
         Ok(file) => file,

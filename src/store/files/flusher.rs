@@ -1,7 +1,7 @@
 //! The flusher: a thread that writes the memtable to `data.redb`, one frozen generation at a time.
 //!
-//! It owns `data.redb` and returns it when it ends. It never waits for the writer. Its priority is low, so that
-//! requests do not wait for it. If it falls behind, the writer slows down
+//! It owns `data.redb` and returns it when it ends. It never waits for the writer. Its priority is
+//! low, so that requests do not wait for it. If it falls behind, the writer slows down
 //! ([`wait_for_space`](Publication::wait_for_space)).
 
 use std::{
@@ -34,8 +34,8 @@ pub(crate) struct FlusherExit {
 }
 
 impl Flusher {
-    /// Starts the thread over `data`, which is in the state `state`. If the file fails, the thread raises
-    /// `alarm`.
+    /// Starts the thread over `data`, which is in the state `state`. If the file fails, the thread
+    /// raises `alarm`.
     pub(crate) fn start(
         publication: Arc<Publication>,
         data: Data,
@@ -60,8 +60,8 @@ impl Flusher {
         })
     }
 
-    /// Ends the thread, after it has flushed everything if `drain` is true. Returns `None` if the thread has
-    /// panicked.
+    /// Ends the thread, after it has flushed everything if `drain` is true. Returns `None` if the
+    /// thread has panicked.
     pub(crate) fn end(mut self, drain: bool) -> Option<FlusherExit> {
         self.publication.end_flusher(drain);
         self.thread.take()?.join().ok()
@@ -107,8 +107,8 @@ fn lower_priority() {
 /// How long the thread waits for the readers of a generation that it has flushed.
 const MAX_READ_WAIT: Duration = Duration::from_millis(100);
 
-/// Frees the memory of a generation that no new reader sees. Freeing takes tens of milliseconds. So this thread
-/// waits for the last readers: otherwise a reader or the writer would free it.
+/// Frees the memory of a generation that no new reader sees. Freeing takes tens of milliseconds. So
+/// this thread waits for the last readers: otherwise a reader or the writer would free it.
 fn free(frozen: Arc<FrozenGeneration>) {
     let deadline = Instant::now() + MAX_READ_WAIT;
     while Arc::strong_count(&frozen) > 1 && Instant::now() < deadline {

@@ -1,7 +1,8 @@
-//! Long values: those that do not fit into a pack. `data.redb` stores them in pieces, in a table of their own.
+//! Long values: those that do not fit into a pack. `data.redb` stores them in pieces, in a table of
+//! their own.
 //!
-//! redb gives a long value a power of two of pages, so a value of 8 MiB took 16 MiB. A piece takes one page. And a
-//! scan that needs no long values does not read them.
+//! redb gives a long value a power of two of pages, so a value of 8 MiB took 16 MiB. A piece takes
+//! one page. And a scan that needs no long values does not read them.
 
 use redb::{ReadableTable, StorageError, TableDefinition};
 
@@ -17,7 +18,8 @@ pub(super) const LONG_VALUES: TableDefinition<'static, Key, Key> =
 /// The greatest length of a value that a pack holds.
 pub(super) const MAX_SHORT_BYTES: usize = 3 * 1_024;
 
-/// Returns the key of a piece: the number of the table, the key of the row, and the number of the piece.
+/// Returns the key of a piece: the number of the table, the key of the row, and the number of the
+/// piece.
 fn piece_key(table: Table, row: &[u8], piece: usize) -> Vec<u8> {
     let table = u8::try_from(table.index()).expect("there are few tables");
     let piece = u32::try_from(piece).expect("a value has at most 96 MiB");
@@ -53,7 +55,8 @@ pub(super) struct LongValues<'t, 'txn> {
 }
 
 impl LongValues<'_, '_> {
-    /// Replaces the long value of a row, which had `before` bytes. 0 and an empty value mean that there is none.
+    /// Replaces the long value of a row, which had `before` bytes. 0 and an empty value mean that
+    /// there is none.
     pub(super) fn replace(
         &mut self,
         row: &[u8],

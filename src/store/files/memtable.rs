@@ -1,15 +1,15 @@
 //! A generation of the memtable: rows that are in the write-ahead log and not yet in `data.redb`.
 //!
-//! A snapshot sees two generations. New groups go into the *active* one. The *frozen* one, below it, is being
-//! written to `data.redb`. Every row keeps its versions, each with the number of the group that wrote it, and
-//! a reader names the last group that it may see. So a snapshot is a pointer and a number: neither a new
-//! snapshot nor a new group copies anything. (With a persistent map, copying the path to each changed row
-//! took half of the CPU time of a write.)
+//! A snapshot sees two generations. New groups go into the *active* one. The *frozen* one, below
+//! it, is being written to `data.redb`. Every row keeps its versions, each with the number of the
+//! group that wrote it, and a reader names the last group that it may see. So a snapshot is a
+//! pointer and a number: neither a new snapshot nor a new group copies anything. (With a persistent
+//! map, copying the path to each changed row took half of the CPU time of a write.)
 //!
-//! Invariants: a generation holds whole groups, and all groups between two group numbers. The versions of a
-//! row are in the order of their groups. The rows of a group go in before its number is published, so a
-//! reader of a published number sees all of them. A lock is held for one row, one page of a scan or the sort
-//! of one shard, never for a group.
+//! Invariants: a generation holds whole groups, and all groups between two group numbers. The
+//! versions of a row are in the order of their groups. The rows of a group go in before its number
+//! is published, so a reader of a published number sees all of them. A lock is held for one row,
+//! one page of a scan or the sort of one shard, never for a group.
 
 use std::{
     collections::VecDeque,
@@ -82,8 +82,8 @@ impl Generation {
         }
     }
 
-    /// Returns the rows between the bounds in `order`, including deleted ones, as a reader up to `group` sees
-    /// them. Rows are read only when the iterator needs them.
+    /// Returns the rows between the bounds in `order`, including deleted ones, as a reader up to
+    /// `group` sees them. Rows are read only when the iterator needs them.
     pub(crate) fn range(
         &self,
         table: Table,
@@ -117,8 +117,8 @@ impl Generation {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Calls `visit` with the newest version of every row of a table, in order. Only for a generation that
-    /// gets no more groups.
+    /// Calls `visit` with the newest version of every row of a table, in order. Only for a
+    /// generation that gets no more groups.
     pub(crate) fn newest(
         &self,
         table: Table,
@@ -159,7 +159,8 @@ impl Generation {
     }
 }
 
-/// Locks a shard for a scan. Rows that arrive after the sort belong to later groups than the scan reads.
+/// Locks a shard for a scan. Rows that arrive after the sort belong to later groups than the scan
+/// reads.
 fn sorted(shard: &RwLock<Shard>) -> RwLockReadGuard<'_, Shard> {
     let rows = shard.read().expect(NOT_POISONED);
     if rows.is_sorted() {

@@ -1,11 +1,13 @@
 //! Packs: consecutive rows of a table that `data.redb` stores as one row of redb.
 //!
-//! redb splits a full page into two halves, and most rows come in the order of their keys. So its pages stayed
-//! half empty, and every row needed 16 more bytes of its page. A pack fills a page, and omits from each key
-//! what it has in common with the key before. A [long value](super::long_values) is not in the pack.
+//! redb splits a full page into two halves, and most rows come in the order of their keys. So its
+//! pages stayed half empty, and every row needed 16 more bytes of its page. A pack fills a page,
+//! and omits from each key what it has in common with the key before. A [long
+//! value](super::long_values) is not in the pack.
 //!
-//! Invariants: the key of a pack is its first row's key. The packs of a table do not overlap. All keys of a
-//! pack begin with the same byte, which is mostly the partition: so each partition can grow at its end.
+//! Invariants: the key of a pack is its first row's key. The packs of a table do not overlap. All
+//! keys of a pack begin with the same byte, which is mostly the partition: so each partition can
+//! grow at its end.
 
 use std::{
     cmp::Ordering,
@@ -17,11 +19,12 @@ use redb::{AccessGuard, ReadableTable, StorageError};
 use super::long_values::{LongValues, MAX_SHORT_BYTES};
 use crate::rows::between;
 
-/// The greatest length of a pack and its key, unless a single row is longer. It fills a page of redb, which
-/// needs 12 bytes for itself.
+/// The greatest length of a pack and its key, unless a single row is longer. It fills a page of
+/// redb, which needs 12 bytes for itself.
 pub(super) const MAX_PACK_BYTES: usize = 4_096 - 12;
 
-/// The merged rows that wait to be written, in bytes. The more there are, the fewer packs are not full.
+/// The merged rows that wait to be written, in bytes. The more there are, the fewer packs are not
+/// full.
 const MAX_RUN_BYTES: usize = 64 * 1_024;
 
 type Key = &'static [u8];
@@ -55,8 +58,8 @@ pub(super) struct PackIndex {
 }
 
 impl PackIndex {
-    /// Finds the rows of a pack. Damage ends the pack, so that the rows before it can be read. The next
-    /// exchange with a peer repairs the others.
+    /// Finds the rows of a pack. Damage ends the pack, so that the rows before it can be read. The
+    /// next exchange with a peer repairs the others.
     pub(super) fn read(&mut self, first: &[u8], pack: &[u8]) {
         self.keys.clear();
         self.rows.clear();
@@ -94,8 +97,9 @@ impl PackIndex {
     }
 }
 
-/// A row in a pack: the number of bytes that its key shares with the key before, the rest of the key, and the
-/// value. Their lengths come before them, in groups of 7 bits. The first row shares its key with the pack.
+/// A row in a pack: the number of bytes that its key shares with the key before, the rest of the
+/// key, and the value. Their lengths come before them, in groups of 7 bits. The first row shares
+/// its key with the pack.
 struct Entry {
     shared: usize,
     suffix: Range<usize>,
@@ -150,7 +154,8 @@ fn write_number(pack: &mut Vec<u8>, mut number: usize) {
     pack.push(number.to_le_bytes()[0]);
 }
 
-/// Returns the value of a row in the pack that begins with the row `first`, which is not after `key`.
+/// Returns the value of a row in the pack that begins with the row `first`, which is not after
+/// `key`.
 pub(super) fn find(first: &[u8], pack: &[u8], key: &[u8]) -> Option<Value> {
     let mut at = 0;
     let entry = Entry::read(pack, &mut at)?;
@@ -305,8 +310,8 @@ impl<'t, 'txn> Merger<'t, 'txn> {
         Ok(())
     }
 
-    /// Merges the rows of the open pack up to `key`, and leaves out the one with this key. If that has a long
-    /// value, it returns the length.
+    /// Merges the rows of the open pack up to `key`, and leaves out the one with this key. If that
+    /// has a long value, it returns the length.
     fn merge_until(&mut self, key: Option<&[u8]>) -> usize {
         while !self.left.is_empty() {
             let (stored_key, value) = self.pack_index.row(self.left.start);
@@ -324,8 +329,8 @@ impl<'t, 'txn> Merger<'t, 'txn> {
         0
     }
 
-    /// Writes the merged rows in new packs. If more rows follow, it keeps enough of them to fill the last
-    /// pack.
+    /// Writes the merged rows in new packs. If more rows follow, it keeps enough of them to fill
+    /// the last pack.
     fn write(&mut self, is_end: bool) -> Result<(), StorageError> {
         let mut packs = Vec::new();
         let mut first = 0;
@@ -389,8 +394,8 @@ impl Run {
         rows.map(length).sum()
     }
 
-    /// Encodes a pack that begins with the row `first` and has at least `enough` bytes, if they fit. Returns
-    /// it and the number of the next row.
+    /// Encodes a pack that begins with the row `first` and has at least `enough` bytes, if they
+    /// fit. Returns it and the number of the next row.
     fn encode(&self, first: usize, enough: usize) -> (Vec<u8>, usize) {
         let limit = MAX_PACK_BYTES.saturating_sub(self.key(first).len());
         let mut pack = Vec::with_capacity(MAX_PACK_BYTES);

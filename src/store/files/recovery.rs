@@ -1,5 +1,5 @@
-//! Opens the two files, checks that they belong together, and replays the groups that are in the write-ahead
-//! log and not in `data.redb`.
+//! Opens the two files, checks that they belong together, and replays the groups that are in the
+//! write-ahead log and not in `data.redb`.
 //!
 //! The steps are the same after a clean close, after a crash, and after an error of the storage.
 
@@ -22,18 +22,20 @@ use crate::{
 pub(crate) const WAL: &str = "wal.log";
 pub(crate) const DATA: &str = "data.redb";
 
-/// The names of the store's files. The write-ahead log comes last, because a store does not open without it.
+/// The names of the store's files. The write-ahead log comes last, because a store does not open
+/// without it.
 pub(crate) const STORE_FILES: [&str; 2] = [DATA, WAL];
 
 /// The write-ahead logs of earlier versions.
 const EARLIER_WALS: [&str; 2] = ["wal.redb", "journal.redb"];
 
-/// The size of a batch while the disk is nearly full. A start writes two of them at once. Writing takes new pages before it
-/// gives the old ones free, so smaller batches need less space.
+/// The size of a batch while the disk is nearly full. A start writes two of them at once. Writing
+/// takes new pages before it gives the old ones free, so smaller batches need less space.
 const ROWS_ON_A_FULL_DISK: usize = 2_048;
 const BYTES_ON_A_FULL_DISK: usize = 2 * 1024 * 1024;
 
-/// The greatest size of the memtable at a crash, in percent of a batch: one batch is being written, and the next one waits.
+/// The greatest size of the memtable at a crash, in percent of a batch: one batch is being written,
+/// and the next one waits.
 const FULLEST_PERCENT: usize = 200;
 
 /// With `compact_at_start`, a start compacts `data.redb` if a greater share of it is free.
@@ -60,8 +62,8 @@ pub(crate) struct RecoveredState {
 }
 
 impl Opener {
-    /// Opens both files, or creates them. The write-ahead log comes first: its lock decides between two
-    /// processes.
+    /// Opens both files, or creates them. The write-ahead log comes first: its lock decides between
+    /// two processes.
     pub(crate) fn open(&self) -> Result<Files, StoreError> {
         let directory = &self.options.directory;
         create_directory(directory).map_err(|source| self.directory_error(source))?;
@@ -129,8 +131,8 @@ impl Opener {
         self.open()
     }
 
-    /// Reopens the write-ahead log, and `data.redb` too if `data` is `None`. On an error it returns `data`, so that
-    /// reads can go on.
+    /// Reopens the write-ahead log, and `data.redb` too if `data` is `None`. On an error it returns
+    /// `data`, so that reads can go on.
     pub(crate) fn reopen(&self, data: Option<Data>) -> Result<Files, (StoreError, Option<Data>)> {
         let Some(data) = data else {
             let opened = self.open().and_then(|files| {
@@ -162,8 +164,8 @@ impl Opener {
         Ok(data)
     }
 
-    /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in `data.redb`
-    /// yet. If nothing is left, it gives the reserve free for deletions.
+    /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in
+    /// `data.redb` yet. If nothing is left, it gives the reserve free for deletions.
     pub(crate) fn has_space(&self, pending: u64) -> bool {
         self.disk.has_space(&self.options.directory, pending)
     }
@@ -178,8 +180,8 @@ impl Opener {
             .map_err(StoreError::storage)
     }
 
-    /// Reads all data. The memtable gets what is only in the write-ahead log. It has space for all of it after a crash, so the
-    /// start need not write to `data.redb`, which could take seconds.
+    /// Reads all data. The memtable gets what is only in the write-ahead log. It has space for all
+    /// of it after a crash, so the start need not write to `data.redb`, which could take seconds.
     pub(crate) fn recover(&self, files: &mut Files) -> Result<RecoveredState, StoreError> {
         let mut limits = self.options.batch();
         if !self.has_space(0) {

@@ -1,5 +1,6 @@
-//! The reserve: a file that only takes up space. The store deletes it when the disk is nearly full. So there is
-//! always space for deletions, for a start, and for compaction, even if other programs have filled the disk.
+//! The reserve: a file that only takes up space. The store deletes it when the disk is nearly full.
+//! So there is always space for deletions, for a start, and for compaction, even if other programs
+//! have filled the disk.
 
 use std::{
     fs::{self, File},
@@ -12,8 +13,9 @@ const NAME: &str = "reserve";
 /// The size of the reserve in bytes. On a small disk, it is an eighth of the disk.
 const MAX_BYTES: u64 = 32 * 1024 * 1024;
 
-/// Returns true if the disk has space for new data, besides the `pending` bytes that are not in `data.redb` yet.
-/// Creates the reserve if there is enough space, and deletes it when nothing else is left.
+/// Returns true if the disk has space for new data, besides the `pending` bytes that are not in
+/// `data.redb` yet. Creates the reserve if there is enough space, and deletes it when nothing else
+/// is left.
 pub(super) fn keep(directory: &Path, pending: u64) -> io::Result<bool> {
     let disk = rustix::fs::statvfs(directory)?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);

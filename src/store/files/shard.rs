@@ -1,7 +1,8 @@
-//! A shard of the memtable: the versions of the rows of one table whose keys begin with the same byte.
+//! A shard of the memtable: the versions of the rows of one table whose keys begin with the same
+//! byte.
 //!
-//! Keys and short values are appended to one buffer, so a write allocates nothing. A hash table finds a row. The order of
-//! the keys is computed only when a scan or the flusher needs it.
+//! Keys and short values are appended to one buffer, so a write allocates nothing. A hash table
+//! finds a row. The order of the keys is computed only when a scan or the flusher needs it.
 //!
 //! Invariant: the versions of a row are linked from the newest to the oldest.
 
@@ -54,10 +55,12 @@ pub(super) struct Shard {
     shared: Vec<Bytes>,
     rows: Vec<Row>,
     older: Vec<Version>,
-    /// The rows with the hashes of their keys. Clients choose the keys, so the hasher has a random key.
+    /// The rows with the hashes of their keys. Clients choose the keys, so the hasher has a random
+    /// key.
     by_key: HashTable<(u32, Index)>,
     hasher: RandomState,
-    /// The first rows, in the order of their keys. Rows that came after the last [`Self::sort`] are missing.
+    /// The first rows, in the order of their keys. Rows that came after the last [`Self::sort`] are
+    /// missing.
     sorted: Vec<Index>,
 }
 

@@ -1,19 +1,20 @@
-//! `wal.log`: one record for each group commit. The record is written and synced before anybody is told about
-//! the group.
+//! `wal.log`: one record for each group commit. The record is written and synced before anybody is
+//! told about the group.
 //!
-//! After its header, the file has *segments*. The file grows by whole segments of zeros, and uses each segment
-//! again as soon as `data.redb` has all groups in it. So nearly every commit overwrites allocated blocks: one
-//! write, one sync, and nothing for the file system to remember.
+//! After its header, the file has *segments*. The file grows by whole segments of zeros, and uses
+//! each segment again as soon as `data.redb` has all groups in it. So nearly every commit
+//! overwrites allocated blocks: one write, one sync, and nothing for the file system to remember.
 //!
-//! A start looks for records at every aligned position. Each one begins with the *marker* of the file: 16 random
-//! bytes that no client knows, so no stored value can look like a record. Group numbers are contiguous and
-//! never start again, so the number tells an old record of a reused segment from a new one. Every record also
-//! has a *chain*, a hash over the chain of the record before and its own bytes. `data.redb` stores the chain of
-//! its mark, so the chain proves that a group was written on top of that state.
+//! A start looks for records at every aligned position. Each one begins with the *marker* of the
+//! file: 16 random bytes that no client knows, so no stored value can look like a record. Group
+//! numbers are contiguous and never start again, so the number tells an old record of a reused
+//! segment from a new one. Every record also has a *chain*, a hash over the chain of the record
+//! before and its own bytes. `data.redb` stores the chain of its mark, so the chain proves that a
+//! group was written on top of that state.
 //!
-//! A group is written only when the one before is durable. So a record that cannot be read is the end of the
-//! log if no later one can: its write was interrupted, and nobody was told about it. Otherwise the file is
-//! damaged, and refused.
+//! A group is written only when the one before is durable. So a record that cannot be read is the
+//! end of the log if no later one can: its write was interrupted, and nobody was told about it.
+//! Otherwise the file is damaged, and refused.
 
 use std::{ops::Range, path::Path};
 
@@ -27,8 +28,8 @@ use crate::{CommitGroup, StoreError};
 
 const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
-/// The format of the whole data directory. Raise it whenever the format of the data in either file changes, so
-/// that the store refuses directories of other versions.
+/// The format of the whole data directory. Raise it whenever the format of the data in either file
+/// changes, so that the store refuses directories of other versions.
 const DIRECTORY_FORMAT: u8 = 8;
 
 /// The length of the header with its padding. The segments follow it.
@@ -67,8 +68,8 @@ pub(crate) struct Wal {
     marker: Marker,
     /// For each segment, the last group that has bytes in it.
     segments: Vec<u64>,
-    /// The next record begins here if it fits. This and all other positions are counted from the end of the
-    /// header.
+    /// The next record begins here if it fits. This and all other positions are counted from the
+    /// end of the header.
     next: usize,
     /// The last record that was read or written.
     last: Range<usize>,
@@ -79,8 +80,8 @@ pub(crate) struct Wal {
 }
 
 impl Wal {
-    /// Uses the open file of the store in `directory`. If its creation is not finished, it becomes the file of
-    /// the store `new_store_id`, if there is one.
+    /// Uses the open file of the store in `directory`. If its creation is not finished, it becomes
+    /// the file of the store `new_store_id`, if there is one.
     pub(crate) fn new(
         file: Box<dyn StorageBackend>,
         new_store_id: Option<Uuid>,
@@ -141,8 +142,8 @@ impl Wal {
         self.found.iter().map(file_offset).collect()
     }
 
-    /// Appends a group, durably, and returns the chain after it. `before` is the chain of the group before, and
-    /// `applied` the last group in `data.redb`.
+    /// Appends a group, durably, and returns the chain after it. `before` is the chain of the group
+    /// before, and `applied` the last group in `data.redb`.
     pub(crate) fn append(
         &mut self,
         group: &CommitGroup,
@@ -165,8 +166,9 @@ impl Wal {
         Ok(chain)
     }
 
-    /// Calls `take` for every group after `mark`, in order, with the chain after it. Returns an error if a
-    /// group is missing or damaged, and if one does not follow from `mark`. The next record goes after them.
+    /// Calls `take` for every group after `mark`, in order, with the chain after it. Returns an
+    /// error if a group is missing or damaged, and if one does not follow from `mark`. The next
+    /// record goes after them.
     pub(crate) fn replay(
         &mut self,
         mark: &Mark,
@@ -197,9 +199,9 @@ impl Wal {
         self.check_end(&found, number)
     }
 
-    /// Writes the header and the last record again, durably. After a failed sync, some kernels show bytes that
-    /// the disk does not have, and never write them. All earlier records are durable, because each was synced
-    /// before the next one was written.
+    /// Writes the header and the last record again, durably. After a failed sync, some kernels show
+    /// bytes that the disk does not have, and never write them. All earlier records are durable,
+    /// because each was synced before the next one was written.
     pub(crate) fn settle(&self) -> Result<(), StoreError> {
         let header = encode_header(self.store_id, &self.marker);
         self.file.write(0, &header).map_err(StoreError::storage)?;
@@ -209,8 +211,8 @@ impl Wal {
         self.file.sync_data().map_err(StoreError::storage)
     }
 
-    /// Gives the space of all segments but one back to the file system, unless the file has a group after
-    /// `mark`.
+    /// Gives the space of all segments but one back to the file system, unless the file has a group
+    /// after `mark`.
     pub(crate) fn compact(&mut self, mark: &Mark) -> Result<(), StoreError> {
         for (number, position) in self.found.iter().rev() {
             if *number <= mark.number {
@@ -232,8 +234,8 @@ impl Wal {
         self.segments.len() * SEGMENT_BYTES
     }
 
-    /// Returns a position for a record of `bytes` bytes: after the last one, in free segments elsewhere, or at the
-    /// end of the file, which must then grow.
+    /// Returns a position for a record of `bytes` bytes: after the last one, in free segments
+    /// elsewhere, or at the end of the file, which must then grow.
     fn free_position(&self, bytes: usize, applied: u64) -> usize {
         let is_free = |start: &usize| {
             let end = start + bytes;
@@ -253,7 +255,8 @@ impl Wal {
         })
     }
 
-    /// Adds segments of zeros until there are `segments`. Nothing of a record is written if there is no space.
+    /// Adds segments of zeros until there are `segments`. Nothing of a record is written if there
+    /// is no space.
     fn grow(&mut self, segments: usize) -> Result<(), StoreError> {
         let (before, old) = (self.length(), self.segments.len());
         let grown = self
@@ -297,8 +300,8 @@ impl Wal {
         Ok(found)
     }
 
-    /// Reads the group `number` and returns its position. If there are several such records, one that `follows` is
-    /// preferred. Returns an error if there are only others.
+    /// Reads the group `number` and returns its position. If there are several such records, one
+    /// that `follows` is preferred. Returns an error if there are only others.
     fn read_group(
         &self,
         found: &[(u64, usize)],
@@ -377,8 +380,8 @@ fn positions(found: &[(u64, usize)], number: u64) -> impl Iterator<Item = usize>
         .map(|(_, position)| *position)
 }
 
-/// Writes the record of `group` into `record`, and returns its chain. `before` is the chain of the record
-/// before.
+/// Writes the record of `group` into `record`, and returns its chain. `before` is the chain of the
+/// record before.
 pub(crate) fn encode_record(
     record: &mut Vec<u8>,
     marker: &Marker,
@@ -398,7 +401,8 @@ pub(crate) fn encode_record(
     Ok(chain)
 }
 
-/// Encodes the header: the magic bytes, the format of the directory, the store id, the marker, and a hash.
+/// Encodes the header: the magic bytes, the format of the directory, the store id, the marker, and
+/// a hash.
 fn encode_header(store_id: Uuid, marker: &Marker) -> Vec<u8> {
     let mut header = [MAGIC, &[DIRECTORY_FORMAT][..], store_id.as_bytes(), marker].concat();
     let hash = short_hash(&header);

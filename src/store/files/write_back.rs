@@ -1,7 +1,7 @@
 //! The file of `data.redb`. It sends its writes to the disk in small pieces.
 //!
-//! A flush writes tens of megabytes. If they went to the disk at once, when redb syncs the file, the
-//! write-ahead log would wait for all of them.
+//! A flush writes tens of megabytes. If they went to the disk at once, when redb syncs the file,
+//! the write-ahead log would wait for all of them.
 
 use std::{
     io::Error,

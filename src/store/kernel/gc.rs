@@ -1,8 +1,8 @@
-//! Garbage collection: deletes the cells that every member has received and that nobody needs any more, and
-//! raises the GC frontier so that it covers them.
+//! Garbage collection: deletes the cells that every member has received and that nobody needs any
+//! more, and raises the GC frontier so that it covers them.
 //!
-//! The entity, the stable vector and our own vector alone determine which cells are deleted. So a replay
-//! deletes the same cells.
+//! The entity, the stable vector and our own vector alone determine which cells are deleted. So a
+//! replay deletes the same cells.
 //!
 //! Law: garbage collection does not change the digest.
 
@@ -49,7 +49,8 @@ impl AddAssign for GcStats {
 }
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
-    /// Deletes the cells of the entities `ids` that are no longer needed. Returns true if it deleted any.
+    /// Deletes the cells of the entities `ids` that are no longer needed. Returns true if it
+    /// deleted any.
     pub(super) fn collect(
         &mut self,
         partition: PartitionId,
@@ -99,8 +100,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     }
 }
 
-/// Adds a deleted cell to the GC frontier, with all dots that the cell names. A later writer of the entity
-/// must be able to exclude every write that the deleted cell had replaced or hidden.
+/// Adds a deleted cell to the GC frontier, with all dots that the cell names. A later writer of the
+/// entity must be able to exclude every write that the deleted cell had replaced or hidden.
 fn add(frontier: &mut Frontier, FieldCell { field, cell }: &FieldCell) {
     let named = match &cell.value {
         Value::Dots(dots) => Some(dots),

@@ -1,10 +1,11 @@
-//! Stores the earlier versions of entities, for collections that have a history. These rows exist only on
-//! this node. They are written together with the row that changes.
+//! Stores the earlier versions of entities, for collections that have a history. These rows exist
+//! only on this node. They are written together with the row that changes.
 //!
-//! The operations and the limits alone determine these rows, so a replay creates the same ones. They are in
-//! no digest and no peer gets them, so nodes may store different versions. Two limits apply: the number of
-//! versions of an entity, and their age. Each new version deletes up to [`MAX_SWEPT_VERSIONS`] versions that are
-//! too old, so old versions disappear faster than new ones come.
+//! The operations and the limits alone determine these rows, so a replay creates the same ones.
+//! They are in no digest and no peer gets them, so nodes may store different versions. Two limits
+//! apply: the number of versions of an entity, and their age. Each new version deletes up to
+//! [`MAX_SWEPT_VERSIONS`] versions that are too old, so old versions disappear faster than new ones
+//! come.
 
 use std::ops::ControlFlow;
 
@@ -47,7 +48,8 @@ impl HistoryLimits {
 }
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
-    /// Stores an earlier version of an entity: what a change replaced, as the collection has encoded it.
+    /// Stores an earlier version of an entity: what a change replaced, as the collection has
+    /// encoded it.
     pub(super) fn remember(
         &mut self,
         partition: PartitionId,
@@ -71,7 +73,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         self.sweep_history()
     }
 
-    /// Returns the last change of an entity, including the changes of this batch; `None` if it is too old at `now`.
+    /// Returns the last change of an entity, including the changes of this batch; `None` if it is
+    /// too old at `now`.
     pub fn last_change<V: DeserializeOwned>(
         &self,
         id: &EntityId,
@@ -126,8 +129,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(())
     }
 
-    /// Writes the time of this group into its new versions. This happens at the end of the group, because a
-    /// replay knows only the clock after the group.
+    /// Writes the time of this group into its new versions. This happens at the end of the group,
+    /// because a replay knows only the clock after the group.
     pub(super) fn stamp_history(&mut self) {
         let now = self.state().clock();
         let mut times = Vec::new();

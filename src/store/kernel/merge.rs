@@ -11,13 +11,13 @@ use crate::{
     layout::{self, StoredEntity},
 };
 
-/// The greatest size of an entity's row that a local write may create, in bytes. An entity is never split,
-/// and it must fit into a frame between peers together with the vector of its partition.
+/// The greatest size of an entity's row that a local write may create, in bytes. An entity is never
+/// split, and it must fit into a frame between peers together with the vector of its partition.
 pub(crate) const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
 
-/// The greatest size of an entity's row that cells of a peer may create, in bytes. Eight nodes can edit an
-/// entity at the same time, each up to the limit for a write, and the edits still merge. The result fits into
-/// a frame between peers, so every merged entity can be sent.
+/// The greatest size of an entity's row that cells of a peer may create, in bytes. Eight nodes can
+/// edit an entity at the same time, each up to the limit for a write, and the edits still merge.
+/// The result fits into a frame between peers, so every merged entity can be sent.
 pub const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;
 
 /// The reason for a refusal while the disk is nearly full.
@@ -46,9 +46,9 @@ impl Source {
 }
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
-    /// Advances the version vector to include `claimed`. The new vector may cover stored dots that the old
-    /// one did not cover. Their rows in the log are counted, and `unclaimed` is lowered by that number. The
-    /// log is read only if `unclaimed` is not 0.
+    /// Advances the version vector to include `claimed`. The new vector may cover stored dots that
+    /// the old one did not cover. Their rows in the log are counted, and `unclaimed` is lowered by
+    /// that number. The log is read only if `unclaimed` is not 0.
     pub(super) fn claim(
         &self,
         id: PartitionId,
@@ -65,7 +65,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(())
     }
 
-    /// Merges the cells that `before` does not cover into their entities. Returns true if anything changed.
+    /// Merges the cells that `before` does not cover into their entities. Returns true if anything
+    /// changed.
     pub(super) fn merge_all(
         &mut self,
         id: PartitionId,
@@ -88,7 +89,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(changed)
     }
 
-    /// Merges cells that were written under `fence` into the entity `id`. Returns true if the entity changed.
+    /// Merges cells that were written under `fence` into the entity `id`. Returns true if the
+    /// entity changed.
     pub(super) fn merge<'c>(
         &mut self,
         partition: PartitionId,
@@ -131,8 +133,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             self.remember(partition, id, &replaced)?;
         }
         let limit = self.source.max_bytes();
-        // A write that adds no bytes of values is always allowed, because a deletion or a shorter value makes
-        // the entity smaller.
+        // A write that adds no bytes of values is always allowed, because a deletion or a shorter
+        // value makes the entity smaller.
         if row_bytes > limit && adds_values {
             return Err(StoreError::EntityTooLarge {
                 entity: Box::new(id.clone()),
@@ -143,10 +145,10 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(true)
     }
 
-    /// Merges one cell. Returns true if the entity changed. If a stored cell has the same dot but a different
-    /// content, the greater cell wins on every node, and the clash is counted: correct writers never create
-    /// such cells. The lesser cell is dropped only if the greater one is stored afterwards. Otherwise a cell
-    /// that clears its own write would leave nothing.
+    /// Merges one cell. Returns true if the entity changed. If a stored cell has the same dot but a
+    /// different content, the greater cell wins on every node, and the clash is counted: correct
+    /// writers never create such cells. The lesser cell is dropped only if the greater one is
+    /// stored afterwards. Otherwise a cell that clears its own write would leave nothing.
     fn merge_cell(&mut self, entity: &mut Entity, incoming: &FieldCell) -> bool {
         let FieldCell { field, cell } = incoming;
         let clash = entity.field(field).and_then(|stored| {
@@ -171,8 +173,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         entity.merge_cell(incoming.clone())
     }
 
-    /// Returns an error if a new dot already belongs to another entity, because a write changes only one
-    /// entity.
+    /// Returns an error if a new dot already belongs to another entity, because a write changes
+    /// only one entity.
     fn check_names(
         &self,
         partition: PartitionId,
@@ -198,7 +200,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(())
     }
 
-    /// Counts the log rows of `replica` with `after < seq <= upto`, including the changes of this batch.
+    /// Counts the log rows of `replica` with `after < seq <= upto`, including the changes of this
+    /// batch.
     fn count_log(
         &self,
         partition: PartitionId,
@@ -222,8 +225,8 @@ fn value_bytes(entity: &Entity) -> usize {
     entity.cells().map(|(_, cell)| cell.value.size()).sum()
 }
 
-/// Raises the GC frontier. Returns true if it changed. Entries that the version vector does not cover are
-/// ignored.
+/// Raises the GC frontier. Returns true if it changed. Entries that the version vector does not
+/// cover are ignored.
 pub(super) fn raise_frontier(state: &mut PartitionState, by: &Frontier) -> bool {
     let by = Frontier {
         vector: by.vector.meet(&state.vector),
@@ -236,9 +239,10 @@ pub(super) fn raise_frontier(state: &mut PartitionState, by: &Frontier) -> bool 
     true
 }
 
-/// Returns the operation as the write-ahead log stores it: without the vector entries that the partition
-/// already had in `before`. A replay starts from the same state, so the result is the same. And the size of
-/// the row depends on the new entries, not on the number of all past incarnations.
+/// Returns the operation as the write-ahead log stores it: without the vector entries that the
+/// partition already had in `before`. A replay starts from the same state, so the result is the
+/// same. And the size of the row depends on the new entries, not on the number of all past
+/// incarnations.
 pub(super) fn without_known_entries(mut op: Op, before: &PartitionState) -> Op {
     if let Claim::Absorb { vector, frontier } = &mut op.claim {
         *vector = vector.raised_above(&before.vector).collect();

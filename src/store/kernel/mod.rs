@@ -1,15 +1,15 @@
-//! The kernel computes what a group of operations changes: rows, log, indexes, vectors, digests and GC
-//! frontiers.
+//! The kernel computes what a group of operations changes: rows, log, indexes, vectors, digests and
+//! GC frontiers.
 //!
-//! A [`WriteBatch`] starts from the current rows and state. It applies operations one after another, and each
-//! sees those before it. In the end it yields the [`CommitGroup`] for the write-ahead log and the [`Changes`] to
-//! publish. A replay of the logged group over the same rows and state yields the same changes: nothing here
-//! reads a clock or draws a random number.
+//! A [`WriteBatch`] starts from the current rows and state. It applies operations one after
+//! another, and each sees those before it. In the end it yields the [`CommitGroup`] for the
+//! write-ahead log and the [`Changes`] to publish. A replay of the logged group over the same rows
+//! and state yields the same changes: nothing here reads a clock or draws a random number.
 //!
 //! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
-//! `returning`, for evicted members), `repair`. `replace` is the only place where the row of an entity
-//! changes, together with its log rows, index rows and digest. `history` stores the earlier versions of
-//! entities.
+//! `returning`, for evicted members), `repair`. `replace` is the only place where the row of an
+//! entity changes, together with its log rows, index rows and digest. `history` stores the earlier
+//! versions of entities.
 
 mod gc;
 mod group;

@@ -1,12 +1,12 @@
-//! Rejoin: this node takes over the whole state of a partition from a peer, because one of the two nodes has
-//! garbage-collected writes that the other has never received.
+//! Rejoin: this node takes over the whole state of a partition from a peer, because one of the two
+//! nodes has garbage-collected writes that the other has never received.
 //!
-//! The peer's cells were merged before. If the peer's vector covers a cell but the peer does not have it, the
-//! cell was replaced or garbage-collected there, and is dropped here. Cells that only one side has are
-//! rewritten, with the next dots of our replica and new times. Otherwise a third member could still hold a
-//! tombstone that one of the two has garbage-collected, and an edit that nobody has deleted would lose there
-//! and win here. Hidden entities, removals and counters are not rewritten: they have no time that could lose
-//! wrongly.
+//! The peer's cells were merged before. If the peer's vector covers a cell but the peer does not
+//! have it, the cell was replaced or garbage-collected there, and is dropped here. Cells that only
+//! one side has are rewritten, with the next dots of our replica and new times. Otherwise a third
+//! member could still hold a tombstone that one of the two has garbage-collected, and an edit that
+//! nobody has deleted would lose there and win here. Hidden entities, removals and counters are not
+//! rewritten: they have no time that could lose wrongly.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -64,9 +64,9 @@ impl DotAllocator {
 /// The rule for the times of rewritten cells.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TimePolicy<'a> {
-    /// The time stays, but is raised above every garbage-collected time: another node may still hold a
-    /// tombstone that is gone here and would win over the old time. It is not raised further, so that writes
-    /// that were acknowledged in the meantime still win.
+    /// The time stays, but is raised above every garbage-collected time: another node may still
+    /// hold a tombstone that is gone here and would win over the old time. It is not raised
+    /// further, so that writes that were acknowledged in the meantime still win.
     Raised,
     /// Like [`Self::Raised`], but in these fields the time is at least the given one.
     Above(&'a BTreeMap<FieldKey, Timestamp>),
@@ -74,14 +74,14 @@ pub(super) enum TimePolicy<'a> {
     Replaced,
 }
 
-/// Rewrites the timed cells of `entity` that `chosen` selects, in the order of their ranks, so that the same
-/// cell still wins. With `collected`, the first rewritten cell also clears everything that `collected`
-/// covers.
+/// Rewrites the timed cells of `entity` that `chosen` selects, in the order of their ranks, so that
+/// the same cell still wins. With `collected`, the first rewritten cell also clears everything that
+/// `collected` covers.
 ///
-/// A causal context keeps only the highest write of each replica. So a cell that has seen a rewritten cell
-/// also claims to have seen all earlier writes to the field by its old and its new writer. Law: therefore the
-/// rewritten cells of a field share one causal context, which includes everything that any of them had seen,
-/// and none of the old cells stays beside them.
+/// A causal context keeps only the highest write of each replica. So a cell that has seen a
+/// rewritten cell also claims to have seen all earlier writes to the field by its old and its new
+/// writer. Law: therefore the rewritten cells of a field share one causal context, which includes
+/// everything that any of them had seen, and none of the old cells stays beside them.
 pub(super) fn reissue(
     entity: &mut Entity,
     allocator: &mut DotAllocator,
@@ -137,9 +137,9 @@ pub(super) fn reissue(
     Ok(!old.is_empty())
 }
 
-/// Selects the cells of a field that `replica` rewrites, and returns them with their common causal context.
-/// If `chosen` selects any, the earlier cells of their writers and of `replica` are rewritten too, and
-/// earlier markers go into the causal context.
+/// Selects the cells of a field that `replica` rewrites, and returns them with their common causal
+/// context. If `chosen` selects any, the earlier cells of their writers and of `replica` are
+/// rewritten too, and earlier markers go into the causal context.
 fn cells_to_rewrite(
     field: &FieldKey,
     stored: &Field,
@@ -153,7 +153,8 @@ fn cells_to_rewrite(
     if cells.is_empty() || field.rule() != MergeRule::LatestWithMemory {
         return (cells.into_iter().cloned().collect(), seen);
     }
-    // The writers of the added cells can have earlier cells too, so this repeats until no cell is added.
+    // The writers of the added cells can have earlier cells too, so this repeats until no cell is
+    // added.
     loop {
         let is_claimed = |cell: &Cell| {
             let earlier = |other: &&Cell| {
@@ -181,8 +182,8 @@ fn cells_to_rewrite(
     (cells.into_iter().cloned().collect(), seen)
 }
 
-/// Returns the least time with which the rewritten `cell` replaces its old version on every node. A cell of
-/// an attribute replaces the old version by its causal context, so it can keep its time.
+/// Returns the least time with which the rewritten `cell` replaces its old version on every node. A
+/// cell of an attribute replaces the old version by its causal context, so it can keep its time.
 fn least_winning_time(field: &FieldKey, cell: &Cell) -> Result<Timestamp, StoreError> {
     let time = cell.rank.time();
     if matches!(field, FieldKey::Attribute(_)) {
@@ -307,15 +308,15 @@ pub(super) struct Sides<'a> {
     pub(super) theirs: &'a BTreeSet<CellName>,
     /// Our vector before the rejoin.
     pub(super) ours: &'a VersionVector,
-    /// Whether cells that only the peer has are rewritten too, because the peer may not know what we have
-    /// garbage-collected.
+    /// Whether cells that only the peer has are rewritten too, because the peer may not know what
+    /// we have garbage-collected.
     pub(super) refreshes_theirs: bool,
 }
 
-/// Returns true if we had received a cell that the peer still has, and the cell is gone here without a
-/// replacement. An evicted node may have garbage-collected it together with other nodes on its side of a
-/// network partition, but without the nodes that evicted it. A cell from the other side must not bring it
-/// back, and the nodes must end with the same data.
+/// Returns true if we had received a cell that the peer still has, and the cell is gone here
+/// without a replacement. An evicted node may have garbage-collected it together with other nodes
+/// on its side of a network partition, but without the nodes that evicted it. A cell from the other
+/// side must not bring it back, and the nodes must end with the same data.
 fn is_gone_here(entity: &Entity, theirs: &BTreeSet<CellName>, ours: &VersionVector) -> bool {
     let is_stored_or_replaced = |name: &CellName| {
         let mut fields = entity.fields().filter(|(key, _)| name.is_of(key));
@@ -351,8 +352,8 @@ impl Sides<'_> {
                 .cells()
                 .any(|(key, _)| matches!(key, FieldKey::Attribute(_)));
         if clears {
-            // The clearing could cover some cells by chance. All cells are rewritten, so that the result does
-            // not depend on which node still has the old ones.
+            // The clearing could cover some cells by chance. All cells are rewritten, so that the
+            // result does not depend on which node still has the old ones.
             reissue(
                 entity,
                 allocator,
@@ -362,7 +363,8 @@ impl Sides<'_> {
             )?;
             return Ok(());
         }
-        // A cell that now loses to an unchanged cell would win with a new time, so it is not rewritten.
+        // A cell that now loses to an unchanged cell would win with a new time, so it is not
+        // rewritten.
         let winning: BTreeSet<FieldKey> = entity
             .fields()
             .filter(|(key, field)| self.is_one_sided(key, field.winner()))
@@ -385,8 +387,8 @@ impl Sides<'_> {
         self.theirs.contains(&CellName::new(key, cell))
     }
 
-    /// Returns true if the cell must be rewritten: only we have it, or only the peer has it and the peer does
-    /// not know our GC frontier.
+    /// Returns true if the cell must be rewritten: only we have it, or only the peer has it and the
+    /// peer does not know our GC frontier.
     pub(super) fn is_one_sided(&self, key: &FieldKey, cell: &Cell) -> bool {
         let dot = cell.dot;
         if self.is_theirs(key, cell) {
@@ -452,9 +454,9 @@ mod tests {
         entity
     }
 
-    /// A marker names conflicts that were trimmed. A later write of the same replica implies the marker. So a
-    /// rewritten cell must contain the causal context of the marker, or the conflict would return on nodes
-    /// where that cell arrives first.
+    /// A marker names conflicts that were trimmed. A later write of the same replica implies the
+    /// marker. So a rewritten cell must contain the causal context of the marker, or the conflict
+    /// would return on nodes where that cell arrives first.
     #[test]
     fn a_trimmed_conflict_stays_trimmed_after_a_rewrite() {
         let bytes = |byte| Value::Bytes(vec![byte]);

@@ -1,4 +1,5 @@
-//! Repair merges cells even if the version vector covers them, and rebuilds the other rows of an entity.
+//! Repair merges cells even if the version vector covers them, and rebuilds the other rows of an
+//! entity.
 //!
 //! Law: repair only adds. Sound cells on this node stay.
 
@@ -21,8 +22,8 @@ use crate::{
 enum RowState {
     /// The cells match the hash, or there is no row.
     Sound(StoredEntity),
-    /// The row cannot be read, or its cells do not match the hash. The entity has the cells that could be
-    /// read.
+    /// The row cannot be read, or its cells do not match the hash. The entity has the cells that
+    /// could be read.
     Damaged(Entity),
 }
 
@@ -35,8 +36,8 @@ struct IndexedRows {
 }
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
-    /// Merges cells even if the vector covers them. Returns true if anything changed. A damaged row is
-    /// rebuilt from the peer's cells, and from those local cells that are in the log.
+    /// Merges cells even if the vector covers them. Returns true if anything changed. A damaged row
+    /// is rebuilt from the peer's cells, and from those local cells that are in the log.
     pub(super) fn repair(
         &mut self,
         partition: PartitionId,
@@ -83,9 +84,10 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(true)
     }
 
-    /// Rebuilds the log and index rows of entities from the stored cells. Returns true if anything changed.
-    /// If a row cannot be read, or its cells do not match its hash, its hash is set to 0 and no longer counts
-    /// in the digest. So peers see that the entity is missing, and their cells replace the row.
+    /// Rebuilds the log and index rows of entities from the stored cells. Returns true if anything
+    /// changed. If a row cannot be read, or its cells do not match its hash, its hash is set to 0
+    /// and no longer counts in the digest. So peers see that the entity is missing, and their cells
+    /// replace the row.
     pub(super) fn recount(
         &mut self,
         partition: PartitionId,
@@ -138,8 +140,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         })
     }
 
-    /// Reads the rows of some entities in the indexes. It scans the whole log of the partition once, and the
-    /// whole search index once if it has rows for one of these entities.
+    /// Reads the rows of some entities in the indexes. It scans the whole log of the partition
+    /// once, and the whole search index once if it has rows for one of these entities.
     fn indexed_rows<'i>(
         &self,
         partition: PartitionId,

@@ -1,5 +1,5 @@
-//! The only place where the row of an entity changes, together with its log rows, index rows, digest and
-//! counts.
+//! The only place where the row of an entity changes, together with its log rows, index rows,
+//! digest and counts.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -40,8 +40,8 @@ impl PreviousRows {
 }
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
-    /// Replaces the rows in `old` by those of `entity`. Returns the size of the new row in bytes. An entity
-    /// without cells has no row.
+    /// Replaces the rows in `old` by those of `entity`. Returns the size of the new row in bytes.
+    /// An entity without cells has no row.
     pub(super) fn replace(
         &mut self,
         partition: PartitionId,
@@ -118,7 +118,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(())
     }
 
-    /// Adds or deletes the index row for the deletions that an entity holds, and updates the counts.
+    /// Adds or deletes the index row for the deletions that an entity holds, and updates the
+    /// counts.
     fn index_deleted(
         &mut self,
         state: &mut PartitionState,

@@ -1,14 +1,14 @@
 //! Merges an entity when an evicted member rejoins.
 //!
-//! The peer may still hold cells that other nodes have garbage-collected: a removal with the cells that it
-//! hides, or a tombstone. The result must be the same with both kinds of peers. So everything that the peer
-//! hides counts as garbage-collected. Only edits that the cluster has not seen are kept. They are rewritten,
-//! with a clearing of the cells that hid them, so that those cells disappear on every node. Such an edit also
-//! wins over a tombstone of its field, because it wins on every node that has garbage-collected the
-//! tombstone.
+//! The peer may still hold cells that other nodes have garbage-collected: a removal with the cells
+//! that it hides, or a tombstone. The result must be the same with both kinds of peers. So
+//! everything that the peer hides counts as garbage-collected. Only edits that the cluster has not
+//! seen are kept. They are rewritten, with a clearing of the cells that hid them, so that those
+//! cells disappear on every node. Such an edit also wins over a tombstone of its field, because it
+//! wins on every node that has garbage-collected the tombstone.
 //!
-//! If the returning member has no unseen edit of an entity, the entity stays as the peer has it: other nodes
-//! may still know better.
+//! If the returning member has no unseen edit of an entity, the entity stays as the peer has it:
+//! other nodes may still know better.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +20,8 @@ use super::rejoin::{DotAllocator, Sides, TimePolicy, reissue};
 use crate::StoreError;
 
 impl Sides<'_> {
-    /// Like [`Sides::merge_entity`], for an evicted member. `deletions` are the peer's tombstones of
-    /// registers.
+    /// Like [`Sides::merge_entity`], for an evicted member. `deletions` are the peer's tombstones
+    /// of registers.
     pub(super) fn merge_entity_of_evicted(
         &self,
         entity: &mut Entity,
@@ -85,8 +85,9 @@ impl Sides<'_> {
         cell.value == Value::Tombstone && self.is_theirs(key, cell)
     }
 
-    /// If one node hides the entity, and the other has visible cells that the first has never seen, drops the
-    /// cells of the first. Returns the dots of the dropped cells, and all dots that those cells name.
+    /// If one node hides the entity, and the other has visible cells that the first has never seen,
+    /// drops the cells of the first. Returns the dots of the dropped cells, and all dots that those
+    /// cells name.
     fn drop_hidden_cells(&self, entity: &mut Entity) -> CausalContext {
         let theirs = part(entity, |key, cell| self.is_theirs(key, cell));
         let ours_alone = part(entity, |key, cell| !self.is_theirs(key, cell));
@@ -115,8 +116,9 @@ impl Sides<'_> {
         dropped
     }
 
-    /// Merges the peer's deletions, except where we keep an edit that the peer has never seen. Returns, for
-    /// each field with a tombstone of the peer, the least time with which a rewritten edit wins over it.
+    /// Merges the peer's deletions, except where we keep an edit that the peer has never seen.
+    /// Returns, for each field with a tombstone of the peer, the least time with which a rewritten
+    /// edit wins over it.
     fn merge_deletions(
         &self,
         entity: &mut Entity,

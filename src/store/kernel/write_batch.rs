@@ -26,8 +26,8 @@ pub struct WriteBatch<'a, R: Rows + ?Sized> {
     pub(super) rows: &'a R,
     pub(super) schema: &'static Schema,
     pub(super) dirty: [BTreeMap<Bytes, Option<Bytes>>; Table::ALL.len()],
-    /// The changes of the current operation, or of all operations of the current unit, in a form that can be undone. An
-    /// operation or a unit that fails leaves no trace.
+    /// The changes of the current operation, or of all operations of the current unit, in a form
+    /// that can be undone. An operation or a unit that fails leaves no trace.
     undo: Vec<Undo>,
     /// The operations that belong together now: see [`Self::begin_unit`].
     unit: Option<Unit>,
@@ -99,8 +99,8 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         }
     }
 
-    /// Says whether the disk has space for new data. If not, operations that add data of users are refused. The
-    /// default is true.
+    /// Says whether the disk has space for new data. If not, operations that add data of users are
+    /// refused. The default is true.
     #[must_use]
     pub(crate) fn with_space(mut self, has_space: bool) -> Self {
         self.has_space = has_space;
@@ -127,15 +127,15 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         self.ops.len()
     }
 
-    /// Returns the approximate size of the operations and their rows in bytes. A row that changes twice
-    /// counts twice.
+    /// Returns the approximate size of the operations and their rows in bytes. A row that changes
+    /// twice counts twice.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Returns the number of received cells that differ from a stored cell with the same dot. Any number
-    /// above 0 is an alarm.
+    /// Returns the number of received cells that differ from a stored cell with the same dot. Any
+    /// number above 0 is an alarm.
     #[must_use]
     pub const fn clashes(&self) -> u64 {
         self.clashes
@@ -173,11 +173,11 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         }
     }
 
-    /// Makes one local write under `replica`: asks `decide` for the cells, merges them, and advances the
-    /// vector. An entity with a fence keeps it.
+    /// Makes one local write under `replica`: asks `decide` for the cells, merges them, and
+    /// advances the vector. An entity with a fence keeps it.
     ///
-    /// If `decide` returns an error or no cells, nothing changes and the next write gets the same dot. The
-    /// result for no cells is `Ok(None)`.
+    /// If `decide` returns an error or no cells, nothing changes and the next write gets the same
+    /// dot. The result for no cells is `Ok(None)`.
     pub fn write<E>(
         &mut self,
         id: &EntityId,
@@ -188,8 +188,8 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         self.write_under(None, id, replica, now_unix_ms, decide)
     }
 
-    /// Like [`Self::write`], under `fence`, which must not be below that of the entity. If it is greater, the cells must
-    /// be the whole entity.
+    /// Like [`Self::write`], under `fence`, which must not be below that of the entity. If it is
+    /// greater, the cells must be the whole entity.
     pub fn write_under<E>(
         &mut self,
         fence: Option<&Fence>,
@@ -267,8 +267,8 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         self.execute(op, Some(stored)).map(drop)
     }
 
-    /// Applies an operation from a peer. `announced` is the clock of the sender, and no time in the operation is later.
-    /// If our clock is behind `announced`, it moves forward to it.
+    /// Applies an operation from a peer. `announced` is the clock of the sender, and no time in the
+    /// operation is later. If our clock is behind `announced`, it moves forward to it.
     pub fn apply(&mut self, op: Op, announced: Timestamp) -> Result<Outcome, StoreError> {
         let ours = &self.state.partition(op.partition).vector;
         match &op.claim {
@@ -306,9 +306,10 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         })
     }
 
-    /// Like [`Self::apply`], but gives dots and times to the cells that a [`Claim::Rejoin`] rewrites. The
-    /// dots are those of the next writes of `replica`, and the times are greater than every garbage-collected
-    /// time of both nodes. A writer calls this for every operation that is not its own write.
+    /// Like [`Self::apply`], but gives dots and times to the cells that a [`Claim::Rejoin`]
+    /// rewrites. The dots are those of the next writes of `replica`, and the times are greater than
+    /// every garbage-collected time of both nodes. A writer calls this for every operation that is
+    /// not its own write.
     pub fn apply_as(
         &mut self,
         mut op: Op,
@@ -361,11 +362,11 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         Ok(())
     }
 
-    /// Applies one operation completely, or not at all if it returns an error. Returns true if anything
-    /// changed. `loaded` is the first entity of the operation, if it was already read.
+    /// Applies one operation completely, or not at all if it returns an error. Returns true if
+    /// anything changed. `loaded` is the first entity of the operation, if it was already read.
     ///
-    /// An operation that changes nothing is not logged. Otherwise two peers could send each other the same cells for
-    /// ever.
+    /// An operation that changes nothing is not logged. Otherwise two peers could send each other
+    /// the same cells for ever.
     fn execute(&mut self, op: Op, loaded: Option<StoredEntity>) -> Result<bool, StoreError> {
         if self.unit.is_none() {
             self.undo.clear();
@@ -411,8 +412,8 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
             Claim::Absorb { frontier, .. }
                 if !before.vector.is_empty() && !before.vector.includes(&frontier.vector) =>
             {
-                // The caller had checked that this node lacks nothing that was garbage-collected. Since then, a write
-                // has arrived, so the check is no longer valid.
+                // The caller had checked that this node lacks nothing that was garbage-collected.
+                // Since then, a write has arrived, so the check is no longer valid.
                 return Err(StoreError::BelowFrontier {
                     partition: id.get(),
                 });
@@ -467,8 +468,8 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     }
 }
 
-/// Returns the writes that a peer must have before it may apply a write of `replica` to this entity. `stored`
-/// is the entity before the write.
+/// Returns the writes that a peer must have before it may apply a write of `replica` to this
+/// entity. `stored` is the entity before the write.
 ///
 /// Only entities with conflicts, increments or changed lifetimes need this:
 /// several cells together determine what such an entity shows, and

@@ -1,5 +1,5 @@
-//! The alarm for storage failures. Any thread that sees the storage fail raises it. The writer answers by
-//! reopening the files.
+//! The alarm for storage failures. Any thread that sees the storage fail raises it. The writer
+//! answers by reopening the files.
 
 use std::{
     sync::{
@@ -51,8 +51,8 @@ impl Alarm {
         self.notify(FAILED | RETRY);
     }
 
-    /// Wakes the writer because `file` cannot be read. If a newer file has replaced it, the open file has not
-    /// failed.
+    /// Wakes the writer because `file` cannot be read. If a newer file has replaced it, the open
+    /// file has not failed.
     pub(crate) fn raise_for(&self, file: FileNumber) {
         if file.0 == self.files.load(Ordering::Acquire) {
             self.raise();
@@ -61,7 +61,8 @@ impl Alarm {
         }
     }
 
-    /// Wakes the writer after `delay`, so that a failed storage is tried again even if nobody uses it.
+    /// Wakes the writer after `delay`, so that a failed storage is tried again even if nobody uses
+    /// it.
     pub(crate) fn retry_after(self: &Arc<Self>, delay: Duration) {
         let alarm = self.clone();
         let timer = thread::Builder::new().name("store-retry".to_owned());

@@ -1,8 +1,8 @@
-//! Checks a store: compares its rows with each other and with the state, and reports each difference in plain
-//! words.
+//! Checks a store: compares its rows with each other and with the state, and reports each
+//! difference in plain words.
 //!
-//! A check reads every row, so it is too slow for a start. It keeps one entity at a time in memory, and
-//! changes nothing.
+//! A check reads every row, so it is too slow for a start. It keeps one entity at a time in memory,
+//! and changes nothing.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -36,8 +36,8 @@ struct Sums {
     sizes: BTreeMap<Bytes, u64>,
 }
 
-/// Checks all rows of one partition against each other and against `state`. Calls `find` for each error.
-/// Returns the number of entities that it read.
+/// Checks all rows of one partition against each other and against `state`. Calls `find` for each
+/// error. Returns the number of entities that it read.
 pub fn check_partition<R: Rows + ?Sized>(
     rows: &R,
     state: &State,
@@ -150,8 +150,8 @@ fn check_entity<R: Rows + ?Sized>(
     Ok(())
 }
 
-/// Checks the search index against all entities. Calls `find` for each entity with missing rows, and once for
-/// rows that belong to no entity.
+/// Checks the search index against all entities. Calls `find` for each entity with missing rows,
+/// and once for rows that belong to no entity.
 pub(crate) fn check_search<R: Rows + ?Sized>(
     rows: &R,
     find: &mut dyn FnMut(Finding),
@@ -231,8 +231,8 @@ fn check_log<R: Rows + ?Sized>(
     Ok(())
 }
 
-/// Compares the sums with the state, and counts the rows of the indexes. The rows that must exist were
-/// checked before, so any further row belongs to no stored data.
+/// Compares the sums with the state, and counts the rows of the indexes. The rows that must exist
+/// were checked before, so any further row belongs to no stored data.
 fn check_sums<R: Rows + ?Sized>(
     rows: &R,
     state: &State,

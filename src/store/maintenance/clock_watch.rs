@@ -1,20 +1,20 @@
 //! Detects that the machine was restored to an earlier snapshot while this process ran.
 //!
-//! The memory is restored with the machine, so nothing in it can show this. The time of day usually shows it:
-//! as soon as it is right again, it has jumped against the monotonic clock, which continued from its old
-//! value. A sleep of the machine and a manual clock change look the same. They are treated alike, because a
-//! new incarnation costs little.
+//! The memory is restored with the machine, so nothing in it can show this. The time of day usually
+//! shows it: as soon as it is right again, it has jumped against the monotonic clock, which
+//! continued from its old value. A sleep of the machine and a manual clock change look the same.
+//! They are treated alike, because a new incarnation costs little.
 //!
 //! Limit: if the time of day is restored too, nothing is detected until somebody corrects it.
 //!
 //! This module is pure: the caller passes both clocks.
 
-/// The smallest jump of the time of day against the monotonic clock that counts, in milliseconds. A smaller
-/// change is an adjustment.
+/// The smallest jump of the time of day against the monotonic clock that counts, in milliseconds. A
+/// smaller change is an adjustment.
 pub const CLOCK_LEAP_MS: u64 = 5_000;
 
-/// The greatest number of jumps that count within [`LEAPS_COUNTED_FOR_MS`]. Further jumps are ignored,
-/// because a clock that jumps so often does not show that the machine was restored.
+/// The greatest number of jumps that count within [`LEAPS_COUNTED_FOR_MS`]. Further jumps are
+/// ignored, because a clock that jumps so often does not show that the machine was restored.
 pub(crate) const MAX_LEAPS: u32 = 60;
 
 /// The period over which jumps are counted: an hour, in milliseconds.
@@ -31,7 +31,8 @@ pub struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// Compares both clocks, in milliseconds. Call it often, so that the drift between two calls stays small.
+    /// Compares both clocks, in milliseconds. Call it often, so that the drift between two calls
+    /// stays small.
     pub fn sample(&mut self, unix_ms: u64, monotonic_ms: u64) {
         let ahead_ms = i128::from(unix_ms) - i128::from(monotonic_ms);
         let before_ms = self.ahead_ms.replace(ahead_ms);

@@ -1,6 +1,7 @@
 //! Operations on a closed store: check it, compact its files, repair its clock.
 //!
-//! They lock the files as a node does. So they fail while a node runs, and no node can start while they run.
+//! They lock the files as a node does. So they fail while a node runs, and no node can start while
+//! they run.
 
 use std::{path::Path, sync::Arc};
 
@@ -66,9 +67,10 @@ fn view(data: &Data, state: State, mark: Mark) -> Result<Snapshot, StoreError> {
     })
 }
 
-/// Checks a closed store without changing its data: every row of `data.redb` against the other rows and
-/// against the vectors, digests and counts, and the chain of the write-ahead log. Calls `find` for each
-/// error, and `progress` with the next partition. Returns the number of entities that it read.
+/// Checks a closed store without changing its data: every row of `data.redb` against the other rows
+/// and against the vectors, digests and counts, and the chain of the write-ahead log. Calls `find`
+/// for each error, and `progress` with the next partition. Returns the number of entities that it
+/// read.
 pub fn verify(
     directory: &Path,
     find: &mut dyn FnMut(Finding),
@@ -126,9 +128,9 @@ pub fn compact(directory: &Path, schema: &'static Schema) -> Result<CompactionSt
     })
 }
 
-/// Repairs the data of a closed store that was written under a wrong clock. Every edit with a time before
-/// `earliest` or after `latest` gets a new dot and a time from `now_unix_ms` on. Edits keep their order. The
-/// clock goes back to the latest time within the bounds.
+/// Repairs the data of a closed store that was written under a wrong clock. Every edit with a time
+/// before `earliest` or after `latest` gets a new dot and a time from `now_unix_ms` on. Edits keep
+/// their order. The clock goes back to the latest time within the bounds.
 ///
 /// Copies of these edits on other nodes are not repaired. They come back with their old times.
 pub fn repair_clock(

@@ -27,8 +27,8 @@ impl WatchedClock {
         watched
     }
 
-    /// Returns the time of day in milliseconds since 1970-01-01T00:00:00Z, and whether it has jumped since
-    /// the last call.
+    /// Returns the time of day in milliseconds since 1970-01-01T00:00:00Z, and whether it has
+    /// jumped since the last call.
     pub(crate) fn unix_ms(&self) -> (u64, bool) {
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
         let unix_ms = self.clock.unix_ms();

@@ -37,8 +37,8 @@ pub struct CensusPage {
     pub next: Option<EntityId>,
 }
 
-/// Counts the first `limit` entities of `partition` after `after`. An unreadable row counts too, by its key
-/// and its length.
+/// Counts the first `limit` entities of `partition` after `after`. An unreadable row counts too, by
+/// its key and its length.
 pub fn count_entities<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,

@@ -1,9 +1,9 @@
 //! Reads the changes after a cut, page by page, over all user data, from the index `log`.
 //!
-//! Law: a client that reads all pages receives every entity with a stored cell that its cut does not cover,
-//! if that cell was stored when the first page began. Changes during the reading may be missing. In the end,
-//! the client holds the cut from the start of the first page, and that cut does not cover them. So the pages
-//! may come from different snapshots.
+//! Law: a client that reads all pages receives every entity with a stored cell that its cut does
+//! not cover, if that cell was stored when the first page began. Changes during the reading may be
+//! missing. In the end, the client holds the cut from the start of the first page, and that cut
+//! does not cover them. So the pages may come from different snapshots.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use grapevine_model::{Cut, EntityId, PartitionId};
 use super::delta::next_uncovered;
 use crate::{DeltaBudget, Rows, State, StoreError, read_entity};
 
-/// A page examines at most this many log rows for each entity that it may hold. So it ends even if no row
-/// belongs in it.
+/// A page examines at most this many log rows for each entity that it may hold. So it ends even if
+/// no row belongs in it.
 const MAX_SCANNED_PER_ENTITY: usize = 100;
 
 /// The start of the next page.
@@ -48,12 +48,12 @@ pub struct ChangesPage {
     pub next: Option<ChangesCursor>,
 }
 
-/// Returns one page, from `cursor` on, of the entities that changed after `since` and that `filter` accepts.
-/// Without `since` the client knows nothing yet, so removed entities are left out. `state` must belong to
-/// `rows`.
+/// Returns one page, from `cursor` on, of the entities that changed after `since` and that `filter`
+/// accepts. Without `since` the client knows nothing yet, so removed entities are left out. `state`
+/// must belong to `rows`.
 ///
-/// Cost: proportional to the changes after `since`, and to the number of partitions and of replicas with
-/// stored cells. It does not depend on the size of the store.
+/// Cost: proportional to the changes after `since`, and to the number of partitions and of replicas
+/// with stored cells. It does not depend on the size of the store.
 pub fn read_changes<R: Rows + ?Sized>(
     rows: &R,
     state: &State,

@@ -1,11 +1,12 @@
 //! Reads the cells that a peer lacks, page by page, from the index `log`.
 //!
-//! Each page comes from one snapshot, but the next page may come from a later one. The result is still exact:
-//! the reader of the pages advances its vector only after a whole pass over snapshots with the same content
-//! (the same stamp). Otherwise it makes another pass from the vector of the first one (`docs/protocol.md`).
+//! Each page comes from one snapshot, but the next page may come from a later one. The result is
+//! still exact: the reader of the pages advances its vector only after a whole pass over snapshots
+//! with the same content (the same stamp). Otherwise it makes another pass from the vector of the
+//! first one (`docs/protocol.md`).
 //!
-//! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot of each replica.
-//! Otherwise a large entity would be sent once for each of its writes.
+//! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot
+//! of each replica. Otherwise a large entity would be sent once for each of its writes.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -28,11 +29,11 @@ pub struct DeltaBudget {
     pub bytes: usize,
 }
 
-/// Returns one page of the cells of `partition` that `base` does not cover, after `cursor`. `state` must come
-/// from the same snapshot as `rows`.
+/// Returns one page of the cells of `partition` that `base` does not cover, after `cursor`. `state`
+/// must come from the same snapshot as `rows`.
 ///
-/// Cost: proportional to the size of the entities in this part of the log, and to the number of replicas with stored
-/// cells.
+/// Cost: proportional to the size of the entities in this part of the log, and to the number of
+/// replicas with stored cells.
 pub fn read_delta<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
@@ -45,10 +46,10 @@ pub fn read_delta<R: Rows + ?Sized>(
     read_with(rows, partition, state, base, cursor, budget, decode)
 }
 
-/// Like [`read_delta`], but leaves out entities with damaged rows, and adds them to `damaged` unless a
-/// recount has already marked them. The peer must not get damaged cells: they could replace sound ones, or
-/// make it refuse the whole partition. After a recount, the digests show that the entities are missing, and
-/// repair fetches them from a peer that has them.
+/// Like [`read_delta`], but leaves out entities with damaged rows, and adds them to `damaged`
+/// unless a recount has already marked them. The peer must not get damaged cells: they could
+/// replace sound ones, or make it refuse the whole partition. After a recount, the digests show
+/// that the entities are missing, and repair fetches them from a peer that has them.
 pub(crate) fn read_sound_delta<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,

@@ -1,5 +1,5 @@
-//! Lists the entities of one partition, for collections with keys such as `group/…`, and the sizes of groups. All
-//! entities of a group are in the same partition.
+//! Lists the entities of one partition, for collections with keys such as `group/…`, and the sizes
+//! of groups. All entities of a group are in the same partition.
 
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
@@ -40,8 +40,8 @@ pub struct Range<'a> {
     pub to: &'a str,
 }
 
-/// Calls `visit` for each stored entity in `range`, hidden ones too, in the order of their keys, until it
-/// breaks.
+/// Calls `visit` for each stored entity in `range`, hidden ones too, in the order of their keys,
+/// until it breaks.
 pub fn list_within<R: Rows + ?Sized>(
     rows: &R,
     range: &Range<'_>,
@@ -90,9 +90,9 @@ fn scan_range(
     failed.map_or(Ok(()), Err)
 }
 
-/// Calls `visit` for each group of `collection` after the group `after`, with its partition, until it breaks.
-/// Only groups whose keys all begin with `prefix` count. The groups are sorted by their names with the
-/// separator at the end.
+/// Calls `visit` for each group of `collection` after the group `after`, with its partition, until
+/// it breaks. Only groups whose keys all begin with `prefix` count. The groups are sorted by their
+/// names with the separator at the end.
 ///
 /// Cost: one seek per partition, and one per visited group.
 pub fn list_groups<R: Rows + ?Sized>(
@@ -134,8 +134,8 @@ pub fn list_groups<R: Rows + ?Sized>(
     Ok(())
 }
 
-/// Returns the character after a separator. A group name with this character at its end is greater than all keys of the
-/// group, and not greater than a key of the next group.
+/// Returns the character after a separator. A group name with this character at its end is greater
+/// than all keys of the group, and not greater than a key of the next group.
 fn after_separator(separator: char) -> char {
     char::from_u32(u32::from(separator) + 1).expect("a separator is an ASCII character")
 }

@@ -1,5 +1,5 @@
-//! Lists entities in the order of their keys, over all partitions. This merges 256 sorted ranges, and reads
-//! each only as far as the page needs.
+//! Lists entities in the order of their keys, over all partitions. This merges 256 sorted ranges,
+//! and reads each only as far as the page needs.
 
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
@@ -20,8 +20,8 @@ pub struct Listing<'a> {
     pub after: Option<&'a str>,
 }
 
-/// Calls `visit` for each entity of `listing` with an attribute that stores a conflict, in the order of the
-/// keys, until it breaks.
+/// Calls `visit` for each entity of `listing` with an attribute that stores a conflict, in the
+/// order of the keys, until it breaks.
 ///
 /// Cost: one seek per partition, and two per entity visited.
 pub fn list_conflicting<R: Rows + ?Sized>(
@@ -43,12 +43,12 @@ pub fn list_conflicting<R: Rows + ?Sized>(
     )
 }
 
-/// The greatest size in bytes of a row that is kept in memory while it waits for its turn. A larger row is
-/// read again, so that the merge never holds 256 large rows at once.
+/// The greatest size in bytes of a row that is kept in memory while it waits for its turn. A larger
+/// row is read again, so that the merge never holds 256 large rows at once.
 const MAX_HEAD_BYTES: usize = 4 * 1_024;
 
-/// Calls `visit` for each stored entity of `listing`, hidden ones too, in the order of the keys, until it
-/// breaks.
+/// Calls `visit` for each stored entity of `listing`, hidden ones too, in the order of the keys,
+/// until it breaks.
 ///
 /// Cost: one seek per partition, and one per visited entity, or two for a large one.
 pub fn list_entities<R: Rows + ?Sized>(
@@ -71,8 +71,8 @@ pub fn list_entities<R: Rows + ?Sized>(
 type VisitRow<'a> =
     dyn FnMut(EntityId, PartitionId, Option<&[u8]>) -> Result<ControlFlow<()>, StoreError> + 'a;
 
-/// Calls `visit` for the rows of a table whose keys are entity keys, in the order of the entities' own keys.
-/// It passes `None` instead of a large row.
+/// Calls `visit` for the rows of a table whose keys are entity keys, in the order of the entities'
+/// own keys. It passes `None` instead of a large row.
 fn list_rows<R: Rows + ?Sized>(
     rows: &R,
     table: Table,

@@ -1,8 +1,9 @@
-//! Reads a whole partition page by page: all cells for a peer that rejoins, or the hashes of the visible
-//! entities for repair. It also compares such a list of hashes from a peer with the local entities.
+//! Reads a whole partition page by page: all cells for a peer that rejoins, or the hashes of the
+//! visible entities for repair. It also compares such a list of hashes from a peer with the local
+//! entities.
 //!
-//! Each page comes from one snapshot, in the order of the rows. The next page starts after the last entity of
-//! the previous one, in the latest snapshot at that time.
+//! Each page comes from one snapshot, in the order of the rows. The next page starts after the last
+//! entity of the previous one, in the latest snapshot at that time.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -24,8 +25,8 @@ const DOT_BYTES: usize = 24;
 /// The approximate size of a listing entry in bytes, without its key.
 const ENTRY_BYTES: usize = 24;
 
-/// Returns one page of the state of `partition` after `cursor`: the dots of each entity, and its cells that
-/// `vector` does not cover. A page may exceed its budget by one entity.
+/// Returns one page of the state of `partition` after `cursor`: the dots of each entity, and its
+/// cells that `vector` does not cover. A page may exceed its budget by one entity.
 pub fn read_state<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
@@ -48,8 +49,8 @@ pub fn read_state<R: Rows + ?Sized>(
         }
         let stored = layout::decode_entity(row)?;
         let names = CellName::all(&stored.entity);
-        // A damaged entity keeps its dots in the page. Without them, the peer would drop its own sound cells
-        // as garbage-collected. The damaged cells are not sent.
+        // A damaged entity keeps its dots in the page. Without them, the peer would drop its own
+        // sound cells as garbage-collected. The damaged cells are not sent.
         let sound = stored.hash == entity_hash(&id, &stored.entity)?;
         let cells = if sound {
             stored.entity.delta(vector)
@@ -69,7 +70,8 @@ pub fn read_state<R: Rows + ?Sized>(
     Ok(page)
 }
 
-/// Returns one page of the visible entities of `partition` after `cursor`, each with the hash of its cells.
+/// Returns one page of the visible entities of `partition` after `cursor`, each with the hash of
+/// its cells.
 pub fn read_listing<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
@@ -97,9 +99,9 @@ pub fn read_listing<R: Rows + ?Sized>(
     Ok(page)
 }
 
-/// Reads the entities `ids` in order, as many as the budget allows, but at least one. Returns the number of
-/// ids that it has handled, and all cells of their entities. Missing and damaged entities are left out,
-/// because they must not replace sound ones.
+/// Reads the entities `ids` in order, as many as the budget allows, but at least one. Returns the
+/// number of ids that it has handled, and all cells of their entities. Missing and damaged entities
+/// are left out, because they must not replace sound ones.
 pub fn read_entities<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
@@ -128,8 +130,9 @@ pub fn read_entities<R: Rows + ?Sized>(
     Ok((ids.len(), entities))
 }
 
-/// Returns the entities after `after` and up to `upto` that differ between this node and a peer, in order.
-/// `theirs` lists the visible entities of the peer. An entity that is damaged here always differs.
+/// Returns the entities after `after` and up to `upto` that differ between this node and a peer, in
+/// order. `theirs` lists the visible entities of the peer. An entity that is damaged here always
+/// differs.
 pub fn compare_listing<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
@@ -153,8 +156,8 @@ pub fn compare_listing<R: Rows + ?Sized>(
     Ok(differing)
 }
 
-/// Returns the hash of a row; `None` if the row is damaged: it cannot be read, or its cells do not match its
-/// hash.
+/// Returns the hash of a row; `None` if the row is damaged: it cannot be read, or its cells do not
+/// match its hash.
 fn sound_hash(id: &EntityId, row: &[u8]) -> Result<Option<u128>, StoreError> {
     Ok(layout::decode_sound(id, row)?.map(|stored| stored.hash))
 }
@@ -172,8 +175,8 @@ fn for_each_entity<R: Rows + ?Sized>(
     for_each(rows, Table::Entities, partition, (after, upto), visit)
 }
 
-/// Calls `visit` for the rows of a table whose keys are entity keys, after the first bound and up to the
-/// second.
+/// Calls `visit` for the rows of a table whose keys are entity keys, after the first bound and up
+/// to the second.
 fn for_each<R: Rows + ?Sized>(
     rows: &R,
     table: Table,

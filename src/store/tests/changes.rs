@@ -1,5 +1,5 @@
-//! A client reads changes page by page from nodes that continue to write. In the end it has the same entities
-//! as they.
+//! A client reads changes page by page from nodes that continue to write. In the end it has the
+//! same entities as they.
 
 use std::{collections::BTreeMap, convert::Infallible};
 

@@ -1,5 +1,5 @@
-//! Files that do not belong together: copies of two moments, files of two stores, or a single file. The store
-//! either opens in a sound state, or refuses the files with a specific error.
+//! Files that do not belong together: copies of two moments, files of two stores, or a single file.
+//! The store either opens in a sound state, or refuses the files with a specific error.
 
 use std::path::Path;
 
@@ -115,8 +115,8 @@ async fn files_of_two_diverged_copies_are_refused() -> TestResult {
     let second = copy_of(first.path())?;
     live(first.path(), "first", 10).await?;
     live(second.path(), "second", 10).await?;
-    // Both write-ahead logs continue after the common mark. The data of the first store ends at the same
-    // number as the log of the second.
+    // Both write-ahead logs continue after the common mark. The data of the first store ends at the
+    // same number as the log of the second.
     let mix = mixed(second.path(), first.path())?;
     let why = refusal(mix.path())?;
     assert!(matches!(why, StoreError::Diverged { group: 20 }), "{why}");

@@ -169,7 +169,8 @@ fn damaged_cells_are_not_sent_to_peers() {
     assert_eq!(sound_delta(&rows), (healthy.clone(), damaged_ids.to_vec()));
     let all = read_delta(&rows, PARTITION, partition, &nothing, None, ALL);
     assert_eq!(all.expect("the row can be read").entities.len(), 3);
-    // A rejoining peer must learn that the entity exists here. Otherwise it would drop its own cells.
+    // A rejoining peer must learn that the entity exists here. Otherwise it would drop its own
+    // cells.
     let page =
         read_state(&rows, PARTITION, partition, &nothing, None, ALL).expect("the row can be read");
     assert_eq!(page.entities.len(), 3);

@@ -1,5 +1,5 @@
-//! A storage that fails on demand: a write is acknowledged only when it is durable, and the store recovers
-//! without help.
+//! A storage that fails on demand: a write is acknowledged only when it is durable, and the store
+//! recovers without help.
 
 use std::{
     collections::BTreeMap,
@@ -173,7 +173,8 @@ async fn no_write_of_a_failed_commit_is_acknowledged() -> TestResult {
         async move { put(&store, "k", b"v").await }
     });
     tokio::task::yield_now().await;
-    // This write sees the one before it, which will fail. So its refusal must not be reported either.
+    // This write sees the one before it, which will fail. So its refusal must not be reported
+    // either.
     let refused = tokio::spawn({
         let store = store.clone();
         async move {
@@ -228,8 +229,8 @@ async fn until_writable(store: &Store, key: &str) {
     }
 }
 
-/// Makes one file fail after `operations` writes and syncs, continues to write, repairs the file, and
-/// compares the data.
+/// Makes one file fail after `operations` writes and syncs, continues to write, repairs the file,
+/// and compares the data.
 async fn fail_after(wal: bool, operations: i64) -> TestResult {
     let directory = tempdir()?;
     let fuses = Fuses::default();
@@ -430,8 +431,8 @@ async fn a_full_disk_only_stops_writes_until_there_is_space() -> TestResult {
         matches!(refused, WriteError::Store(StoreError::NoSpace(_))),
         "{refused:?}"
     );
-    // While the disk is full, the store does not write to the file again and again. So reads never meet a
-    // failed file.
+    // While the disk is full, the store does not write to the file again and again. So reads never
+    // meet a failed file.
     for number in 0..300 {
         assert!(get(&store.snapshot(), &format!("old{number}")).is_some());
         let refused = put(&store, "more", b"v").await;

@@ -145,7 +145,8 @@ pub(super) fn range<R: Rows>(
     found
 }
 
-/// Applies one group to rows in memory. Checks the new state, and that a replay of the group gives the same.
+/// Applies one group to rows in memory. Checks the new state, and that a replay of the group gives
+/// the same.
 pub(super) fn apply_group<T>(
     stored_rows: &mut MemoryRows,
     state: &mut State,
@@ -179,8 +180,8 @@ pub(super) fn apply_group<T>(
     result
 }
 
-/// Computes the state again from the rows and compares: digests, vector hashes, uncovered dots, the root
-/// digest, and all indexes.
+/// Computes the state again from the rows and compares: digests, vector hashes, uncovered dots, the
+/// root digest, and all indexes.
 pub(super) fn check_state<R: Rows>(stored_rows: &R, state: &State) {
     let mut log = BTreeMap::new();
     let (mut garbage, mut expected_garbage) = (BTreeSet::new(), BTreeSet::new());
@@ -239,7 +240,8 @@ pub(super) fn check_state<R: Rows>(stored_rows: &R, state: &State) {
                 assert_eq!(value, layout::index_value());
                 conflicts.insert(key);
             }
-            // The history does not follow from the current entities, and `check_partition` compares the sizes with them.
+            // The history does not follow from the current entities, and `check_partition` compares
+            // the sizes with them.
             Table::History | Table::HistoryTimes | Table::Sizes => {}
             Table::Search => {
                 assert_eq!(value, layout::index_value());

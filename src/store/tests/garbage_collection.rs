@@ -1,6 +1,6 @@
-//! Garbage collection and rejoin in the kernel, over rows in memory. Several replicas have random histories.
-//! Some of them collect garbage while others are away. In any order, all must end with the same data, keep
-//! what nobody has deleted, and not bring back what was deleted.
+//! Garbage collection and rejoin in the kernel, over rows in memory. Several replicas have random
+//! histories. Some of them collect garbage while others are away. In any order, all must end with
+//! the same data, keep what nobody has deleted, and not bring back what was deleted.
 
 use std::collections::BTreeMap;
 
@@ -362,9 +362,9 @@ impl World {
         }
     }
 
-    /// All nodes sync with each other until their data is equal. A returning node may meet a member that has
-    /// not collected garbage yet. Then it covers a GC frontier without a rejoin. That shows as a difference
-    /// in the digests, and repair resolves it.
+    /// All nodes sync with each other until their data is equal. A returning node may meet a member
+    /// that has not collected garbage yet. Then it covers a GC frontier without a rejoin. That
+    /// shows as a difference in the digests, and repair resolves it.
     fn heal(&mut self) {
         for _ in 0..4 {
             for from in 0..NODES {
@@ -432,8 +432,8 @@ impl World {
     }
 }
 
-/// Makes the cells of a contact edit as a node does: fields of a hidden contact are deleted, and a clearing
-/// covers what was garbage-collected.
+/// Makes the cells of a contact edit as a node does: fields of a hidden contact are deleted, and a
+/// clearing covers what was garbage-collected.
 fn put(edit: &Edit<'_>, values: &BTreeMap<usize, u8>, value: u64) -> Vec<FieldCell> {
     let map = LwwMap::new(edit.entity);
     let visible = edit.entity.is_visible();
@@ -490,8 +490,8 @@ fn steps(max_steps: usize) -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step(), 1..max_steps)
 }
 
-/// One member of each half collects garbage, or only one of the first half. These two members meet first, and
-/// each rejoins from the other. Then the other members follow, by a pull or by a rejoin.
+/// One member of each half collects garbage, or only one of the first half. These two members meet
+/// first, and each rejoins from the other. Then the other members follow, by a pull or by a rejoin.
 fn return_apart(together: Vec<Step>, apart: Vec<Step>, two_sided: bool) {
     let mut world = World::new();
     for step in together {
@@ -549,8 +549,8 @@ proptest! {
         prop_assert_eq!(world.repairs, 0);
     }
 
-    /// One member of each half collects garbage. These two meet first, and each rejoins from the other. Then
-    /// the other members follow, by a pull or by a rejoin.
+    /// One member of each half collects garbage. These two meet first, and each rejoins from the
+    /// other. Then the other members follow, by a pull or by a rejoin.
     #[test]
     fn a_rejoin_gives_the_same_data_with_any_member(
         together in steps(25),

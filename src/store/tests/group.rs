@@ -1,5 +1,5 @@
-//! Group commits: which writes see each other, the responses to callers, and that the writer never blocks
-//! itself.
+//! Group commits: which writes see each other, the responses to callers, and that the writer never
+//! blocks itself.
 
 use std::{
     collections::BTreeSet,
@@ -17,8 +17,8 @@ use super::fixture::{
 };
 use crate::{CommitThread, Outcome, Store, StoreError, StoreOptions, WriteError};
 
-/// Blocks the writer inside an edit until the sender is dropped. All writes that arrive in the meantime are
-/// in the same group.
+/// Blocks the writer inside an edit until the sender is dropped. All writes that arrive in the
+/// meantime are in the same group.
 pub(super) async fn hold_writer(
     store: &Store,
 ) -> (JoinHandle<Result<(), WriteError<String>>>, Sender<()>) {
@@ -251,7 +251,8 @@ async fn a_false_claim_about_our_writes_begins_a_new_incarnation() -> TestResult
     put(&store, "k", b"w").await?;
     let second = store.replica().ok_or("the incarnation has a replica id")?;
     assert_ne!(second, replica);
-    // A second claim at once is refused, so that a peer cannot force a new incarnation for every write.
+    // A second claim at once is refused, so that a peer cannot force a new incarnation for every
+    // write.
     let again = Op {
         claim: absorb(VersionVector::from_iter([(second, Seq::new(9))])),
         ..claim(0)

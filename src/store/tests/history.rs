@@ -59,7 +59,8 @@ async fn the_history_of_a_contact_has_a_limited_length() -> TestResult {
     Ok(())
 }
 
-/// Nobody edits these contacts any more, so writes to other contacts must delete their old versions.
+/// Nobody edits these contacts any more, so writes to other contacts must delete their old
+/// versions.
 #[tokio::test]
 async fn writes_to_other_contacts_delete_expired_versions() -> TestResult {
     let directory = tempdir()?;
@@ -77,7 +78,8 @@ async fn writes_to_other_contacts_delete_expired_versions() -> TestResult {
         name(&store, "z", &format!("{number}")).await?;
     }
     let snapshot = store.snapshot();
-    // The first write creates `z` and stores no version. The second began before the old versions expired.
+    // The first write creates `z` and stores no version. The second began before the old versions
+    // expired.
     assert_eq!(snapshot.history::<ContactVersion>(&contact("z"))?.len(), 4);
     assert_eq!(count(&*snapshot, Table::History), 4);
     assert_eq!(count(&*snapshot, Table::HistoryTimes), 4);

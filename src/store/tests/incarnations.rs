@@ -1,4 +1,5 @@
-//! Past incarnations: a partition keeps each of them once, and a logged operation names only new ones.
+//! Past incarnations: a partition keeps each of them once, and a logged operation names only new
+//! ones.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -99,8 +100,8 @@ async fn old_incarnations_of_a_partition_share_one_row() -> TestResult {
     Ok(())
 }
 
-/// The write-ahead log keeps a group until `data.redb` has it. So a group without row changes must be written
-/// there too.
+/// The write-ahead log keeps a group until `data.redb` has it. So a group without row changes must
+/// be written there too.
 #[tokio::test]
 async fn a_group_without_row_changes_is_written_to_data_redb() -> TestResult {
     let directory = tempdir()?;

@@ -1,6 +1,6 @@
-//! The kernel over rows in memory: random writes, and pages of deltas and pushes between several nodes, in
-//! any order. The state is checked after every step. In the end, all nodes must have the same data as an
-//! oracle that merges all writes.
+//! The kernel over rows in memory: random writes, and pages of deltas and pushes between several
+//! nodes, in any order. The state is checked after every step. In the end, all nodes must have the
+//! same data as an oracle that merges all writes.
 
 use std::collections::BTreeMap;
 
@@ -92,9 +92,9 @@ fn keys() -> Vec<EntityId> {
     found
 }
 
-/// The progress of one node with the pages of one partition from another. It advances its vector after a
-/// whole pass over the same content (one stamp). Otherwise it makes another pass from the vector with which
-/// the last pass began.
+/// The progress of one node with the pages of one partition from another. It advances its vector
+/// after a whole pass over the same content (one stamp). Otherwise it makes another pass from the
+/// vector with which the last pass began.
 struct Pull {
     base: VersionVector,
     began_with: VersionVector,
@@ -375,7 +375,8 @@ proptest! {
 fn a_cell_that_changes_while_its_delta_is_read_is_still_sent() {
     let keys = keys();
     let mut nodes: Vec<Node> = (0..NODES).map(Node::new).collect();
-    // Node 0 has the greatest replica id and node 2 the least. A delta is read in the order of the replicas.
+    // Node 0 has the greatest replica id and node 2 the least. A delta is read in the order of the
+    // replicas.
     nodes[0].write(&keys[0], Kind::Register(1), 1);
     nodes[0].write(&keys[1], Kind::Register(1), 1);
     let source = &nodes[0];

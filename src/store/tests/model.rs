@@ -1,5 +1,5 @@
-//! Compares the store with a model that keeps the same rows in memory. Readers get the same responses, wherever
-//! the store keeps a row at that moment.
+//! Compares the store with a model that keeps the same rows in memory. Readers get the same
+//! responses, wherever the store keeps a row at that moment.
 
 use std::collections::BTreeSet;
 

@@ -29,8 +29,8 @@ fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
 
 type Change = fn(&[u8]) -> Option<Vec<u8>>;
 
-/// Changes the first row of a table in `data.redb`, or deletes it if `change` returns `None`. A row about vectors is
-/// always deleted.
+/// Changes the first row of a table in `data.redb`, or deletes it if `change` returns `None`. A row
+/// about vectors is always deleted.
 fn tamper(
     directory: &Path,
     table: &str,
@@ -128,8 +128,8 @@ async fn a_check_refuses_a_store_in_use_and_creates_no_files() -> TestResult {
     Ok(())
 }
 
-/// A flipped bit on the disk: the scrub finds it, a recount changes the digest, and the cells of a peer
-/// repair the row.
+/// A flipped bit on the disk: the scrub finds it, a recount changes the digest, and the cells of a
+/// peer repair the row.
 #[tokio::test]
 async fn a_damaged_row_is_found_and_repaired() -> TestResult {
     for unreadable in [false, true] {
@@ -382,7 +382,8 @@ async fn a_write_cannot_belong_to_two_entities() -> TestResult {
         outcome.await?,
         Err(StoreError::TwoEntities { .. })
     ));
-    // The same dot with another value: the greater cell wins in any order, and the clash is counted.
+    // The same dot with another value: the greater cell wins in any order, and the clash is
+    // counted.
     for (value, stays) in [(3, 3), (2, 3)] {
         let outcome = store.enqueue(op(kv("k"), value), Timestamp::MAX).await?;
         let _either = outcome.await??;

@@ -1,4 +1,5 @@
-//! Packs hold the same rows as a map, in order, and are full when the rows come in order. Long values are next to them.
+//! Packs hold the same rows as a map, in order, and are full when the rows come in order. Long
+//! values are next to them.
 
 use std::collections::BTreeMap;
 

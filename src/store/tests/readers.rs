@@ -12,8 +12,8 @@ use crate::{Rows, Store, StoreOptions, Table, layout};
 
 const KEYS: usize = 8;
 
-/// Reads until `stop` is set. No value may be older than the last one that was acknowledged before the
-/// snapshot, or than the last one that this reader saw.
+/// Reads until `stop` is set. No value may be older than the last one that was acknowledged before
+/// the snapshot, or than the last one that this reader saw.
 fn read(store: &Store, acknowledged: &[AtomicU64], stop: &AtomicBool) {
     let mut seen = [0; KEYS];
     while !stop.load(Ordering::Relaxed) {

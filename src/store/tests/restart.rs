@@ -1,4 +1,5 @@
-//! Clean closes, crashes and starts: acknowledged writes survive, and every start begins a new incarnation.
+//! Clean closes, crashes and starts: acknowledged writes survive, and every start begins a new
+//! incarnation.
 
 use tempfile::tempdir;
 
@@ -54,7 +55,8 @@ async fn acknowledged_writes_survive_a_crash() -> TestResult {
     Ok(())
 }
 
-/// The flusher must be idle during the copy. Otherwise the copied files do not show a single moment.
+/// The flusher must be idle during the copy. Otherwise the copied files do not show a single
+/// moment.
 #[tokio::test]
 async fn the_mark_of_data_redb_fits_its_rows() -> TestResult {
     let (directory, copy) = (tempdir()?, tempdir()?);

@@ -81,7 +81,8 @@ fn flip(path: &Path, offset: usize) -> std::io::Result<()> {
     std::fs::write(path, bytes)
 }
 
-/// The marker, the number, the length, the chain before, the chain, the first and a later byte of the group.
+/// The marker, the number, the length, the chain before, the chain, the first and a later byte of
+/// the group.
 const PARTS_OF_A_RECORD: [usize; 7] = [3, 23, 27, 30, 59, 60, 100];
 
 #[tokio::test]

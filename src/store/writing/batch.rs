@@ -1,5 +1,5 @@
-//! A batch: several writes of this node that share one group commit. They are decided one after another, and
-//! each sees those before it. All of them become durable together, or none does.
+//! A batch: several writes of this node that share one group commit. They are decided one after
+//! another, and each sees those before it. All of them become durable together, or none does.
 //!
 //! A write that is rejected changes nothing, and the other writes of the batch still happen.
 
@@ -46,7 +46,8 @@ impl BatchWriter<'_, '_> {
         })
     }
 
-    /// Returns the last change of an entity that this node remembers, including the changes of this batch.
+    /// Returns the last change of an entity that this node remembers, including the changes of this
+    /// batch.
     pub fn last_change<V: DeserializeOwned>(&self, id: &EntityId) -> Result<Option<V>, StoreError> {
         let now = Timestamp::from_unix_ms(self.now);
         self.write_batch.last_change(id, now)
@@ -69,8 +70,8 @@ impl BatchWriter<'_, '_> {
         &*self.write_batch
     }
 
-    /// Returns [`StoreError::Overloaded`] if the batch has become too large. Check this before each group of
-    /// writes that belong together, so that the batch never has only a part of them.
+    /// Returns [`StoreError::Overloaded`] if the batch has become too large. Check this before each
+    /// group of writes that belong together, so that the batch never has only a part of them.
     pub fn check_space(&self) -> Result<(), StoreError> {
         if self.write_batch.bytes() - self.begun_at >= MAX_BATCH_BYTES {
             return Err(StoreError::Overloaded);
@@ -95,8 +96,8 @@ impl BatchWriter<'_, '_> {
         result
     }
 
-    /// Makes one write, like [`Store::write`](crate::Store::write). It is durable when the whole batch is
-    /// answered.
+    /// Makes one write, like [`Store::write`](crate::Store::write). It is durable when the whole
+    /// batch is answered.
     pub fn write<T, E>(
         &mut self,
         id: &EntityId,
@@ -113,7 +114,8 @@ impl BatchWriter<'_, '_> {
         edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E>,
     ) -> Result<T, WriteError<E>> {
         let mut output = None;
-        // A panic in `edit` cannot damage the write batch, which changes only with the cells that `edit` returns.
+        // A panic in `edit` cannot damage the write batch, which changes only with the cells that
+        // `edit` returns.
         let decide = |context: Edit<'_>| {
             let decided = catch_unwind(AssertUnwindSafe(|| edit(context)));
             let (cells, value) = decided

@@ -1,5 +1,5 @@
-//! The notice about a commit that watchers of this node receive: the changed entities, from local and remote
-//! writes.
+//! The notice about a commit that watchers of this node receive: the changed entities, from local
+//! and remote writes.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! The only place that changes and publishes the current data of the store.
 //!
-//! The writer adds groups to the active generation. The flusher freezes it, writes it to `data.redb`, and
-//! replaces it by a new view of that file. Both work under one lock and publish a snapshot before they
-//! release it. So a reader never misses a row that moves, and never sees an old version of it. No other code
-//! begins a read transaction.
+//! The writer adds groups to the active generation. The flusher freezes it, writes it to
+//! `data.redb`, and replaces it by a new view of that file. Both work under one lock and publish a
+//! snapshot before they release it. So a reader never misses a row that moves, and never sees an
+//! old version of it. No other code begins a read transaction.
 
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard},
@@ -75,7 +75,8 @@ pub(crate) enum Work {
 }
 
 impl LiveData {
-    /// Creates the data at `mark`. `view` holds everything up to the group `applied`, and `active` the rest.
+    /// Creates the data at `mark`. `view` holds everything up to the group `applied`, and `active`
+    /// the rest.
     pub(crate) fn new(
         active: Arc<Generation>,
         view: Arc<DataView>,
@@ -102,9 +103,9 @@ impl LiveData {
         self.mark
     }
 
-    /// Returns true if there are groups that the flusher has not begun to write. Such a group can be without
-    /// rows: a write can advance only a vector, and the write-ahead log keeps the group until `data.redb` has
-    /// the vector.
+    /// Returns true if there are groups that the flusher has not begun to write. Such a group can
+    /// be without rows: a write can advance only a vector, and the write-ahead log keeps the group
+    /// until `data.redb` has the vector.
     fn has_unapplied(&self) -> bool {
         let begun = self.frozen.as_ref();
         self.mark.number > begun.map_or(self.applied, |frozen| frozen.mark.number)
@@ -184,14 +185,15 @@ impl Publication {
         *live = new;
         self.snapshot.store(live.snapshot());
         drop(live);
-        // The new data can include writes of a failed commit, which no watcher was told about. So all
-        // watchers must begin again.
+        // The new data can include writes of a failed commit, which no watcher was told about. So
+        // all watchers must begin again.
         self.watchers.lock().expect(NOT_POISONED).clear();
         self.send_change();
     }
 
-    /// Waits until the active generation has space for a group. While the flusher is behind, it also makes a short
-    /// pause before each group. So writes become a little slower early, and do not stop later.
+    /// Waits until the active generation has space for a group. While the flusher is behind, it
+    /// also makes a short pause before each group. So writes become a little slower early, and do
+    /// not stop later.
     pub(crate) fn wait_for_space(&self) -> Result<(), Fault> {
         let mut live = self.live();
         let pause = self.pause(&live);
@@ -301,8 +303,8 @@ impl Publication {
         self.snapshot.store(live.snapshot());
     }
 
-    /// Replaces the view of a failed file. The new view holds at least as much, because `data.redb` may have
-    /// received more of the memtable.
+    /// Replaces the view of a failed file. The new view holds at least as much, because `data.redb`
+    /// may have received more of the memtable.
     pub(crate) fn replace_view(&self, view: Arc<DataView>) {
         let mut live = self.live();
         live.view = view;
@@ -315,7 +317,8 @@ impl Publication {
         self.space.notify_one();
     }
 
-    /// Tells the flusher to end: after it has written everything if `drain` is true, otherwise at once.
+    /// Tells the flusher to end: after it has written everything if `drain` is true, otherwise at
+    /// once.
     pub(crate) fn end_flusher(&self, drain: bool) {
         self.live().task = if drain { Task::Drain } else { Task::Stop };
         self.work.notify_one();
@@ -370,8 +373,8 @@ impl Publication {
         });
     }
 
-    /// Subscribes to all commits. At most `capacity` of them wait in the channel. If it is full, or if a
-    /// commit cannot be reported, the channel closes.
+    /// Subscribes to all commits. At most `capacity` of them wait in the channel. If it is full, or
+    /// if a commit cannot be reported, the channel closes.
     pub(crate) fn watch(&self, capacity: usize) -> mpsc::Receiver<Commit> {
         let (sender, receiver) = mpsc::channel(capacity);
         self.watchers.lock().expect(NOT_POISONED).push(sender);
@@ -389,8 +392,8 @@ impl Publication {
     }
 }
 
-/// Returns the pause before a group while the active generation is filled to `percent` and the frozen one is
-/// still being written. It grows from nothing at a half to [`MAX_PAUSE`].
+/// Returns the pause before a group while the active generation is filled to `percent` and the
+/// frozen one is still being written. It grows from nothing at a half to [`MAX_PAUSE`].
 fn pause_at(percent: usize) -> Duration {
     let above_half = u32::try_from(percent.clamp(50, 100) - 50).unwrap_or(0);
     MAX_PAUSE * above_half / 50

@@ -1,8 +1,9 @@
-//! The queued writes: local writes and operations of peers. For each, a caller waits for the result.
+//! The queued writes: local writes and operations of peers. For each, a caller waits for the
+//! result.
 //!
-//! The writer thread decides a queued write, but answers it only when the commit of its group is durable. The
-//! decision may depend on earlier writes of the group, and the response must not reveal them before they are
-//! durable.
+//! The writer thread decides a queued write, but answers it only when the commit of its group is
+//! durable. The decision may depend on earlier writes of the group, and the response must not
+//! reveal them before they are durable.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +28,8 @@ pub(crate) struct Incarnation {
 const MIN_INCARNATION_DURATION: Duration = Duration::from_secs(10);
 
 impl Incarnation {
-    /// Returns the replica id of this incarnation. Creates one if it has none yet, or if it has ended.
+    /// Returns the replica id of this incarnation. Creates one if it has none yet, or if it has
+    /// ended.
     pub(crate) fn begin(&mut self) -> ReplicaId {
         if self.ends {
             self.ends = false;
@@ -38,14 +40,16 @@ impl Incarnation {
             .get_or_insert_with(|| ReplicaId::from_bytes(*Uuid::now_v7().as_bytes()))
     }
 
-    /// Makes the next write begin a new incarnation. Until then, peers still see the old replica id: a node
-    /// that does not write, or may not write because of its clock, must still identify itself.
+    /// Makes the next write begin a new incarnation. Until then, peers still see the old replica
+    /// id: a node that does not write, or may not write because of its clock, must still identify
+    /// itself.
     pub(crate) const fn end_at_next_write(&mut self) {
         self.ends = self.replica.is_some();
     }
 
-    /// Ends this incarnation because a peer claims writes that it did not make. Returns false, and changes
-    /// nothing, if the previous one ended for the same reason less than [`MIN_INCARNATION_DURATION`] ago.
+    /// Ends this incarnation because a peer claims writes that it did not make. Returns false, and
+    /// changes nothing, if the previous one ended for the same reason less than
+    /// [`MIN_INCARNATION_DURATION`] ago.
     fn give_up(&mut self) -> bool {
         let now = Instant::now();
         let too_soon = self
@@ -65,7 +69,8 @@ impl Incarnation {
     }
 }
 
-/// The result of a group commit. The error is a function that creates a new error for each queued write.
+/// The result of a group commit. The error is a function that creates a new error for each queued
+/// write.
 pub(crate) type CommitResult<'a> = Result<(), &'a dyn Fn() -> StoreError>;
 
 /// One write in the writer's queue.

@@ -1,13 +1,14 @@
 //! The writer: it decides and commits all writes, one group at a time.
 //!
-//! It takes the waiting writes from its queue as a group, and decides each one against the state that
-//! includes the writes before it. Then it appends the group to the write-ahead log as one record. Only when that
-//! record is durable does it publish the changes, answer the callers, and send the local commits to the
-//! subscribers. All writes of a group share one commit.
+//! It takes the waiting writes from its queue as a group, and decides each one against the state
+//! that includes the writes before it. Then it appends the group to the write-ahead log as one
+//! record. Only when that record is durable does it publish the changes, answer the callers, and
+//! send the local commits to the subscribers. All writes of a group share one commit.
 //!
-//! If a commit fails, no write of the group is acknowledged, and a new incarnation begins. The writer reopens the
-//! failed files and replays the log, as after a crash. It does that at once, unless it would only fail again, for
-//! example because the disk is full. Then it waits before it tries. Meanwhile, writes are refused, and reads continue.
+//! If a commit fails, no write of the group is acknowledged, and a new incarnation begins. The
+//! writer reopens the failed files and replays the log, as after a crash. It does that at once,
+//! unless it would only fail again, for example because the disk is full. Then it waits before it
+//! tries. Meanwhile, writes are refused, and reads continue.
 
 use std::{
     sync::Arc,
@@ -40,8 +41,8 @@ use crate::{
 /// The greatest number of writes in one group.
 const MAX_GROUP_WRITES: usize = 4_096;
 
-/// A group accepts no more writes once its operations and their rows have about this many bytes. One write
-/// may exceed the limit, but it is never larger than a frame or a request body.
+/// A group accepts no more writes once its operations and their rows have about this many bytes.
+/// One write may exceed the limit, but it is never larger than a frame or a request body.
 const MAX_GROUP_BYTES: usize = 4 * 1024 * 1024;
 
 /// The shortest time between two attempts to reopen failed files, even if the options say less.
@@ -97,13 +98,14 @@ struct DurableGroup {
     group: CommitGroup,
     /// For each operation of the group, whether it is a write of this node.
     local: Vec<bool>,
-    /// The entities that the group changed. They are collected even if there are no watchers: one that
-    /// subscribes while the group is being published must get them.
+    /// The entities that the group changed. They are collected even if there are no watchers: one
+    /// that subscribes while the group is being published must get them.
     ids: Vec<EntityId>,
 }
 
 impl Writer {
-    /// Returns true if the next commit will probably be short: the disk is fast, and the memtable has space.
+    /// Returns true if the next commit will probably be short: the disk is fast, and the memtable
+    /// has space.
     pub(super) fn is_quick(&self) -> bool {
         matches!(self.storage, Storage::Open(_))
             && self.commit_time < FAST_COMMIT
@@ -189,8 +191,8 @@ impl Writer {
         }
     }
 
-    /// Makes the group durable and then visible. After an error it is not visible, and may or may not be
-    /// durable.
+    /// Makes the group durable and then visible. After an error it is not visible, and may or may
+    /// not be durable.
     fn commit<R: crate::Rows + ?Sized>(
         &mut self,
         write_batch: WriteBatch<'_, R>,
@@ -339,8 +341,9 @@ impl Writer {
         }
     }
 
-    /// Refuses writes because of `fault` until the next attempt. Reads go on from `retained`, or from a reopened
-    /// `data.redb`. Acknowledged writes that are not in that file are in the memtable.
+    /// Refuses writes because of `fault` until the next attempt. Reads go on from `retained`, or
+    /// from a reopened `data.redb`. Acknowledged writes that are not in that file are in the
+    /// memtable.
     fn refuse_writes(&mut self, fault: Fault, retained: Option<Data>) {
         let tried_at = Instant::now();
         let data = retained
@@ -437,8 +440,9 @@ impl Writer {
     }
 }
 
-/// Returns the local writes of a group: one record for each unbroken run of writes by one replica to one
-/// partition, in order. A rejoin writes under the same replica id, but is not pushed to peers.
+/// Returns the local writes of a group: one record for each unbroken run of writes by one replica
+/// to one partition, in order. A rejoin writes under the same replica id, but is not pushed to
+/// peers.
 fn records(group: CommitGroup, local: &[bool]) -> Arc<[CommitRecord]> {
     let ops = group.ops.into_iter().zip(local);
     let mut local_ops: Vec<_> = ops.filter_map(|(op, local)| local.then_some(op)).collect();

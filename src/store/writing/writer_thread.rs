@@ -1,6 +1,7 @@
 //! The writer thread: it runs the [`Writer`] for the writes in the queue.
 //!
-//! While the thread is idle, a caller may borrow the writer for one commit. That saves two thread switches.
+//! While the thread is idle, a caller may borrow the writer for one commit. That saves two thread
+//! switches.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -39,7 +40,8 @@ impl WriterThread {
         Ok(handle)
     }
 
-    /// Commits `write` on the calling thread. Returns it instead if the writer is busy, or if the commit would take long.
+    /// Commits `write` on the calling thread. Returns it instead if the writer is busy, or if the
+    /// commit would take long.
     pub(crate) fn try_commit(
         &self,
         write: Box<dyn QueuedWrite>,

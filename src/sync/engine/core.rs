@@ -136,7 +136,8 @@ impl Engine {
         self.peers.statuses(view, now)
     }
 
-    /// Returns the complete partitions that differ from a peer's copy although both have the same writes.
+    /// Returns the complete partitions that differ from a peer's copy although both have the same
+    /// writes.
     #[must_use]
     pub fn divergences(&self, now: Now) -> Vec<Divergence> {
         self.divergences.list(now)
@@ -365,7 +366,8 @@ impl Engine {
         step.send(sender, response);
     }
 
-    /// Handles the summaries of a peer whose root digest differs from ours. Pulls the partitions that differ.
+    /// Handles the summaries of a peer whose root digest differs from ours. Pulls the partitions
+    /// that differ.
     fn summaries(
         &mut self,
         step: &mut Step<'_>,

@@ -1,9 +1,9 @@
-//! Tracks complete partitions that differ from a peer's copy although both have the same writes, and when to
-//! repair them.
+//! Tracks complete partitions that differ from a peer's copy although both have the same writes,
+//! and when to repair them.
 //!
-//! If no node and no disk is faulty, this happens only in one case, and only for a short time: a member was restored
-//! from an earlier state, or came back after an eviction. Then it meets a member that has not yet garbage-collected
-//! what others have collected.
+//! If no node and no disk is faulty, this happens only in one case, and only for a short time: a
+//! member was restored from an earlier state, or came back after an eviction. Then it meets a
+//! member that has not yet garbage-collected what others have collected.
 
 use std::collections::BTreeMap;
 
@@ -48,8 +48,8 @@ impl Divergences {
         });
     }
 
-    /// Returns the partition of `peer` whose repair has been due for longest, if there is one, and schedules
-    /// the next attempt. If a repair was tried before, the divergence is reported again.
+    /// Returns the partition of `peer` whose repair has been due for longest, if there is one, and
+    /// schedules the next attempt. If a repair was tried before, the divergence is reported again.
     pub(super) fn due(&mut self, step: &mut Step<'_>, peer: ReplicaId) -> Option<PartitionId> {
         let now_ms = step.now.monotonic_ms;
         let of_peer = self

@@ -1,20 +1,24 @@
 //! Evicted stores. Each has to rejoin before it exchanges data again.
 //!
-//! While a member is away, the others may evict it, stop waiting for it, and garbage-collect deletions that it never
-//! received. When it comes back, it may meet a member that has not collected yet. A normal exchange of deltas would
-//! then bring back data at that member that is gone elsewhere. So no member exchanges deltas or pushes with an evicted
-//! store, except for the member list. The evicted store copies every partition as a whole ([`super::rejoin`]) from a
-//! member that is not evicted. It treats everything that this member hides as collected. When all partitions are done,
-//! it reports that ([`Command::Returned`]), and its evictions are cleared in the member list.
+//! While a member is away, the others may evict it, stop waiting for it, and garbage-collect
+//! deletions that it never received. When it comes back, it may meet a member that has not
+//! collected yet. A normal exchange of deltas would then bring back data at that member that is
+//! gone elsewhere. So no member exchanges deltas or pushes with an evicted store, except for the
+//! member list. The evicted store copies every partition as a whole ([`super::rejoin`]) from a
+//! member that is not evicted. It treats everything that this member hides as collected. When all
+//! partitions are done, it reports that ([`Command::Returned`]), and its evictions are cleared in
+//! the member list.
 //!
-//! Evictions name stores, not incarnations, because an evicted member comes back with another incarnation.
+//! Evictions name stores, not incarnations, because an evicted member comes back with another
+//! incarnation.
 //!
 //! Only the member list stores evictions. After a crash during the return, the return begins again.
 //!
-//! *Why this is safe.* Before a member garbage-collects without the evicted store, every member must learn of the
-//! eviction and then report its vectors ([`super::gc`]). From then on, no member accepts a delta from the
-//! evicted store. Each of these reports covers everything that is collected in this way. Later collections wait for the
-//! returned store again, because it rejoins only from members that know that it is a member.
+//! *Why this is safe.* Before a member garbage-collects without the evicted store, every member
+//! must learn of the eviction and then report its vectors ([`super::gc`]). From then on, no member
+//! accepts a delta from the evicted store. Each of these reports covers everything that is
+//! collected in this way. Later collections wait for the returned store again, because it rejoins
+//! only from members that know that it is a member.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,8 +40,9 @@ use super::{
 pub struct EvictionId {
     /// The store that evicted it.
     pub by: Uuid,
-    /// Distinguishes several evictions of one store. A store rejoins because of the evictions that it knows
-    /// of. If another member evicted it again without knowing of its return, it rejoins once more.
+    /// Distinguishes several evictions of one store. A store rejoins because of the evictions that
+    /// it knows of. If another member evicted it again without knowing of its return, it rejoins
+    /// once more.
     pub mark: u64,
 }
 
@@ -68,8 +73,9 @@ pub(super) struct Evictions {
 }
 
 impl Evictions {
-    /// Returns true if at least one of the evicting stores is not evicted itself. Then members went on without the
-    /// evicted store. Otherwise, only stores that are evicted too went on without it.
+    /// Returns true if at least one of the evicting stores is not evicted itself. Then members went
+    /// on without the evicted store. Otherwise, only stores that are evicted too went on without
+    /// it.
     fn is_outside(&self, by: &BTreeSet<EvictionId>) -> bool {
         by.iter()
             .any(|eviction| !self.evicted.contains_key(&eviction.by))
@@ -85,8 +91,8 @@ impl Evictions {
         by.is_some_and(|by| !self.is_outside(by))
     }
 
-    /// Returns true if this node and the peer were both evicted, and only by stores that are evicted themselves. This
-    /// happens when two halves of the cluster evict each other.
+    /// Returns true if this node and the peer were both evicted, and only by stores that are
+    /// evicted themselves. This happens when two halves of the cluster evict each other.
     fn are_halves(&self, us: Uuid, peer: Uuid) -> bool {
         let outside = |store| {
             self.evicted
@@ -104,8 +110,8 @@ impl Evictions {
         })
     }
 
-    /// Returns how this node and a peer exchange data. `first` is true if this node goes first when both are
-    /// evicted by evicted stores only.
+    /// Returns how this node and a peer exchange data. `first` is true if this node goes first when
+    /// both are evicted by evicted stores only.
     fn between(&self, us: Uuid, peer: Uuid, first: bool) -> Relation {
         let (ours, theirs) = match (self.evicted.get(&us), self.evicted.get(&peer)) {
             (None, None) => return Relation::Normal,
@@ -116,8 +122,8 @@ impl Evictions {
         if us == peer {
             return Relation::Normal;
         }
-        // Two stores that the same member evicted also rejoin from other members: one of the two may have gone on
-        // without the other before that.
+        // Two stores that the same member evicted also rejoin from other members: one of the two
+        // may have gone on without the other before that.
         match (self.is_outside(ours), self.is_outside(theirs)) {
             (true, true) => Relation::BothRejoin,
             (true, false) => Relation::WeRejoin,
@@ -128,7 +134,8 @@ impl Evictions {
 }
 
 impl Engine {
-    /// Stores the evictions from the member list, and whether the list contains our current incarnation.
+    /// Stores the evictions from the member list, and whether the list contains our current
+    /// incarnation.
     pub(super) fn update_evictions(
         &mut self,
         view: &dyn View,
@@ -166,9 +173,9 @@ impl Engine {
         self.evictions.between(self.config.store, store, first)
     }
 
-    /// Returns true if this node goes first among the connected stores that were evicted by evicted stores only. Only
-    /// one may go first. If two returned to different peers at the same time, both would count as members, and neither
-    /// would have seen the data that the other brings.
+    /// Returns true if this node goes first among the connected stores that were evicted by evicted
+    /// stores only. Only one may go first. If two returned to different peers at the same time,
+    /// both would count as members, and neither would have seen the data that the other brings.
     fn goes_first(&mut self) -> bool {
         let us = self.config.store;
         if !self.evictions.is_inside(us) {
@@ -180,7 +187,8 @@ impl Engine {
         })
     }
 
-    /// Returns true if the peer is up, and it and this node are in halves of the cluster that evicted each other.
+    /// Returns true if the peer is up, and it and this node are in halves of the cluster that
+    /// evicted each other.
     pub(super) fn is_in_other_half(&mut self, replica: ReplicaId) -> bool {
         let store = self.peers.up(replica).map(|peer| peer.store);
         store.is_some_and(|store| self.evictions.are_halves(self.config.store, store))
@@ -191,8 +199,8 @@ impl Engine {
         partition == PartitionId::member_list() || self.relation(replica) == Relation::Normal
     }
 
-    /// Returns true if a pull from a peer may begin or go on. An evicted node may pull a partition of which it has no
-    /// data, because it cannot bring anything back.
+    /// Returns true if a pull from a peer may begin or go on. An evicted node may pull a partition
+    /// of which it has no data, because it cannot bring anything back.
     pub(super) fn may_pull(
         &mut self,
         replica: ReplicaId,
@@ -220,15 +228,17 @@ impl Engine {
             return;
         };
         let ours = step.view.summary(member_list);
-        // The partition of the member list may stay open for ever: it can have cells of an incarnation whose other
-        // writes nobody has. So only its vector and its digest have to be equal.
+        // The partition of the member list may stay open for ever: it can have cells of an
+        // incarnation whose other writes nobody has. So only its vector and its digest have to be
+        // equal.
         let knows_us = ours.vector_hash == theirs.vector_hash && ours.digest == theirs.digest;
         if ours != *theirs
             && let Some(peer) = self.peers.up(sender)
         {
             peer.schedule_pull(member_list, PullReason::Differs(*theirs));
         }
-        // The peer must know that this node is a member, so that its later collections wait for this node.
+        // The peer must know that this node is a member, so that its later collections wait for
+        // this node.
         if relation != Relation::WeRejoin || !knows_us || !self.evictions.entered {
             return;
         }
@@ -252,7 +262,8 @@ impl Engine {
         self.report_return(step);
     }
 
-    /// Handles a root digest that equals ours. If the peer is not evicted, all partitions count as rejoined.
+    /// Handles a root digest that equals ours. If the peer is not evicted, all partitions count as
+    /// rejoined.
     pub(super) fn agrees_while_evicted(&mut self, step: &mut Step<'_>, sender: ReplicaId) {
         let returns = self.relation(sender) == Relation::WeRejoin;
         if returns && self.evictions.entered {

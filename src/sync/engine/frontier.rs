@@ -1,8 +1,9 @@
-//! Finds peers that are behind our GC frontier. This node exchanges no deltas and no pushes with them.
+//! Finds peers that are behind our GC frontier. This node exchanges no deltas and no pushes with
+//! them.
 //!
-//! A delta cannot show which data was garbage-collected. A peer that has not received the deletion would keep the
-//! deleted data, and bring it back here. Such a peer gets [`Message::Behind`](crate::Message::Behind) and rejoins
-//! the partition ([`super::rejoin`]).
+//! A delta cannot show which data was garbage-collected. A peer that has not received the deletion
+//! would keep the deleted data, and bring it back here. Such a peer gets
+//! [`Message::Behind`](crate::Message::Behind) and rejoins the partition ([`super::rejoin`]).
 
 use grapevine_crdt::VersionVector;
 use grapevine_model::{Frontier, PartitionId};
@@ -35,8 +36,8 @@ impl Engine {
         step.send(peer, request.behind(&ours));
     }
 
-    /// Returns true if this node has no data of a partition, does not pull it, and has no cells of it that wait to be
-    /// committed.
+    /// Returns true if this node has no data of a partition, does not pull it, and has no cells of
+    /// it that wait to be committed.
     pub(super) fn holds_nothing(&self, view: &dyn View, partition: PartitionId) -> bool {
         let ours = view.partition(partition);
         ours.vector.is_empty()
@@ -46,8 +47,8 @@ impl Engine {
     }
 }
 
-/// Returns true if this node may claim the result of a pull together with the peer's GC frontier. Either our vector
-/// includes this GC frontier, or this node had no data of the partition.
+/// Returns true if this node may claim the result of a pull together with the peer's GC frontier.
+/// Either our vector includes this GC frontier, or this node had no data of the partition.
 pub(super) fn may_absorb(view: &dyn View, pull: &Pull, frontier: &Frontier) -> bool {
     let ours = view.partition(pull.partition);
     let was_empty = pull.fresh && ours.vector.is_empty();

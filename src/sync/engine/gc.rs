@@ -1,30 +1,38 @@
 //! Garbage collection: decides when deleted data can go for good, and which members block that.
 //!
-//! A removal, a tombstone or a hidden entity is collected once no edit can arrive any more whose writer had not seen
-//! it. A *report* is the newest version vector of a partition that a member has sent. Two conditions must hold:
+//! A removal, a tombstone or a hidden entity is collected once no edit can arrive any more whose
+//! writer had not seen it. A *report* is the newest version vector of a partition that a member has
+//! sent. Two conditions must hold:
 //!
-//! - The report of *every* member covers the deletion. So whatever a member writes after its report has seen it.
-//! - Our vector includes *every one of these reports in full*. So whatever a member wrote before its report is here.
+//! - The report of *every* member covers the deletion. So whatever a member writes after its report
+//!   has seen it.
+//! - Our vector includes *every one of these reports in full*. So whatever a member wrote before
+//!   its report is here.
 //!
-//! "Every member has it" is not enough: a member may have an older edit of a third node that we lack.
+//! "Every member has it" is not enough: a member may have an older edit of a third node that we
+//! lack.
 //!
 //! Three more rules make this safe:
 //!
-//! - **The member list must be complete.** Our vector must also include what every member reported of the member list's
-//!   partition. Otherwise a member may receive data from a node that we do not know. The engine reads the member list
-//!   some time after it arrives. So a cycle collects only what this node had when the cycle began, and waits until the
-//!   member list of that moment is read.
-//! - **Evicted members must be kept out.** Collection does not wait for them, so the other members must refuse their
-//!   old data. After an eviction, a report counts only if its sender had known of the eviction for some time. This time
-//!   is the limit for a stalled pull. Within it, data that was on its way has arrived, and the sender's engine has
-//!   learned what its store received.
-//! - **Reports must be complete.** A report does not count if its sender had cells that its vector did not cover.
+//! - **The member list must be complete.** Our vector must also include what every member reported
+//!   of the member list's partition. Otherwise a member may receive data from a node that we do not
+//!   know. The engine reads the member list some time after it arrives. So a cycle collects only
+//!   what this node had when the cycle began, and waits until the member list of that moment is
+//!   read.
+//! - **Evicted members must be kept out.** Collection does not wait for them, so the other members
+//!   must refuse their old data. After an eviction, a report counts only if its sender had known of
+//!   the eviction for some time. This time is the limit for a stalled pull. Within it, data that
+//!   was on its way has arrived, and the sender's engine has learned what its store received.
+//! - **Reports must be complete.** A report does not count if its sender had cells that its vector
+//!   did not cover.
 //!
-//! The last report of an absent member stays valid, but newer deletions wait for the member. So the status shows it as
-//! blocking. It also shows a connected member that has lacked our writes for a while.
+//! The last report of an absent member stays valid, but newer deletions wait for the member. So the
+//! status shows it as blocking. It also shows a connected member that has lacked our writes for a
+//! while.
 //!
-//! Invariants: only one partition is collected at a time. Nothing is collected before this node has agreed with a peer
-//! since its start, or has received the whole member list from one. A node without seeds need not wait for that.
+//! Invariants: only one partition is collected at a time. Nothing is collected before this node has
+//! agreed with a peer since its start, or has received the whole member list from one. A node
+//! without seeds need not wait for that.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,8 +48,8 @@ use super::{
     report::Report,
 };
 
-/// A connected member is reported as behind if it lacks writes that this node has had for this long. It can take twice
-/// as long to notice.
+/// A connected member is reported as behind if it lacks writes that this node has had for this
+/// long. It can take twice as long to notice.
 const BEHIND_AFTER_MS: u64 = 20_000;
 
 /// All partitions at one moment.
@@ -66,10 +74,12 @@ pub(super) struct GcState {
     met: bool,
     /// The partition that is being collected.
     in_flight: Option<PartitionId>,
-    /// The partitions at the beginning of the current cycle, which may still wait for the member list. The cycle
-    /// collects nothing newer: newer data may come from a member whose entry is not read yet.
+    /// The partitions at the beginning of the current cycle, which may still wait for the member
+    /// list. The cycle collects nothing newer: newer data may come from a member whose entry is not
+    /// read yet.
     snapshot: Option<Partitions>,
-    /// Two older copies of the partitions, to find members that are behind. The second is the older one.
+    /// Two older copies of the partitions, to find members that are behind. The second is the older
+    /// one.
     past_snapshots: [Option<Partitions>; 2],
     /// The time of the first copy.
     past_snapshot_ms: u64,
@@ -77,10 +87,11 @@ pub(super) struct GcState {
     next: usize,
     /// When the next cycle begins.
     due_ms: u64,
-    /// For each partition, what was stable at its last collection, and its `steps` after that. If both are unchanged,
-    /// there is nothing new to collect.
+    /// For each partition, what was stable at its last collection, and its `steps` after that. If
+    /// both are unchanged, there is nothing new to collect.
     done: BTreeMap<PartitionId, (VersionVector, u64)>,
-    /// The members that blocked the last complete cycle, with the reason and the time when they began to block.
+    /// The members that blocked the last complete cycle, with the reason and the time when they
+    /// began to block.
     blocked: BTreeMap<ReplicaId, (BlockCause, u64)>,
     /// The members that block the current cycle.
     found: BTreeMap<ReplicaId, BlockCause>,
@@ -132,8 +143,8 @@ impl GcState {
 }
 
 impl Engine {
-    /// Takes the content of the member list. `read` is the version vector of its partition at the time of reading.
-    /// `alone` is true if this node has no seeds.
+    /// Takes the content of the member list. `read` is the version vector of its partition at the
+    /// time of reading. `alone` is true if this node has no seeds.
     pub(super) fn member_list(
         &mut self,
         members: Arc<BTreeSet<ReplicaId>>,
@@ -145,7 +156,8 @@ impl Engine {
         self.gc.alone = alone;
     }
 
-    /// Checks the member list for new evictions. After a new one, a report counts only if its sender knows of it.
+    /// Checks the member list for new evictions. After a new one, a report counts only if its
+    /// sender knows of it.
     pub(super) fn note_evictions(
         &mut self,
         step: &Step<'_>,
@@ -177,7 +189,8 @@ impl Engine {
         }
     }
 
-    /// Returns true if the member had refused data from evicted members for long enough when it sent this report.
+    /// Returns true if the member had refused data from evicted members for long enough when it
+    /// sent this report.
     fn excludes_evicted(&self, member: ReplicaId, report: &Report) -> bool {
         if self.gc.evictions.is_empty() || !self.config.rules.rejoins_evicted {
             return true;
@@ -188,15 +201,16 @@ impl Engine {
         })
     }
 
-    /// Records that a partition was received completely. If it is that of the member list, this node has met a member.
+    /// Records that a partition was received completely. If it is that of the member list, this
+    /// node has met a member.
     pub(super) fn met_by(&mut self, partition: PartitionId) {
         if partition == self.gc.member_list {
             self.met();
         }
     }
 
-    /// Records that this node has met a member: it has agreed with a peer, or received the whole member list. Only then
-    /// may it collect.
+    /// Records that this node has met a member: it has agreed with a peer, or received the whole
+    /// member list. Only then may it collect.
     pub(super) const fn met(&mut self) {
         if !self.gc.met {
             self.gc.met = true;
@@ -205,8 +219,8 @@ impl Engine {
         }
     }
 
-    /// Handles the end of a [`Command::Collect`]. If it failed (`whole` is false), the next cycle tries the partition
-    /// again.
+    /// Handles the end of a [`Command::Collect`]. If it failed (`whole` is false), the next cycle
+    /// tries the partition again.
     pub(super) fn collected(&mut self, step: &mut Step<'_>, partition: PartitionId, whole: bool) {
         if self.gc.in_flight == Some(partition) {
             self.gc.in_flight = None;
@@ -299,8 +313,9 @@ impl Engine {
         self.gc.blocked = blocked;
     }
 
-    /// Returns true if older cells from peers may still be on their way to the writer thread. The driver sends a
-    /// collection to the writer on another path, so the collection could overtake these cells.
+    /// Returns true if older cells from peers may still be on their way to the writer thread. The
+    /// driver sends a collection to the writer on another path, so the collection could overtake
+    /// these cells.
     fn is_busy(&self, partition: PartitionId) -> bool {
         self.pulls.is_pulling(partition)
             || self.is_rejoining(partition)
@@ -308,8 +323,8 @@ impl Engine {
             || self.is_bringing_older(partition)
     }
 
-    /// Returns the writes that every member has received and that this node had when the cycle began. Returns `None` if
-    /// a member blocks the partition.
+    /// Returns the writes that every member has received and that this node had when the cycle
+    /// began. Returns `None` if a member blocks the partition.
     fn stable(
         &mut self,
         view: &dyn View,
@@ -349,7 +364,8 @@ impl Engine {
                     } else {
                         (lacks(at_start), BlockCause::Silent)
                     };
-                    // This does not block the partition: deletions that the report covers can still be collected.
+                    // This does not block the partition: deletions that the report covers can still
+                    // be collected.
                     if lacks {
                         self.gc.found.entry(*member).or_insert(why);
                     }

@@ -1,19 +1,19 @@
-//! The sync engine: a pure state machine. Events go in, commands come out. Time, randomness and a view of the
-//! local store are passed in. The same engine runs under tokio and in the simulator.
+//! The sync engine: a pure state machine. Events go in, commands come out. Time, randomness and a
+//! view of the local store are passed in. The same engine runs under tokio and in the simulator.
 //!
-//! `core` dispatches events. `peer` keeps the state of each peer, and `report` what it reported of its
-//! partitions. `probes` decides when to compare, and `pulls` what to fetch. `pull` is the state of one fetch,
-//! and `push` handles writes that arrive unasked. `gc` decides when garbage can be collected,
-//! `frontier` finds peers that are behind the GC frontier, and `rejoin` brings such a node up to date.
-//! `evictions` tracks evicted stores. `divergence` and `repair` handle partitions that differ although they
-//! must not. `vector_encoding` encodes vectors for peers. `validate` and `hello` refuse invalid messages.
-//! `docs/protocol.md` is the contract between two engines.
+//! `core` dispatches events. `peer` keeps the state of each peer, and `report` what it reported of
+//! its partitions. `probes` decides when to compare, and `pulls` what to fetch. `pull` is the state
+//! of one fetch, and `push` handles writes that arrive unasked. `gc` decides when garbage can be
+//! collected, `frontier` finds peers that are behind the GC frontier, and `rejoin` brings such a
+//! node up to date. `evictions` tracks evicted stores. `divergence` and `repair` handle partitions
+//! that differ although they must not. `vector_encoding` encodes vectors for peers. `validate` and
+//! `hello` refuse invalid messages. `docs/protocol.md` is the contract between two engines.
 //!
-//! Invariants: an invalid message changes nothing. Lost, repeated, late or reordered messages only cost time.
-//! All state is bounded by [`EngineConfig`] or by a constant.
+//! Invariants: an invalid message changes nothing. Lost, repeated, late or reordered messages only
+//! cost time. All state is bounded by [`EngineConfig`] or by a constant.
 //!
-//! This module does not know sockets, tasks, redb or clocks. It keeps no cells after a step, except parked pushes, and
-//! the last page of a pull while it waits for earlier pages. Both are bounded.
+//! This module does not know sockets, tasks, redb or clocks. It keeps no cells after a step, except
+//! parked pushes, and the last page of a pull while it waits for earlier pages. Both are bounded.
 
 mod core;
 mod divergence;

@@ -1,8 +1,9 @@
 //! The state of each peer: whether it is up, what it last reported, and what to fetch from it.
 //!
-//! Invariants: a report contains no more than the peer itself reported since it last came up. It stays while
-//! the peer is down, because an incarnation does not lose data. Nothing is pending, pulled or parked for a
-//! peer that is down. The number of remembered peers that are down is bounded.
+//! Invariants: a report contains no more than the peer itself reported since it last came up. It
+//! stays while the peer is down, because an incarnation does not lose data. Nothing is pending,
+//! pulled or parked for a peer that is down. The number of remembered peers that are down is
+//! bounded.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,8 +18,8 @@ use super::{
     report::{Report, ReportedVector},
 };
 
-/// How many peers are remembered after they went down. The one that was silent for longest is forgotten
-/// first.
+/// How many peers are remembered after they went down. The one that was silent for longest is
+/// forgotten first.
 pub(crate) const MAX_PEERS_REMEMBERED: usize = 1_024;
 
 /// Why a partition has to be pulled.
@@ -65,11 +66,12 @@ pub(super) struct Peer {
     pub(super) parked: ParkedPushes,
     /// The number of its push records that the store has not committed yet.
     pub(super) pushes_applying: usize,
-    /// The partitions that must be rejoined before deltas can be exchanged with this peer, each with the
-    /// peer's GC frontier.
+    /// The partitions that must be rejoined before deltas can be exchanged with this peer, each
+    /// with the peer's GC frontier.
     pub(super) rejoins: BTreeMap<PartitionId, Frontier>,
     reports: Vec<Report>,
-    /// For each partition, the last of our GC frontiers that a report of the peer covered since it came up.
+    /// For each partition, the last of our GC frontiers that a report of the peer covered since it
+    /// came up.
     cleared: BTreeMap<PartitionId, Arc<Frontier>>,
 }
 
@@ -114,8 +116,8 @@ impl Peer {
         let reported = if ours.vector == *vector.vector() {
             ReportedVector::Ours(ours)
         } else {
-            // The vector is kept for each peer and partition and compared often, so it shares memory with
-            // ours.
+            // The vector is kept for each peer and partition and compared often, so it shares
+            // memory with ours.
             vector.share_settled(&ours.vector);
             ReportedVector::Vector(vector)
         };
@@ -126,8 +128,8 @@ impl Peer {
         };
     }
 
-    /// Like [`Self::record_vector`], but joins the vector with the earlier report. This is wrong. Simulations use it to
-    /// show why.
+    /// Like [`Self::record_vector`], but joins the vector with the earlier report. This is wrong.
+    /// Simulations use it to show why.
     pub(super) fn record_joined_vector(
         &mut self,
         partition: PartitionId,
@@ -142,8 +144,8 @@ impl Peer {
         self.record_vector(partition, vector, view, now, unclaimed);
     }
 
-    /// Records the peer's root digest. If it equals ours, the peer has the same writes. Returns true in this
-    /// case.
+    /// Records the peer's root digest. If it equals ours, the peer has the same writes. Returns
+    /// true in this case.
     pub(super) fn record_root(&mut self, root: Root, view: &dyn View, now: Now) -> bool {
         self.root = Some(root);
         let agrees = root == view.root();
@@ -155,8 +157,8 @@ impl Peer {
         agrees
     }
 
-    /// Returns true if a report of the peer has covered our GC frontier of `partition` since the peer came up. This
-    /// stays true, because an incarnation does not lose data.
+    /// Returns true if a report of the peer has covered our GC frontier of `partition` since the
+    /// peer came up. This stays true, because an incarnation does not lose data.
     pub(super) fn clears(&mut self, partition: PartitionId, frontier: &Arc<Frontier>) -> bool {
         if frontier.is_empty() {
             return true;
@@ -263,8 +265,8 @@ impl Peers {
         self.0.get_mut(&replica)
     }
 
-    /// Marks a peer as up. Forgets its earlier reports, because they may no longer be true: its machine may
-    /// have been restored from a backup, for example.
+    /// Marks a peer as up. Forgets its earlier reports, because they may no longer be true: its
+    /// machine may have been restored from a backup, for example.
     pub(super) fn connect(&mut self, replica: ReplicaId, store: Uuid, now: Now, forgets: bool) {
         let peer = self.0.entry(replica).or_insert_with(Peer::unknown);
         peer.up = true;
@@ -302,15 +304,15 @@ impl Peers {
         up.map(|(replica, _)| *replica).collect()
     }
 
-    /// Returns the peer's last report on `partition` since the start of this node, whether the peer is up or
-    /// not.
+    /// Returns the peer's last report on `partition` since the start of this node, whether the peer
+    /// is up or not.
     pub(super) fn report(&self, replica: ReplicaId, partition: PartitionId) -> &Report {
         let peer = self.0.get(&replica);
         peer.map_or(&Report::NOTHING, |peer| peer.report(partition))
     }
 
-    /// Returns the time of the last message from a peer that is down. `None` if it is up, or was never up since the
-    /// start of this node.
+    /// Returns the time of the last message from a peer that is down. `None` if it is up, or was
+    /// never up since the start of this node.
     pub(super) fn away_since(&self, replica: ReplicaId) -> Option<u64> {
         let peer = self.0.get(&replica).filter(|peer| !peer.up);
         peer.map(|peer| peer.last_heard_ms)

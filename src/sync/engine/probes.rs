@@ -1,5 +1,5 @@
-//! Decides when to probe a peer: after connecting, at random intervals, when gossip shows another root digest, and once
-//! all data that this node wanted from it has arrived.
+//! Decides when to probe a peer: after connecting, at random intervals, when gossip shows another
+//! root digest, and once all data that this node wanted from it has arrived.
 
 use grapevine_crdt::ReplicaId;
 use grapevine_model::Root;
@@ -11,7 +11,8 @@ use super::{
 };
 use crate::Message;
 
-/// After a pull, a peer is probed again only if its last probe is at least this old, in milliseconds.
+/// After a pull, a peer is probed again only if its last probe is at least this old, in
+/// milliseconds.
 pub(crate) const RECHECK_PERIOD_MS: u64 = 100;
 
 /// The time of the next random probe.
@@ -30,7 +31,8 @@ impl Engine {
         }
     }
 
-    /// Handles a root digest from gossip. It may be old, so a peer that was just probed is not probed again.
+    /// Handles a root digest from gossip. It may be old, so a peer that was just probed is not
+    /// probed again.
     pub(super) fn gossiped(&mut self, step: &mut Step<'_>, peer: ReplicaId, root: Root) {
         let period_ms = self.config.probe_period_ms;
         let Some(known) = self.peers.known(peer) else {
@@ -42,7 +44,8 @@ impl Engine {
         }
     }
 
-    /// Probes a peer after all data that this node wanted from it has arrived. So both sides notice that they agree.
+    /// Probes a peer after all data that this node wanted from it has arrived. So both sides notice
+    /// that they agree.
     pub(super) fn recheck(&mut self, step: &mut Step<'_>) {
         for replica in self.peers.all_up() {
             let due = self.peers.up(replica).is_some_and(|peer| {
@@ -57,7 +60,8 @@ impl Engine {
         }
     }
 
-    /// Probes a random peer about every `probe_period_ms`. The real interval is random: 75% to 125% of that time.
+    /// Probes a random peer about every `probe_period_ms`. The real interval is random: 75% to 125%
+    /// of that time.
     pub(super) fn probe_random(&mut self, step: &mut Step<'_>, rng: &mut dyn Rng) {
         let now_ms = step.now.monotonic_ms;
         if self.probes.next_ms.is_some_and(|next_ms| now_ms < next_ms) {

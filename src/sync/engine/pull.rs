@@ -1,10 +1,11 @@
-//! A pull: fetches the data of a partition that a peer has and this node lacks, page by page, until this node can claim
-//! all of it. To claim writes means to add them to the version vector.
+//! A pull: fetches the data of a partition that a peer has and this node lacks, page by page, until
+//! this node can claim all of it. To claim writes means to add them to the version vector.
 //!
-//! Every page is read from a new snapshot of the peer, so the pages of one pass can show different states. A pass whose
-//! pages all have the same stamp is *clean*: it shows one state. After a pass that is not clean, another pass follows.
-//! Its base includes the vector of the first page of the pass before. Only a clean pass is claimed, and only once all
-//! earlier pages are durable. `docs/protocol.md` has the proof.
+//! Every page is read from a new snapshot of the peer, so the pages of one pass can show different
+//! states. A pass whose pages all have the same stamp is *clean*: it shows one state. After a pass
+//! that is not clean, another pass follows. Its base includes the vector of the first page of the
+//! pass before. Only a clean pass is claimed, and only once all earlier pages are durable.
+//! `docs/protocol.md` has the proof.
 //!
 //! Invariant: before the claim, cells are applied with [`Claim::Nothing`].
 
@@ -15,12 +16,13 @@ use grapevine_model::{
 
 use super::{Now, vector_encoding::RequestEncoding};
 
-/// Maximum number of pages of one pull that wait to be committed. The next page is requested once one of them is
-/// durable.
+/// Maximum number of pages of one pull that wait to be committed. The next page is requested once
+/// one of them is durable.
 pub const MAX_PAGES_APPLYING: usize = 2;
 
-/// Maximum number of passes of a pull. A pull that needs more is abandoned, and the next probe starts a new one. Each
-/// pass brings only what is newer than the last pass, and what the peer itself cannot claim yet.
+/// Maximum number of passes of a pull. A pull that needs more is abandoned, and the next probe
+/// starts a new one. Each pass brings only what is newer than the last pass, and what the peer
+/// itself cannot claim yet.
 pub(crate) const MAX_PASSES: u32 = 8;
 
 /// The next action of a pull.
@@ -113,8 +115,8 @@ impl Pull {
             && self.next_page.checked_sub(1) == Some(page)
     }
 
-    /// Returns true if the peer has not answered for too long. A pull that waits for our own store is not
-    /// stalled.
+    /// Returns true if the peer has not answered for too long. A pull that waits for our own store
+    /// is not stalled.
     pub(super) const fn is_stalled(&self, now_ms: u64, limit_ms: u64) -> bool {
         self.awaiting && now_ms >= self.progress_ms.saturating_add(limit_ms)
     }
@@ -139,8 +141,8 @@ impl Pull {
         }
     }
 
-    /// Returns true if the pull has made progress and can go on after a reconnect. At most one request or its
-    /// response was lost.
+    /// Returns true if the pull has made progress and can go on after a reconnect. At most one
+    /// request or its response was lost.
     pub(super) const fn is_resumable(&self) -> bool {
         !self.claiming && (self.cursor.is_some() || self.passes > 1 || self.last.is_some())
     }
@@ -154,8 +156,8 @@ impl Pull {
         }
     }
 
-    /// Takes the awaited page with its vector. Returns the cells to apply now with [`Claim::Nothing`], if
-    /// there are any.
+    /// Takes the awaited page with its vector. Returns the cells to apply now with
+    /// [`Claim::Nothing`], if there are any.
     pub(super) fn take(
         &mut self,
         page: DeltaPage,

@@ -1,12 +1,13 @@
 //! The running pulls, and which one begins next.
 //!
-//! Invariants: there is at most one pull of a partition from a peer, at most `max_pulls_per_peer` from one
-//! peer, and `max_pulls` in all. A partition whose summary differs is not pulled from two peers at the same
-//! time. Otherwise a node that lacks much would get all of it from every peer.
+//! Invariants: there is at most one pull of a partition from a peer, at most `max_pulls_per_peer`
+//! from one peer, and `max_pulls` in all. A partition whose summary differs is not pulled from two
+//! peers at the same time. Otherwise a node that lacks much would get all of it from every peer.
 //!
-//! A pull whose connection was lost goes on after a reconnect to the same incarnation of the peer. The stamps of its
-//! pages are checked as if a response had only been late. If another pull or a rejoin of the partition began in the
-//! meantime, the interrupted pull does not go on, because it does not know which data the other one brought.
+//! A pull whose connection was lost goes on after a reconnect to the same incarnation of the peer.
+//! The stamps of its pages are checked as if a response had only been late. If another pull or a
+//! rejoin of the partition began in the meantime, the interrupted pull does not go on, because it
+//! does not know which data the other one brought.
 
 use std::collections::BTreeMap;
 
@@ -123,7 +124,8 @@ impl Engine {
             }
             let member_list = PartitionId::member_list();
             if peer.pulls.contains_key(&member_list) {
-                // The member list must arrive first, because it decides how data is exchanged with this peer.
+                // The member list must arrive first, because it decides how data is exchanged with
+                // this peer.
                 return false;
             }
             let next = peer.pending.remove_entry(&member_list);
@@ -146,7 +148,8 @@ impl Engine {
             }
             let elsewhere = self.pulls.is_pulling(partition);
             let ours = step.view.partition(partition);
-            // Two pulls into an empty partition could each bring what the other peer has garbage-collected.
+            // Two pulls into an empty partition could each bring what the other peer has
+            // garbage-collected.
             let alone = !elsewhere || !ours.vector.is_empty();
             if !gains(step.view, peer, partition, reason, elsewhere) {
                 continue;
@@ -172,8 +175,9 @@ impl Engine {
             let Some(peer) = self.peers.up(replica) else {
                 return false;
             };
-            // A pull that begins because the peer's partition is open does not report ours as open. Otherwise two nodes
-            // with cells that nobody can claim would pull from each other for ever.
+            // A pull that begins because the peer's partition is open does not report ours as open.
+            // Otherwise two nodes with cells that nobody can claim would pull from each other for
+            // ever.
             pull.encoding.open = ours.unclaimed > 0 && !elsewhere && reason != PullReason::Open;
             peer.pulls.insert(partition, id);
             self.pulls.in_flight.insert(id, pull);
@@ -326,7 +330,8 @@ impl Engine {
         self.recheck(step);
     }
 
-    /// Abandons a pull that cannot go on. The peer is probed again soon, and that probe finds another way.
+    /// Abandons a pull that cannot go on. The peer is probed again soon, and that probe finds
+    /// another way.
     fn give_up(&mut self, id: u64) {
         let pull = self.pulls.in_flight.get(&id);
         let peer = pull.map(|pull| pull.peer);
@@ -336,7 +341,8 @@ impl Engine {
         }
     }
 
-    /// Abandons a pull and drops the pushes that waited for it. The next probe finds what is missing.
+    /// Abandons a pull and drops the pushes that waited for it. The next probe finds what is
+    /// missing.
     pub(super) fn abandon(&mut self, id: u64) {
         self.pulls.interrupted.retain(|_, pull| pull.id != id);
         let Some(pull) = self.pulls.in_flight.remove(&id) else {

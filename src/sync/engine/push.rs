@@ -1,10 +1,11 @@
 //! Pushes: writes that peers send as soon as they are made.
 //!
-//! The writer thread decides whether writes are missing before a record. The engine cannot decide this, because the
-//! earlier records may still wait to be committed. While this node pulls a partition from the same peer, pushed records
-//! of that partition wait for the end of the pull. The pull probably brings the writes before them. Records from a peer
-//! that may be behind our GC frontier are ignored. The partition is pulled instead, and the pull shows whether the peer
-//! is behind.
+//! The writer thread decides whether writes are missing before a record. The engine cannot decide
+//! this, because the earlier records may still wait to be committed. While this node pulls a
+//! partition from the same peer, pushed records of that partition wait for the end of the pull. The
+//! pull probably brings the writes before them. Records from a peer that may be behind our GC
+//! frontier are ignored. The partition is pulled instead, and the pull shows whether the peer is
+//! behind.
 
 use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{CommitRecord, Outcome, PartitionId};

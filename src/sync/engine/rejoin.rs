@@ -1,21 +1,23 @@
-//! Rejoin: takes the whole state of a partition from a peer that garbage-collected something that this node
-//! never had.
+//! Rejoin: takes the whole state of a partition from a peer that garbage-collected something that
+//! this node never had.
 //!
-//! The peer sends, page by page, the dots of all its cells, and the cells that our vector does not cover. The cells are
-//! stored as they arrive, but our vector does not cover (*claim*) them yet. The dots are collected in memory. Once
-//! every page is durable, one operation ([`Claim::Rejoin`]) finishes the rejoin: it deletes what the peer covers but
-//! does not have, and writes again what only this node has.
+//! The peer sends, page by page, the dots of all its cells, and the cells that our vector does not
+//! cover. The cells are stored as they arrive, but our vector does not cover (*claim*) them yet.
+//! The dots are collected in memory. Once every page is durable, one operation ([`Claim::Rejoin`])
+//! finishes the rejoin: it deletes what the peer covers but does not have, and writes again what
+//! only this node has.
 //!
-//! This operation claims the vector of the *first* page, and the GC frontier of the last page, limited to this vector.
-//! That is safe. If the first vector covers a write but a later page lacks it, the peer has collected or replaced the
-//! write, and never gets it back. The replacement is on a page, or is newer than the claimed vector.
+//! This operation claims the vector of the *first* page, and the GC frontier of the last page,
+//! limited to this vector. That is safe. If the first vector covers a write but a later page lacks
+//! it, the peer has collected or replaced the write, and never gets it back. The replacement is on
+//! a page, or is newer than the claimed vector.
 //!
-//! If each side is behind the other's GC frontier, the one with the smaller replica id goes first. If both rejoined at
-//! once, each would drop data that the other is about to write again.
+//! If each side is behind the other's GC frontier, the one with the smaller replica id goes first.
+//! If both rejoined at once, each would drop data that the other is about to write again.
 //!
-//! Invariants: a node does one rejoin at a time, because the dots of a whole partition are in memory, and
-//! later in one row of the write-ahead log. They take at most [`MAX_REJOIN_BYTES`]. After a failure, the next
-//! rejoin waits for [`REJOIN_RETRY_MS`].
+//! Invariants: a node does one rejoin at a time, because the dots of a whole partition are in
+//! memory, and later in one row of the write-ahead log. They take at most [`MAX_REJOIN_BYTES`].
+//! After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
 
 use grapevine_crdt::{FieldCell, FieldKey, ReplicaId, Timestamp, Value};
 use grapevine_model::{
@@ -35,8 +37,8 @@ use super::{
 };
 use crate::{CompactFrontier, CompactState, Message, Terms};
 
-/// Maximum number of bytes of keys and dots that are collected for one partition. A partition with more cannot be
-/// rejoined.
+/// Maximum number of bytes of keys and dots that are collected for one partition. A partition with
+/// more cannot be rejoined.
 pub const MAX_REJOIN_BYTES: usize = 32 * 1024 * 1024;
 
 /// The size of a dot.
@@ -52,8 +54,8 @@ enum Cause {
     Frontier,
     /// This node was evicted.
     Evicted,
-    /// Two halves of the cluster evicted each other, and the peer is in the other half. It is about to rejoin
-    /// too.
+    /// Two halves of the cluster evicted each other, and the peer is in the other half. It is about
+    /// to rejoin too.
     Halves,
 }
 
@@ -78,8 +80,8 @@ pub(super) struct RejoinSession {
     /// The GC frontier of the last page, once it has arrived.
     frontier: Option<Frontier>,
     cause: Cause,
-    /// Deletions of registers from the peer. They are applied at the end, so that they do not replace edits
-    /// that must stay.
+    /// Deletions of registers from the peer. They are applied at the end, so that they do not
+    /// replace edits that must stay.
     withheld: Vec<EntityCells>,
     announced: Timestamp,
     applying: usize,
@@ -149,7 +151,8 @@ impl RejoinSession {
         }
         let mut cells = Vec::new();
         for mut entity in page.entities {
-            // A deletion under a fence replaces exactly the edits of earlier holders, so it is merged at once.
+            // A deletion under a fence replaces exactly the edits of earlier holders, so it is
+            // merged at once.
             if self.cause != Cause::Frontier && entity.fence.is_none() {
                 self.withhold(&entity.id, &mut entity.cells);
             }

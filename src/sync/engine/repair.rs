@@ -1,11 +1,13 @@
-//! Repair: when two complete partitions differ although both have the same writes, a delta does not help.
+//! Repair: when two complete partitions differ although both have the same writes, a delta does not
+//! help.
 //!
-//! The peer lists its visible entities with their hashes. The driver compares them with ours, page by page.
-//! Entities that differ are fetched with all their cells and merged, even if our vector covers them
-//! ([`Claim::Repair`]). Both sides do this. A repair only adds cells: the peer itself fetches what it lacks.
+//! The peer lists its visible entities with their hashes. The driver compares them with ours, page
+//! by page. Entities that differ are fetched with all their cells and merged, even if our vector
+//! covers them ([`Claim::Repair`]). Both sides do this. A repair only adds cells: the peer itself
+//! fetches what it lacks.
 //!
-//! Invariants: a node does one repair at a time. A page of a listing is compared before the next one is
-//! requested.
+//! Invariants: a node does one repair at a time. A page of a listing is compared before the next
+//! one is requested.
 
 use std::collections::BTreeSet;
 
@@ -149,7 +151,8 @@ impl RepairSession {
 }
 
 impl Engine {
-    /// Begins a repair, if none is running. Otherwise a later probe finds the same difference again.
+    /// Begins a repair, if none is running. Otherwise a later probe finds the same difference
+    /// again.
     pub(super) fn begin_repair(
         &mut self,
         step: &mut Step<'_>,

@@ -1,8 +1,9 @@
 //! Reports: which writes of a partition a peer has, as it last reported them.
 //!
-//! A report describes one moment of one incarnation. A newer report replaces the older one. The two are never joined,
-//! because the result may describe a state that never existed. Data that is garbage-collected because of such a result
-//! comes back. A report that arrives late, after a newer one, does no harm: it only shows less than the peer has.
+//! A report describes one moment of one incarnation. A newer report replaces the older one. The two
+//! are never joined, because the result may describe a state that never existed. Data that is
+//! garbage-collected because of such a result comes back. A report that arrives late, after a newer
+//! one, does no harm: it only shows less than the peer has.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Requests from peers that this node answers from its store. Each request contains everything that the response needs,
-//! so this node keeps no state for it.
+//! Requests from peers that this node answers from its store. Each request contains everything that
+//! the response needs, so this node keeps no state for it.
 
 use grapevine_crdt::VersionVector;
 use grapevine_model::{Cursor, EntityId, PartitionId};

@@ -2,16 +2,19 @@
 
 macro_rules! rules {
     ($visibility:vis) => {
-        /// Which rules are followed. Nodes follow all of them. Simulations turn one off to show why it is needed.
+        /// Which rules are followed. Nodes follow all of them. Simulations turn one off to show why
+        /// it is needed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[allow(
             clippy::struct_excessive_bools,
             reason = "each rule is switched on its own"
         )]
         pub struct Rules {
-            /// Nothing is collected before our vector includes the newest report of every member in full.
+            /// Nothing is collected before our vector includes the newest report of every member in
+            /// full.
             $visibility covers_reports: bool,
-            /// Nothing is collected before every member has reported its vectors, including those that are away.
+            /// Nothing is collected before every member has reported its vectors, including those
+            /// that are away.
             $visibility waits_for_absent: bool,
             /// Data that arrived after the member list was read is not collected.
             $visibility reads_the_member_list: bool,

@@ -23,8 +23,8 @@ pub struct PeerStatus {
 /// Why a member blocks garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BlockCause {
-    /// It is away and lacks writes. Or it has not reported its vectors since it last connected, or since this node
-    /// started.
+    /// It is away and lacks writes. Or it has not reported its vectors since it last connected, or
+    /// since this node started.
     Silent,
     /// It has writes whose predecessors are still missing.
     Open,
@@ -45,7 +45,8 @@ pub struct BlockedBy {
     pub replica: ReplicaId,
     /// The reason.
     pub why: BlockCause,
-    /// How long it has blocked, in milliseconds. For a member that is away, how long it has been away.
+    /// How long it has blocked, in milliseconds. For a member that is away, how long it has been
+    /// away.
     pub blocked_ms: u64,
 }
 
@@ -56,7 +57,8 @@ pub struct GcProgress {
     pub partitions_collected: u64,
     /// The number of entities with tombstones that can be collected once every member has them.
     pub garbage: u64,
-    /// The number of entities with tombstones that are kept because clients may still have to read them.
+    /// The number of entities with tombstones that are kept because clients may still have to read
+    /// them.
     pub remembered: u64,
     /// The approximate size of these tombstones, in bytes.
     pub remembered_bytes: u64,

@@ -29,7 +29,8 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    /// Returns true if the operation can add cells to `partition` that a peer has collected in the meantime.
+    /// Returns true if the operation can add cells to `partition` that a peer has collected in the
+    /// meantime.
     fn brings(self, partition: PartitionId) -> bool {
         match self {
             Self::Page(_, target)
@@ -37,14 +38,15 @@ impl Purpose {
             | Self::Push(_, target)
             | Self::StatePage(_, target)
             | Self::Rejoin(_, target) => target == partition,
-            // A repair merges only writes that are already covered, so it adds nothing to an empty partition.
+            // A repair merges only writes that are already covered, so it adds nothing to an empty
+            // partition.
             Self::Repair(..) => false,
         }
     }
 
-    /// Returns true if the operation can add cells to `partition` that were read before a write became causally stable.
-    /// A push cannot: its writer made the new writes after it had reported its vector, so it had seen everything that
-    /// the report covers.
+    /// Returns true if the operation can add cells to `partition` that were read before a write
+    /// became causally stable. A push cannot: its writer made the new writes after it had reported
+    /// its vector, so it had seen everything that the report covers.
     fn brings_older(self, partition: PartitionId) -> bool {
         match self {
             Self::Page(_, target)
@@ -58,8 +60,8 @@ impl Purpose {
 }
 
 /// The operations that wait to be committed. There are at most
-/// [`MAX_PAGES_APPLYING`](super::MAX_PAGES_APPLYING) for each running pull and `max_pushes_applying` for each
-/// peer, plus those of abandoned pulls.
+/// [`MAX_PAGES_APPLYING`](super::MAX_PAGES_APPLYING) for each running pull and
+/// `max_pushes_applying` for each peer, plus those of abandoned pulls.
 #[derive(Debug, Default)]
 pub(super) struct Tickets {
     next: u64,
@@ -75,8 +77,8 @@ impl Engine {
             .any(|purpose| purpose.brings(partition))
     }
 
-    /// Returns true if some cells of the partition still wait to be committed and were read before a write became
-    /// causally stable. Cells of abandoned transfers count too.
+    /// Returns true if some cells of the partition still wait to be committed and were read before
+    /// a write became causally stable. Cells of abandoned transfers count too.
     pub(super) fn is_bringing_older(&self, partition: PartitionId) -> bool {
         self.tickets
             .open

@@ -11,8 +11,8 @@ use uuid::Uuid;
 use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
 use crate::{Message, PeerInfo};
 
-/// The time of a step. Only `monotonic_ms` is used for durations. The wall clock is only used to refuse
-/// timestamps that are too far ahead.
+/// The time of a step. Only `monotonic_ms` is used for durations. The wall clock is only used to
+/// refuse timestamps that are too far ahead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// Milliseconds since any fixed moment. Never decreases.
@@ -28,13 +28,14 @@ pub struct EngineConfig {
     pub store: Uuid,
     /// The time between two probes of random live peers.
     pub probe_period_ms: u64,
-    /// A pull that waits for a page is abandoned if no page arrives or becomes durable within this time. The next probe
-    /// starts a new pull.
+    /// A pull that waits for a page is abandoned if no page arrives or becomes durable within this
+    /// time. The next probe starts a new pull.
     pub pull_abandoned_after_ms: u64,
     /// Maximum number of running pulls from one peer.
     pub max_pulls_per_peer: usize,
-    /// Maximum number of running pulls from all peers. Each holds at most three pages in memory: one that waits for
-    /// the earlier ones, and [`MAX_PAGES_APPLYING`](super::MAX_PAGES_APPLYING) that wait to be committed.
+    /// Maximum number of running pulls from all peers. Each holds at most three pages in memory:
+    /// one that waits for the earlier ones, and [`MAX_PAGES_APPLYING`](super::MAX_PAGES_APPLYING)
+    /// that wait to be committed.
     pub max_pulls: usize,
     /// Maximum number of push records of a peer that are parked while their partition is pulled.
     pub max_parked_records: usize,
@@ -42,7 +43,8 @@ pub struct EngineConfig {
     pub max_pushes_applying: usize,
     /// The time between two rounds of garbage collection.
     pub collect_period_ms: u64,
-    /// Vectors with at most this many entries are sent in full. Longer ones are sent as compact vectors.
+    /// Vectors with at most this many entries are sent in full. Longer ones are sent as compact
+    /// vectors.
     pub max_full_vector_entries: usize,
     /// The rules that keep garbage collection and rejoins safe. Only simulations turn any off.
     pub rules: Rules,
@@ -73,8 +75,9 @@ pub trait View {
     fn summary(&self, partition: PartitionId) -> PartitionSummary;
     /// Returns the state of a partition. Cheap to clone.
     fn partition(&self, partition: PartitionId) -> Arc<PartitionState>;
-    /// Returns the replica id of the current incarnation; `None` before its first write. The engine disconnects a peer
-    /// that has more of our writes than this view shows. So a commit must be visible here before it is pushed.
+    /// Returns the replica id of the current incarnation; `None` before its first write. The engine
+    /// disconnects a peer that has more of our writes than this view shows. So a commit must be
+    /// visible here before it is pushed.
     fn replica(&self) -> Option<ReplicaId>;
 }
 
@@ -85,8 +88,8 @@ pub struct Ticket(pub u64);
 /// An event for the engine.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A peer passed the handshake ([`check_hello`](super::check_hello)), for the first time or after a
-    /// reconnect. Frames can be sent to it.
+    /// A peer passed the handshake ([`check_hello`](super::check_hello)), for the first time or
+    /// after a reconnect. Frames can be sent to it.
     PeerUp(PeerInfo),
     /// The last connection to a peer has ended.
     PeerDown(ReplicaId),
@@ -110,7 +113,8 @@ pub enum Event {
         evicted: Arc<EvictedStores>,
         /// The version vector of the member list's partition when the list was read.
         read: VersionVector,
-        /// True if this node has no seeds. Then it need not meet a member before it collects garbage.
+        /// True if this node has no seeds. Then it need not meet a member before it collects
+        /// garbage.
         alone: bool,
     },
     /// More deletions by users can be garbage-collected than before.
@@ -132,8 +136,8 @@ pub enum Command {
     Push(Vec<ReplicaId>, Arc<[CommitRecord]>),
     /// Read the requested data from a new snapshot and send it to the peer. It may get lost.
     Serve(ReplicaId, Request),
-    /// Pass this operation to the writer thread, in the order of the commands. Respond with `Applied` or
-    /// `ApplyFailed`.
+    /// Pass this operation to the writer thread, in the order of the commands. Respond with
+    /// `Applied` or `ApplyFailed`.
     Apply {
         /// Identifies it in the response.
         ticket: Ticket,
@@ -142,19 +146,20 @@ pub enum Command {
         /// The clock that its sender announced.
         announced: Timestamp,
     },
-    /// A peer has writes of the current incarnation that this node never made. Start a new incarnation with
-    /// the next write, but not more often than the store allows.
+    /// A peer has writes of the current incarnation that this node never made. Start a new
+    /// incarnation with the next write, but not more often than the store allows.
     NewIncarnation,
-    /// This node has rejoined every partition since it learned of these evictions. They can be cleared. May be
-    /// repeated.
+    /// This node has rejoined every partition since it learned of these evictions. They can be
+    /// cleared. May be repeated.
     Returned(BTreeSet<EvictionId>),
-    /// Close every connection to this peer, because it broke the protocol. The engine treats it as down from
-    /// now on; the `PeerDown` that follows changes nothing.
+    /// Close every connection to this peer, because it broke the protocol. The engine treats it as
+    /// down from now on; the `PeerDown` that follows changes nothing.
     Disconnect(ReplicaId, String),
-    /// Two complete partitions with equal vectors have different digests. Repeated from time to time.
+    /// Two complete partitions with equal vectors have different digests. Repeated from time to
+    /// time.
     Diverged(ReplicaId, PartitionId),
-    /// Garbage-collect this partition, with operations of [`Claim::Collect`](grapevine_model::Claim::Collect).
-    /// Respond with `Collected`.
+    /// Garbage-collect this partition, with operations of
+    /// [`Claim::Collect`](grapevine_model::Claim::Collect). Respond with `Collected`.
     Collect {
         /// The partition.
         partition: PartitionId,

@@ -1,5 +1,5 @@
-//! Validation: finds messages that a correct peer never sends. The peer is disconnected before any part of
-//! such a message takes effect.
+//! Validation: finds messages that a correct peer never sends. The peer is disconnected before any
+//! part of such a message takes effect.
 
 use grapevine_crdt::{Dot, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
@@ -36,8 +36,8 @@ pub(crate) enum Violation {
     /// A vector has more replicas than fit into a frame together with an entity.
     #[error("a vector of partition {0} has more than {MAX_VECTOR_ENTRIES} replicas")]
     LongVector(PartitionId),
-    /// The peer has writes of our current incarnation that this node never made. Another process writes under
-    /// the same replica id, or our data was restored from an earlier state.
+    /// The peer has writes of our current incarnation that this node never made. Another process
+    /// writes under the same replica id, or our data was restored from an earlier state.
     #[error("it has writes of this node in partition {0} that this node never made")]
     OurWrites(PartitionId),
     /// A compact vector, or a table for one, that is invalid.

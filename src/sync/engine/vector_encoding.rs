@@ -1,21 +1,24 @@
-//! The vector encoding: how version vectors are sent to a peer, and how a peer's vectors are decoded.
+//! The vector encoding: how version vectors are sent to a peer, and how a peer's vectors are
+//! decoded.
 //!
-//! All nodes have the same writes of ended incarnations. So a vector is sent as a [`CompactVector`], in up to
-//! three attempts:
+//! All nodes have the same writes of ended incarnations. So a vector is sent as a
+//! [`CompactVector`], in up to three attempts:
 //!
-//! 1. It names the entries that are likely to differ: those that are not settled, those of members and
-//!    connected peers, and those that differ in the peer's last report. One hash stands for the rest.
-//! 2. If the peer responds with [`Message::Unknown`], which has sums over ranges of its own vector, the ranges
-//!    that differ are sent in full.
-//! 3. If the peer responds with `Unknown` again, because its vector has changed in the meantime, the whole vector is
-//!    sent.
+//! 1. It names the entries that are likely to differ: those that are not settled, those of members
+//!    and connected peers, and those that differ in the peer's last report. One hash stands for the
+//!    rest.
+//! 2. If the peer responds with [`Message::Unknown`], which has sums over ranges of its own vector,
+//!    the ranges that differ are sent in full.
+//! 3. If the peer responds with `Unknown` again, because its vector has changed in the meantime,
+//!    the whole vector is sent.
 //!
-//! The vector in a response is encoded by its difference from the vector in the request, which the requester keeps. If
-//! the requester also has the vector of an earlier page ([`Terms::seen`]), a shorter encoding may be tried first. If
-//! the requester cannot decode it, it requests the page again, in full.
+//! The vector in a response is encoded by its difference from the vector in the request, which the
+//! requester keeps. If the requester also has the vector of an earlier page ([`Terms::seen`]), a
+//! shorter encoding may be tried first. If the requester cannot decode it, it requests the page
+//! again, in full.
 //!
-//! Invariant: a vector that cannot be decoded has no effect. So a false hash only causes another request, and
-//! there are at most [`MAX_ATTEMPTS`] for a page.
+//! Invariant: a vector that cannot be decoded has no effect. So a false hash only causes another
+//! request, and there are at most [`MAX_ATTEMPTS`] for a page.
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
@@ -80,7 +83,8 @@ impl VectorEncoding {
 }
 
 impl PullRequest {
-    /// Returns the message for a page. `state` is the partition in the snapshot from which the page was read.
+    /// Returns the message for a page. `state` is the partition in the snapshot from which the page
+    /// was read.
     #[must_use]
     pub fn response(&self, clock: Timestamp, state: &PartitionState, page: DeltaPage) -> Message {
         Message::Delta {
@@ -118,7 +122,8 @@ impl StateRequest {
         self.vector_encoding.known.vector()
     }
 
-    /// Returns the message for a page. `state` is the partition in the snapshot from which the page was read.
+    /// Returns the message for a page. `state` is the partition in the snapshot from which the page
+    /// was read.
     #[must_use]
     pub fn response(&self, clock: Timestamp, state: &PartitionState, page: StatePage) -> Message {
         Message::State {
@@ -139,7 +144,8 @@ impl StateRequest {
 /// The encoding of the request for the awaited page.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestEncoding {
-    /// True if the first page is requested while this node holds cells that its vector does not cover.
+    /// True if the first page is requested while this node holds cells that its vector does not
+    /// cover.
     pub(super) open: bool,
     /// The vector in the request.
     sent: HashedVector,
@@ -170,8 +176,8 @@ impl RequestEncoding {
         Ok(())
     }
 
-    /// Decodes the peer's vector, relative to the vector in the request or to the one that the peer sent
-    /// before.
+    /// Decodes the peer's vector, relative to the vector in the request or to the one that the peer
+    /// sent before.
     pub(super) fn vector(
         &self,
         compact: &CompactVector,
@@ -182,8 +188,8 @@ impl RequestEncoding {
             .or_else(|| compact.resolve(before))
     }
 
-    /// Asks for the next response in full, because this one could not be decoded. Every node can decode a full
-    /// response.
+    /// Asks for the next response in full, because this one could not be decoded. Every node can
+    /// decode a full response.
     pub(super) const fn request_in_full(
         &mut self,
         partition: PartitionId,
@@ -244,8 +250,8 @@ impl Engine {
         likely
     }
 
-    /// Returns our vector for a request, and the terms for its response. `seen` is true if this node has a
-    /// vector of an earlier page.
+    /// Returns our vector for a request, and the terms for its response. `seen` is true if this
+    /// node has a vector of an earlier page.
     pub(super) fn encode_request(
         &self,
         view: &dyn View,
@@ -288,7 +294,8 @@ impl Engine {
         CompactVector::naming(vector, likely)
     }
 
-    /// Decodes a peer's vector. Returns `None` if neither our vector nor the peer's last report helps to decode it.
+    /// Decodes a peer's vector. Returns `None` if neither our vector nor the peer's last report
+    /// helps to decode it.
     pub(super) fn decode_vector(
         &self,
         view: &dyn View,

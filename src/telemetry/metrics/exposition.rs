@@ -101,7 +101,8 @@ impl Exposition {
     }
 }
 
-/// A metric whose name appears even while it has no series, so that a query never names an unknown metric.
+/// A metric whose name appears even while it has no series, so that a query never names an unknown
+/// metric.
 #[derive(Debug)]
 struct AlwaysListedMetric<M>(M);
 
@@ -115,7 +116,8 @@ impl<M: EncodeMetric> EncodeMetric for AlwaysListedMetric<M> {
     }
 }
 
-/// Converts a whole number for a metric. A number above 2^53 is rounded to the nearest possible value.
+/// Converts a whole number for a metric. A number above 2^53 is rounded to the nearest possible
+/// value.
 #[must_use]
 #[allow(
     clippy::cast_precision_loss,

@@ -1,11 +1,11 @@
 //! Metrics: builds the response to a scrape, and measures this process.
 //!
-//! Each layer keeps its own counters and histograms, and adds them to an [`Exposition`] when a scrape asks
-//! for them. Nothing here runs between two scrapes. On a hot path, use an atomic, or a histogram behind a
-//! short lock.
+//! Each layer keeps its own counters and histograms, and adds them to an [`Exposition`] when a
+//! scrape asks for them. Nothing here runs between two scrapes. On a hot path, use an atomic, or a
+//! histogram behind a short lock.
 //!
-//! Invariants: the full name of a metric is written where the metric is added, so that a search finds it. The
-//! values of labels come from bounded sets.
+//! Invariants: the full name of a metric is written where the metric is added, so that a search
+//! finds it. The values of labels come from bounded sets.
 //!
 //! This module must not know what is measured.
 

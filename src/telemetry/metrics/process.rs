@@ -7,8 +7,8 @@ use super::{Exposition, real};
 /// Linux reports times to programs in ticks of 1/100 s, whatever tick rate the kernel itself uses.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Adds the memory, processor time, threads, file descriptors and start time of this process. Values that
-/// cannot be read are left out.
+/// Adds the memory, processor time, threads, file descriptors and start time of this process.
+/// Values that cannot be read are left out.
 pub fn measure_process(out: &mut Exposition) {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     if let Some(bytes) = kibibytes(&status, "VmRSS:") {
@@ -62,7 +62,8 @@ struct Stat {
 
 impl Stat {
     fn parse(stat: &str) -> Option<Self> {
-        // The program name is in parentheses and may contain any character, also spaces and parentheses.
+        // The program name is in parentheses and may contain any character, also spaces and
+        // parentheses.
         let (_, rest) = stat.rsplit_once(')')?;
         let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
         let number = |index: usize| fields.get(index)?.parse::<f64>().ok();

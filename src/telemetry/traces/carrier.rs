@@ -1,7 +1,7 @@
 //! Sends spans to the collector, with the HTTP client that the program already has.
 //!
-//! The exporter calls this from its own thread, which has no runtime. The requests run on the runtime of the
-//! node.
+//! The exporter calls this from its own thread, which has no runtime. The requests run on the
+//! runtime of the node.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! The collector that receives the spans of the whole process.
 //!
-//! OpenTelemetry's own variables configure it, such as `OTEL_EXPORTER_OTLP_ENDPOINT`. Without them, no spans
-//! are sent. The exporter's queue is bounded. It drops further spans, and its warnings count them.
+//! OpenTelemetry's own variables configure it, such as `OTEL_EXPORTER_OTLP_ENDPOINT`. Without them,
+//! no spans are sent. The exporter's queue is bounded. It drops further spans, and its warnings
+//! count them.
 
 use std::{cell::Cell, env, sync::OnceLock, time::Duration};
 
@@ -62,8 +63,8 @@ pub(super) fn collector() -> Option<&'static Collector> {
 }
 
 impl Traces {
-    /// Starts to send spans as those of `instance`, if a variable names a collector. Must be called in a
-    /// runtime.
+    /// Starts to send spans as those of `instance`, if a variable names a collector. Must be called
+    /// in a runtime.
     pub fn start(instance: &str) -> Result<Self, TracesError> {
         let named = ENDPOINTS
             .iter()
@@ -116,8 +117,9 @@ impl Traces {
 }
 
 impl Collector {
-    /// Returns the context of the span in which a write was committed, possibly on another node. All nodes
-    /// with the same settings sample the same writes, because the choice depends only on the trace id.
+    /// Returns the context of the span in which a write was committed, possibly on another node.
+    /// All nodes with the same settings sample the same writes, because the choice depends only on
+    /// the trace id.
     pub(super) fn commit(&self, write: WriteName) -> SpanContext {
         let (trace, span) = write.ids();
         let kind = SpanKind::Producer;

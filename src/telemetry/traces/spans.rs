@@ -88,8 +88,8 @@ impl RequestSpan {
     }
 }
 
-/// Returns the context of the span that `headers` name. Its trace state is left out: it may be long, and
-/// nothing uses it.
+/// Returns the context of the span that `headers` name. Its trace state is left out: it may be
+/// long, and nothing uses it.
 fn above(headers: &HeaderMap) -> Context {
     let named = TraceContextPropagator::new();
     let named = named.extract_with_context(&Context::new(), &HeaderExtractor(headers));

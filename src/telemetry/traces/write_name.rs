@@ -1,6 +1,7 @@
 //! The ids of a write's trace and of its commit span.
 //!
-//! Law: they depend only on the partition and the dot, and are the same on every node and in every version.
+//! Law: they depend only on the partition and the dot, and are the same on every node and in every
+//! version.
 
 use core::fmt;
 

@@ -1,4 +1,5 @@
-//! The first token: how to make it, how it closes every node, and how to get in after every token is lost.
+//! The first token: how to make it, how it closes every node, and how to get in after every token
+//! is lost.
 
 use std::{net::SocketAddr, path::Path};
 

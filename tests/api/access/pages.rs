@@ -1,4 +1,5 @@
-//! The page of a node, and what web pages cannot do: use the browser of a user to change data on a node.
+//! The page of a node, and what web pages cannot do: use the browser of a user to change data on a
+//! node.
 
 use super::world::World;
 use crate::support::responses::send;

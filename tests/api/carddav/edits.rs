@@ -90,7 +90,8 @@ async fn a_group_of_a_mac_is_a_group_of_contacts() {
         "a group is no contact: {all}"
     );
 
-    // Somebody else adds a contact to the group, and the Mac is told that the card of the group has changed.
+    // Somebody else adds a contact to the group, and the Mac is told that the card of the group has
+    // changed.
     let (tag, fetched) = mac.get("g1.vcf").await;
     assert!(
         fetched.contains("X-ADDRESSBOOKSERVER-MEMBER:urn:uuid:d1\r\n"),
@@ -161,7 +162,8 @@ async fn a_program_goes_on_at_another_node_with_its_position_and_its_older_card(
     );
     let read = text(0, ("GET", &path), &[], "").await;
     let read = read.replace("\r\n ", "");
-    // The second node never has the version that the program edits: it is replaced before it gets there, or after.
+    // The second node never has the version that the program edits: it is replaced before it gets
+    // there, or after.
     let other = read.replace("TITLE:Cook", "TITLE:Baker");
     text(0, ("PUT", &path), &[("If-Match", &tag)], &other).await;
     until("the card on the other node", async || {

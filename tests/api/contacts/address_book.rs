@@ -93,7 +93,8 @@ async fn a_search_finds_contacts_by_what_people_type() {
         ("van nguyen doi", &["nguyen"]),
         ("ostergard strasse", &["strasse"]),
         ("STRASSEN", &["strasse"]),
-        // A whole word ranks before the beginning of a longer one, and the name before other fields.
+        // A whole word ranks before the beginning of a longer one, and the name before other
+        // fields.
         ("ada", &["ada", "smith", "adam"]),
         ("smith", &["adam", "smith"]),
         ("ada smith", &["adam", "smith"]),

@@ -222,8 +222,8 @@ async fn a_restore_keeps_an_edit_that_another_node_made_in_the_meantime() {
     server.stop().await;
 }
 
-/// After a removal is garbage-collected no cell of the contact is left, but the node still remembers its
-/// contents.
+/// After a removal is garbage-collected no cell of the contact is left, but the node still
+/// remembers its contents.
 #[tokio::test]
 async fn a_contact_can_be_restored_after_its_removal_was_garbage_collected() {
     let server = TestServer::start().await;

@@ -1,4 +1,5 @@
-//! Large imports: the node reads ahead a bounded amount, and a file that is cut off changes nothing.
+//! Large imports: the node reads ahead a bounded amount, and a file that is cut off changes
+//! nothing.
 
 use serde_json::{Value, json};
 use tokio::{

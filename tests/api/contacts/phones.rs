@@ -1,5 +1,5 @@
-//! Phone numbers: each is read in its country's format, a client cannot set the normalized form, and one
-//! number written in two ways counts as one.
+//! Phone numbers: each is read in its country's format, a client cannot set the normalized form,
+//! and one number written in two ways counts as one.
 
 use serde_json::{Value, json};
 use uuid::Uuid;

@@ -1,4 +1,5 @@
-//! The photo of a contact: it keeps its bytes, bad ones are refused, and a browser does not run it as a page.
+//! The photo of a contact: it keeps its bytes, bad ones are refused, and a browser does not run it
+//! as a page.
 
 use grapevine_contacts::{MAX_PHOTO_BYTES, NewPhoto, WriteStamp, photo};
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};

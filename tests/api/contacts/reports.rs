@@ -1,4 +1,5 @@
-//! Problems that people reported with other address books (`tests/data/reports/NOTICE`) do not occur here.
+//! Problems that people reported with other address books (`tests/data/reports/NOTICE`) do not
+//! occur here.
 
 use std::{fs, path::Path};
 
@@ -56,8 +57,8 @@ async fn a_card_that_another_program_wrote_later_belongs_to_the_same_person() {
     assert_eq!(counts(&report), [1, 0, 1, 0], "{report}");
     assert_eq!(names(&list(&server, "").await), ["Mia Sand"]);
     for same in [
-        // Lines in another order, with other types and groups, in an old version, or with accents composed in
-        // another way.
+        // Lines in another order, with other types and groups, in an old version, or with accents
+        // composed in another way.
         card(&[
             "TEL;TYPE=CELL:+45 20 00 00 01",
             "FN:Mia Sand",

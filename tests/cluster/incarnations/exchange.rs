@@ -159,8 +159,8 @@ impl Side {
     }
 }
 
-/// The messages that two nodes exchanged until they agreed. `bytes` is the total, `largest` the largest
-/// message.
+/// The messages that two nodes exchanged until they agreed. `bytes` is the total, `largest` the
+/// largest message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Traffic {
     pub(crate) messages: usize,

@@ -19,8 +19,8 @@ use axum::{
 use serde::Deserialize;
 use tokio::net::TcpListener;
 
-/// Listens to keys below `told/`. The page reports each change, and whether the browser gave up, with
-/// requests for `/page/said`.
+/// Listens to keys below `told/`. The page reports each change, and whether the browser gave up,
+/// with requests for `/page/said`.
 const PAGE: &str = r"<!doctype html><title>listening</title><script>
 const say = (what, value) => {
   const said = `/page/said?what=${what}&value=${encodeURIComponent(value)}`;

@@ -1,5 +1,5 @@
-//! nginx with the settings in `deploy/nginx`, in which only addresses and ports are replaced, or with its
-//! defaults.
+//! nginx with the settings in `deploy/nginx`, in which only addresses and ports are replaced, or
+//! with its defaults.
 
 use std::{
     fs,
@@ -21,8 +21,8 @@ pub(crate) struct Nginx {
 }
 
 impl Nginx {
-    /// Starts nginx with its default settings in front of `nodes`, with its files in `directory`. `page`
-    /// serves what is below `/page`.
+    /// Starts nginx with its default settings in front of `nodes`, with its files in `directory`.
+    /// `page` serves what is below `/page`.
     pub(crate) async fn with_defaults(
         directory: &Path,
         nodes: &[NodeProcess],
@@ -42,7 +42,8 @@ impl Nginx {
         Self::run(directory, port, &server).await
     }
 
-    /// Starts nginx with the settings in `deploy/nginx` in front of `nodes`, with its files in `directory`.
+    /// Starts nginx with the settings in `deploy/nginx` in front of `nodes`, with its files in
+    /// `directory`.
     pub(crate) async fn start(directory: &Path, nodes: &[NodeProcess]) -> Self {
         let port = free_port();
         let mut server = SHIPPED.replace("listen 8080;", &format!("listen 127.0.0.1:{port};"));

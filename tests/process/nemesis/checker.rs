@@ -1,5 +1,5 @@
-//! Checks histories: the states that are allowed at the end, and the responses that a session may get on the
-//! way.
+//! Checks histories: the states that are allowed at the end, and the responses that a session may
+//! get on the way.
 
 use std::collections::BTreeMap;
 

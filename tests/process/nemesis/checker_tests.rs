@@ -1,5 +1,5 @@
-//! Tests of the checker. Each history has one mistake that the checker must find, next to the same history
-//! without it.
+//! Tests of the checker. Each history has one mistake that the checker must find, next to the same
+//! history without it.
 
 use super::{
     checker::{FinalState, expect},

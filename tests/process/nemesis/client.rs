@@ -1,8 +1,9 @@
-//! A client with one session. It moves from node to node with its token, writes entities of its own and
-//! shared counters, and records every request and answer.
+//! A client with one session. It moves from node to node with its token, writes entities of its own
+//! and shared counters, and records every request and answer.
 //!
-//! If the result of a write is unknown, the client writes the entity once more, through other nodes, and then
-//! never again. Otherwise a late write could undo a newer one, which would be correct behaviour.
+//! If the result of a write is unknown, the client writes the entity once more, through other
+//! nodes, and then never again. Otherwise a late write could undo a newer one, which would be
+//! correct behaviour.
 
 use std::{
     sync::{
@@ -217,7 +218,8 @@ impl Client {
         let call = Call::Count(self.keyed(), by, Some(format!("k{}", self.idempotent)));
         for _ in 0..KEYED_RETRIES {
             let outcome = self.call(call.clone()).await;
-            // Sometimes repeats an increment that was acknowledged, as if the response had been lost.
+            // Sometimes repeats an increment that was acknowledged, as if the response had been
+            // lost.
             if matches!(outcome, Outcome::Done) && self.rng.random_bool(0.7) {
                 break;
             }

@@ -1,9 +1,9 @@
 //! The simulated network between the nodes, which delays, drops and cuts their traffic.
 //!
-//! Each node lives in its own network namespace, in which the addresses of the other nodes are local. There
-//! the [`port`](super::port) of the node listens, and passes all traffic over Unix sockets to the one switch
-//! here. So neither the nodes nor the kernel notice that the network is simulated, and a partition is as silent as
-//! a pulled cable.
+//! Each node lives in its own network namespace, in which the addresses of the other nodes are
+//! local. There the [`port`](super::port) of the node listens, and passes all traffic over Unix
+//! sockets to the one switch here. So neither the nodes nor the kernel notice that the network is
+//! simulated, and a partition is as silent as a pulled cable.
 
 use std::{
     path::{Path, PathBuf},
@@ -146,7 +146,8 @@ async fn connect_peers(
                 return;
             }
             let began = conditions.borrow().resets;
-            // A connection attempt across a partition waits, as the caller's kernel would keep trying.
+            // A connection attempt across a partition waits, as the caller's kernel would keep
+            // trying.
             let mut asking = conditions.clone();
             let open = asking.wait_for(|conditions| {
                 let cut = conditions.links[from][to].cut || conditions.links[to][from].cut;
@@ -205,7 +206,8 @@ async fn pass(
     let write = async move {
         while let Some((due, chunk)) = chunks.recv().await {
             sleep_until(due).await;
-            // TCP delivers nothing without acknowledgements, so a partition in either direction stops both.
+            // TCP delivers nothing without acknowledgements, so a partition in either direction
+            // stops both.
             let open = conditions.wait_for(|conditions| {
                 !conditions.links[from][to].cut && !conditions.links[to][from].cut
             });

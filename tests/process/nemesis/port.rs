@@ -1,8 +1,9 @@
-//! The port of a node: a process in the node's network namespace that connects it to the simulated network.
+//! The port of a node: a process in the node's network namespace that connects it to the simulated
+//! network.
 //!
-//! The port listens on the addresses of the other nodes and passes the node's traffic to the switch. Incoming
-//! connections reach the node from the address of their caller. The process ends when its standard input
-//! closes.
+//! The port listens on the addresses of the other nodes and passes the node's traffic to the
+//! switch. Incoming connections reach the node from the address of their caller. The process ends
+//! when its standard input closes.
 
 use std::{
     env,

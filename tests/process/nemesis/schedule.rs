@@ -1,4 +1,5 @@
-//! The schedule of faults. A seed decides it before the run starts, so that it can be printed and repeated.
+//! The schedule of faults. A seed decides it before the run starts, so that it can be printed and
+//! repeated.
 
 use std::time::Duration;
 

@@ -1,8 +1,10 @@
-//! Workers that compete for one lease. Each records when it believed to hold the lease, by the clock of this process. The
-//! checker finds moments with two holders, and fencing tokens that do not rise.
+//! Workers that compete for one lease. Each records when it believed to hold the lease, by the
+//! clock of this process. The checker finds moments with two holders, and fencing tokens that do
+//! not rise.
 //!
-//! A holder writes under its lease, and once more when another one may hold it already, like a worker that was paused. The
-//! checker finds data of an earlier holder where a later one has written.
+//! A holder writes under its lease, and once more when another one may hold it already, like a
+//! worker that was paused. The checker finds data of an earlier holder where a later one has
+//! written.
 
 use std::{
     sync::{
@@ -29,7 +31,8 @@ pub(crate) const LED: [&str; 2] = ["/v1/kv/led", "/v1/maps/led"];
 pub(crate) enum LockMethod {
     /// From the voters.
     Lease,
-    /// By a key-value that must not exist yet. This is no lock, because each side of a partitioned network has its own.
+    /// By a key-value that must not exist yet. This is no lock, because each side of a partitioned
+    /// network has its own.
     Key,
 }
 
@@ -187,8 +190,8 @@ pub(crate) fn judge(mut all: Vec<LeaseTenure>) -> Vec<String> {
     wrong
 }
 
-/// Returns the mistake if the holder `holder` was the last one to write `path` in the merged data, although a later holder
-/// got an acknowledgement.
+/// Returns the mistake if the holder `holder` was the last one to write `path` in the merged data,
+/// although a later holder got an acknowledgement.
 pub(crate) fn judge_data(all: &[LeaseTenure], path: &str, holder: Option<u64>) -> Option<String> {
     let wrote = all.iter().filter(|tenure| tenure.wrote.contains(&path));
     let last = wrote.map(|tenure| tenure.token).max();

@@ -1,12 +1,12 @@
-//! Invariant 10: if two nodes have equal vectors in a partition and no unclaimed cells, their digests are
-//! equal.
+//! Invariant 10: if two nodes have equal vectors in a partition and no unclaimed cells, their
+//! digests are equal.
 
 use super::{Observation, to_check};
 use crate::{partition_contents::PartitionContents, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
-    // A member that lost a part of its past may meet one that has not collected yet what others have. Then
-    // repair follows, and the end of the run shows whether it was right.
+    // A member that lost a part of its past may meet one that has not collected yet what others
+    // have. Then repair follows, and the end of the run shows whether it was right.
     if world.disturbed {
         return Ok(());
     }

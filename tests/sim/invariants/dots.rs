@@ -1,4 +1,5 @@
-//! Invariant 2: a dot names one immutable write to one entity for ever, and `seq` is contiguous from 1.
+//! Invariant 2: a dot names one immutable write to one entity for ever, and `seq` is contiguous
+//! from 1.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
         return Ok(());
     };
     let incarnation = world.nodes[*node].incarnation;
-    // The number of dots that a rejoin gives depends on the held cells, and the operation does not say it.
+    // The number of dots that a rejoin gives depends on the held cells, and the operation does not
+    // say it.
     let rejoins = group
         .ops
         .iter()

@@ -1,5 +1,5 @@
-//! Invariant 6: a write is durable before clients or peers hear of it, and everything that was shown survives
-//! a crash.
+//! Invariant 6: a write is durable before clients or peers hear of it, and everything that was
+//! shown survives a crash.
 
 use grapevine_model::PartitionState;
 
@@ -52,7 +52,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     Ok(())
 }
 
-/// Checks that everything that was shown before a crash is there after it. One more group may be there.
+/// Checks that everything that was shown before a crash is there after it. One more group may be
+/// there.
 fn survives(published: &PartitionState, restored: &PartitionState) -> Result<(), String> {
     if !restored.vector.includes(&published.vector) {
         return Err(format!(

@@ -1,6 +1,8 @@
-//! Invariant 4: a delta is exact: it has every cell of one snapshot whose dot the base does not cover.
+//! Invariant 4: a delta is exact: it has every cell of one snapshot whose dot the base does not
+//! cover.
 //!
-//! The check compares each page with the entities themselves, for the part of the log that the page covers.
+//! The check compares each page with the entities themselves, for the part of the log that the page
+//! covers.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +44,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     Ok(())
 }
 
-/// The entities whose first uncovered dot of some replica is in this part of the log, each with all its uncovered cells.
+/// The entities whose first uncovered dot of some replica is in this part of the log, each with all
+/// its uncovered cells.
 fn exact(
     contents: &PartitionContents,
     request: &PullRequest,

@@ -1,7 +1,7 @@
-//! Invariant 8: only causally stable cells are collected. Every write to the entity that the collector lacks
-//! was made by a writer who had seen all collected cells. A hidden entity is collected as a whole, except for one
-//! cell that keeps its fence. No shown cell of a visible entity is collected. Of a counter, only records of requests
-//! are collected, and its value stays.
+//! Invariant 8: only causally stable cells are collected. Every write to the entity that the
+//! collector lacks was made by a writer who had seen all collected cells. A hidden entity is
+//! collected as a whole, except for one cell that keeps its fence. No shown cell of a visible
+//! entity is collected. Of a counter, only records of requests are collected, and its value stays.
 
 use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter};
 use grapevine_model::{Claim, Collection, EntityId};

@@ -1,5 +1,5 @@
-//! Invariant 1: if a vector covers a dot, the node holds every cell of that write, or holds a cell that
-//! replaces it, or has collected it.
+//! Invariant 1: if a vector covers a dot, the node holds every cell of that write, or holds a cell
+//! that replaces it, or has collected it.
 
 use grapevine_crdt::{Entity, FieldCell, FieldKey, VersionVector};
 use grapevine_model::PartitionId;
@@ -12,8 +12,8 @@ use crate::{
 };
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
-    // A rejoin drops what the other side has dropped, for whatever reason. The end of the run shows whether
-    // it was right.
+    // A rejoin drops what the other side has dropped, for whatever reason. The end of the run shows
+    // whether it was right.
     if world.disturbed {
         return Ok(());
     }
@@ -44,9 +44,9 @@ fn check_partition(world: &World, number: usize, partition: PartitionId) -> Resu
         // A clearing refuses collected cells, also those that had replaced another cell before.
         let mut uncleared = stored.clone();
         uncleared.retain(|field, _| !is_clearing(field));
-        // A write below the GC frontier may have been collected after it had replaced a cell. A later writer
-        // who lacked that cell has replaced it here as well. Invariant 8 checks each collection when it
-        // happens.
+        // A write below the GC frontier may have been collected after it had replaced a cell. A
+        // later writer who lacked that cell has replaced it here as well. Invariant 8 checks each
+        // collection when it happens.
         let fence = stored.fence().cloned();
         let current = writes.iter().filter(|(dot, _)| fences[*dot] == fence);
         let collected = current.filter(|(dot, _)| frontier.covers(**dot));

@@ -1,4 +1,5 @@
-//! Invariant 5: applying a delta is a join: a cell with a covered dot is ignored, and any other cell merges.
+//! Invariant 5: applying a delta is a join: a cell with a covered dot is ignored, and any other
+//! cell merges.
 
 use grapevine_crdt::{Entity, VersionVector};
 use grapevine_model::{Claim, EntityId, Op};

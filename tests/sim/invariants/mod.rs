@@ -1,6 +1,8 @@
-//! The invariants of the design that sync and the kernel keep. The simulation checks them at every step.
+//! The invariants of the design that sync and the kernel keep. The simulation checks them at every
+//! step.
 //!
-//! Each file has one check, and a test that breaks the behaviour on purpose and sees the check fail.
+//! Each file has one check, and a test that breaks the behaviour on purpose and sees the check
+//! fail.
 
 mod atomicity;
 mod digests;

@@ -1,7 +1,7 @@
-//! Invariant 11: an offline edit with its own timestamp is ranked above everything collected and everything
-//! that its client had seen, and otherwise by its timestamp. It is shown, or it becomes a conflict. Only a
-//! register with a later value ignores it. If the edit arrives again at a node that knows it, it changes
-//! nothing.
+//! Invariant 11: an offline edit with its own timestamp is ranked above everything collected and
+//! everything that its client had seen, and otherwise by its timestamp. It is shown, or it becomes
+//! a conflict. Only a register with a later value ignores it. If the edit arrives again at a node
+//! that knows it, it changes nothing.
 
 use grapevine_crdt::{Cell, Dot, FieldCell, FieldKey, Rank, Value};
 use grapevine_model::EditOutcome;
@@ -110,8 +110,8 @@ fn check_once(world: &World, decided: &DecidedEdit) -> Result<(), String> {
     let Some(dots) = world.history.decided.get(&decided.incoming.edit.id) else {
         return Ok(());
     };
-    // An evicted node that comes back treats everything that others hide as collected, also the traces of
-    // edits.
+    // An evicted node that comes back treats everything that others hide as collected, also the
+    // traces of edits.
     let is_cleared = |dot: Dot| {
         let clearings = decided.entity.cells();
         let mut clearings = clearings.filter(|(key, _)| matches!(key, FieldKey::Clearing(_)));

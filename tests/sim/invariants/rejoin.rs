@@ -1,6 +1,6 @@
-//! Invariant 9: after a rejoin a node holds nothing that the other side covers and does not hold. Data that
-//! only this node had is shown only under new dots, because a tombstone that another node still holds could
-//! win over a cell with an old dot.
+//! Invariant 9: after a rejoin a node holds nothing that the other side covers and does not hold.
+//! Data that only this node had is shown only under new dots, because a tombstone that another node
+//! still holds could win over a cell with an old dot.
 
 use grapevine_crdt::FieldKey;
 use grapevine_model::{CellName, Claim, Collection, Rejoin};

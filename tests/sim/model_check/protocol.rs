@@ -1,5 +1,5 @@
-//! The actions of the model (writes, pushes, the pages of pulls, reports, garbage collection) and the
-//! properties that must always hold.
+//! The actions of the model (writes, pushes, the pages of pulls, reports, garbage collection) and
+//! the properties that must always hold.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! One partition on three replicas, as small as possible: two entities with two fields each, removals,
-//! clearings, vectors, GC frontiers, reports, and one pull per replica.
+//! One partition on three replicas, as small as possible: two entities with two fields each,
+//! removals, clearings, vectors, GC frontiers, reports, and one pull per replica.
 //!
 //! It shares no code with the product on purpose: it checks the design, not the code.
 

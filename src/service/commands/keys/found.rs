@@ -23,8 +23,8 @@ pub(super) trait Source {
     fn rows(&self) -> &impl Rows;
 }
 
-/// Returns the time of a set: that of its first member in the order of the list. So it is the same on every node that has
-/// the same members.
+/// Returns the time of a set: that of its first member in the order of the list. So it is the same
+/// on every node that has the same members.
 fn set_time(source: &mut impl Source, set: &SetKey) -> Result<Timestamp, ServiceError> {
     let first = first_members(source.rows(), set, 1)?;
     let first = first.first().map(|id| source.entity(id)).transpose()?;
@@ -51,7 +51,8 @@ impl Source for Writer<'_, '_, '_, '_> {
     }
 }
 
-/// The approximate size limit for the entities that a command reads from a snapshot. Other clients wait meanwhile.
+/// The approximate size limit for the entities that a command reads from a snapshot. Other clients
+/// wait meanwhile.
 const MAX_READ_BYTES: usize = 32 * 1_024 * 1_024;
 
 /// A snapshot, and the size of the entities that were read from it.
@@ -126,7 +127,8 @@ pub(super) enum LookupScope {
     Visible,
     /// The entities of all collections.
     All,
-    /// The same, but not the value if there is nothing else. The command reads the value when it changes it.
+    /// The same, but not the value if there is nothing else. The command reads the value when it
+    /// changes it.
     Others,
 }
 
@@ -177,7 +179,8 @@ impl KeyEntities {
         Ok(found)
     }
 
-    /// Returns the latest of the value, the map and the set. A counter is shown if there is nothing else.
+    /// Returns the latest of the value, the map and the set. A counter is shown if there is nothing
+    /// else.
     pub(super) fn visible(&self) -> VisibleValue<'_> {
         let all = [
             KeyValue::read(&self.value, self.now_ms).map(VisibleValue::Value),

@@ -17,8 +17,9 @@ pub const KEY_COLLECTIONS: [Collection; 4] = [
 ];
 
 impl Reader {
-    /// Lists the keys in `collection` that `takes` accepts, each as its bytes. The collection is one of
-    /// [`KEY_COLLECTIONS`]. A key that several collections have is listed in the one that it shows.
+    /// Lists the keys in `collection` that `takes` accepts, each as its bytes. The collection is
+    /// one of [`KEY_COLLECTIONS`]. A key that several collections have is listed in the one that it
+    /// shows.
     pub async fn key_names(
         self,
         collection: Collection,

@@ -44,7 +44,8 @@ impl KeyQuery {
         }
     }
 
-    /// Returns the collection that an access token must allow. `only` is the one that it is limited to.
+    /// Returns the collection that an access token must allow. `only` is the one that it is limited
+    /// to.
     pub(super) const fn collection(&self, only: Collection) -> Collection {
         match self {
             Self::Values(_) | Self::Fields | Self::FieldCount => Collection::Maps,

@@ -231,7 +231,8 @@ impl History {
         live.collect()
     }
 
-    /// Returns what a node with the `known` events returns at `now_ms`; `None` if the key is absent.
+    /// Returns what a node with the `known` events returns at `now_ms`; `None` if the key is
+    /// absent.
     pub(super) fn visible(&self, known: &EventSet, now_ms: u64) -> Option<Visible> {
         let visible = self.live_data(known, now_ms);
         match self.data_type {

@@ -1,5 +1,5 @@
-//! A file in memory. After a crash, changes since the last sync survive only in part, in any order, torn
-//! anywhere.
+//! A file in memory. After a crash, changes since the last sync survive only in part, in any order,
+//! torn anywhere.
 
 use std::{
     collections::BTreeMap,
@@ -25,9 +25,9 @@ pub(super) struct Medium {
     pending: Vec<Change>,
 }
 
-/// The sizes of the pieces in which pending changes survive. Each piece has its content after any of the
-/// writes to it. Real disks do not tear a sector into such small pieces, but the test does not rely on that.
-/// redb needs 9 bytes at once while it creates a file.
+/// The sizes of the pieces in which pending changes survive. Each piece has its content after any
+/// of the writes to it. Real disks do not tear a sector into such small pieces, but the test does
+/// not rely on that. redb needs 9 bytes at once while it creates a file.
 const PIECES: [usize; 5] = [16, 64, 512, 4_096, 1 << 20];
 
 impl Medium {
@@ -90,8 +90,8 @@ impl Medium {
         }
     }
 
-    /// Simulates a failed sync of a kernel: some changes are durable, the others are never written again, and
-    /// reads still return all of them.
+    /// Simulates a failed sync of a kernel: some changes are durable, the others are never written
+    /// again, and reads still return all of them.
     pub(super) fn fail_to_sync(&mut self, rng: &mut Xoshiro256PlusPlus) {
         self.durable = self.after_crash(rng);
         self.pending.clear();

@@ -1,8 +1,9 @@
 //! Power failures: changes that were not synced survive only in part, in another order, or torn.
 //!
-//! A store works on a disk in memory. The disk records what a power failure would leave at every sync, and at
-//! some of the writes between. The test opens another store from each such image. That store must be sound
-//! and have every write that was acknowledged before the moment. During its start, the power fails again.
+//! A store works on a disk in memory. The disk records what a power failure would leave at every
+//! sync, and at some of the writes between. The test opens another store from each such image. That
+//! store must be sound and have every write that was acknowledged before the moment. During its
+//! start, the power fails again.
 
 mod disk;
 mod medium;
@@ -51,8 +52,8 @@ fn number(bytes: &[u8]) -> u64 {
     number
 }
 
-/// Opens the files that a crash has left and checks them. During the start, up to `again` further crashes are
-/// checked in the same way.
+/// Opens the files that a crash has left and checks them. During the start, up to `again` further
+/// crashes are checked in the same way.
 fn check(image: Image, seed: u64, again: usize) {
     let directory = tempdir().expect("a temporary directory");
     let Image { files, ledger } = image;
@@ -108,8 +109,8 @@ fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// Writes to a store and checks the image of each crash, until the time is up. One of `failing_syncs` syncs
-/// fails.
+/// Writes to a store and checks the image of each crash, until the time is up. One of
+/// `failing_syncs` syncs fails.
 async fn crash_again_and_again(failing_syncs: u32) -> TestResult {
     let seed = env_number("CRASH_SEED").unwrap_or_else(rand::random);
     let enough_after = env_number("CRASH_SECONDS").map_or(ENOUGH_AFTER, Duration::from_secs);

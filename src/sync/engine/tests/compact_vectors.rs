@@ -18,8 +18,8 @@ fn and(past: &[(ReplicaId, u64)], more: &[(ReplicaId, u64)]) -> Vec<(ReplicaId, 
     [past, more].concat()
 }
 
-/// Returns a node with these entries and one peer. All entries are settled, so none is named for being
-/// recent.
+/// Returns a node with these entries and one peer. All entries are settled, so none is named for
+/// being recent.
 fn holding(entries: &[(ReplicaId, u64)]) -> Bench {
     let mut bench = Bench::with_peers(&[ANN]);
     let mut state = PartitionState::default();
@@ -29,8 +29,8 @@ fn holding(entries: &[(ReplicaId, u64)]) -> Bench {
     bench
 }
 
-/// Returns the request for a first page from a peer with the data `theirs`, which sends its vector as
-/// `vector`.
+/// Returns the request for a first page from a peer with the data `theirs`, which sends its vector
+/// as `vector`.
 fn pull_request(vector: CompactVector, theirs: &[(ReplicaId, u64)]) -> Message {
     let mut pull = pull(0, theirs, theirs, None);
     if let Message::Pull {
@@ -88,8 +88,8 @@ fn a_request_that_a_peer_cannot_decode_is_sent_in_full_the_third_time() {
     };
     let theirs = and(&past()[..40], &[(BOB, 4)]);
     assert_eq!(vector_of(first).resolve(&hashed(&theirs)), None);
-    // With the peer's table, the second request can be decoded, unless the peer's vector changes in the
-    // meantime.
+    // With the peer's table, the second request can be decoded, unless the peer's vector changes in
+    // the meantime.
     let second = bench.receive(ANN, unknown(0, &theirs));
     let [second] = second.as_slice() else {
         panic!("{second:?}");

@@ -54,7 +54,8 @@ fn collect(entries: &[(ReplicaId, u64)]) -> Vec<Command> {
     }]
 }
 
-/// Returns a node with five writes of its own, some of them removals, that has met both other members.
+/// Returns a node with five writes of its own, some of them removals, that has met both other
+/// members.
 fn met() -> Bench {
     let mut bench = Bench::with_peers(&[ANN, BOB]);
     bench.step(member_list(&[US, ANN, BOB]));

@@ -145,8 +145,8 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
 
 #[test]
 fn of_two_nodes_behind_each_other_the_one_with_the_smaller_id_rejoins_first() {
-    // Our id is smaller, so this node goes first. It also writes again what only the peer has, because the
-    // peer is about to drop it.
+    // Our id is smaller, so this node goes first. It also writes again what only the peer has,
+    // because the peer is about to drop it.
     let mut bench = Bench::with_peers(&[ANN]);
     bench.hold(&[(US, 3)]);
     bench.collect(&[(US, 2)]);
