@@ -1,11 +1,11 @@
-"""Plays tests/data/redis/answers.txt against a server, and compares every byte of the answers.
+"""Plays tests/data/redis/answers.txt against a server, and compares every byte of the replies.
 
-    redis_answers.py ADDRESS            prints the answers that differ; exit code 1 if there are any
-    redis_answers.py ADDRESS --record   writes the answers of the server into the file instead
+    redis_answers.py ADDRESS            prints the replies that differ; exit code 1 if there are any
+    redis_answers.py ADDRESS --record   writes the replies of the server into the file instead
 
 ADDRESS is HOST:PORT or the path of a socket. The server must be empty.
 
-In the file, a line with a command is followed by its answer, as a JSON string. After `!` the answer is not compared. All
+In the file, a line with a command is followed by its reply, as a JSON string. After `!` the reply is not compared. All
 commands go over one connection.
 """
 
@@ -27,19 +27,19 @@ class Connection:
             connected.connect(address)
         self.stream = connected.makefile("rwb")
 
-    def ask(self, command):
+    def request(self, command):
         self.stream.write(command.encode() + b"\r\n")
         self.stream.flush()
-        return self.answer().decode("latin-1")
+        return self.read_reply().decode("latin-1")
 
-    def answer(self):
+    def read_reply(self):
         line = self.stream.readline()
         kind, count = line[:1], line[1:-2]
         if kind in (b"$", b"=") and count != b"-1":
             return line + self.stream.read(int(count) + 2)
         if kind in (b"*", b">", b"~", b"%") and count != b"-1":
             items = int(count) * (2 if kind == b"%" else 1)
-            return line + b"".join(self.answer() for _ in range(items))
+            return line + b"".join(self.read_reply() for _ in range(items))
         return line
 
 
@@ -52,10 +52,10 @@ def main():
             continue
         written.append(line)
         if line.startswith("!"):
-            connection.ask(line[1:])
+            connection.request(line[1:])
         elif line and not line.startswith("#"):
             commands += 1
-            written.append(json.dumps(connection.ask(line)))
+            written.append(json.dumps(connection.request(line)))
     text = "\n".join(written) + "\n"
     if records:
         FILE.write_text(text)
@@ -64,9 +64,9 @@ def main():
     for recorded, given in zip(FILE.read_text().splitlines(), text.splitlines()):
         if recorded != given:
             different += 1
-            print(f"{command}\n  recorded: {recorded}\n  answered: {given}")
+            print(f"{command}\n  recorded: {recorded}\n  received: {given}")
         command = recorded
-    print(f"{commands} commands, {different} different answers")
+    print(f"{commands} commands, {different} different replies")
     sys.exit(different > 0)
 
 

@@ -60,8 +60,8 @@ def check(node):
     refused(lambda: node.lpush("list", "a"), "unknown command")
 
 
-def words(answer):
-    return " ".join(map(words, answer)) if isinstance(answer, list) else str(answer)
+def words(reply):
+    return " ".join(map(words, reply)) if isinstance(reply, list) else str(reply)
 
 
 def tour(node):
@@ -69,8 +69,8 @@ def tour(node):
     with open("tests/data/redis/tour.txt") as lines:
         for line in lines:
             command, pattern = line.strip().split(" => ")
-            answer = words(node.execute_command(*command.split()))
-            assert re.fullmatch(pattern, answer, re.DOTALL), (line, answer)
+            reply = words(node.execute_command(*command.split()))
+            assert re.fullmatch(pattern, reply, re.DOTALL), (line, reply)
 
 
 def main(here, there):

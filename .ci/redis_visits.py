@@ -1,4 +1,4 @@
-"""A visit counter with redis-py on three nodes: one is killed, one is cut off, and the sum is right. So are the sum in a field of a hash,
+"""A visit counter with redis-py on three nodes: one is killed, one is partitioned, and the sum is right. So are the sum in a field of a hash,
 and the members of a set: redis_visits.py GRAPEVINE DIRECTORY"""
 
 import json
@@ -68,7 +68,7 @@ def main(program, directory):
                 break
             assert time.monotonic() < deadline, f"{counts} instead of {expected}"
             time.sleep(0.05)
-        print(f"three nodes, one killed and one cut off: each counts {8 * VISITS} visits")
+        print(f"three nodes, one killed and one partitioned: each counts {8 * VISITS} visits")
     finally:
         for node in nodes:
             node.stop()

@@ -52,38 +52,38 @@ class Server:
         self.connection = None
         self.bytes = 0
 
-    def ask(self, method, path, body=b"", headers={}):
+    def request(self, method, path, body=b"", headers={}):
         for attempt in range(2):
             try:
                 if self.connection is None:
                     self.connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=600)
                 self.connection.request(method, path, body, {**LOGIN, **headers})
-                answer = self.connection.getresponse()
-                text = answer.read()
+                response = self.connection.getresponse()
+                text = response.read()
                 break
             except (http.client.HTTPException, ConnectionError):
                 self.connection = None
                 if attempt:
                     raise
         self.bytes += len(text)
-        assert answer.status < 300, (self.name, method, path, answer.status, text[:500])
+        assert response.status < 300, (self.name, method, path, response.status, text[:500])
         return text.decode()
 
     def changes(self, token):
         xml = (f'<sync-collection xmlns="DAV:"><sync-token>{token}</sync-token><sync-level>1</sync-level>'
                "<prop><getetag/></prop></sync-collection>")
-        text = self.ask("REPORT", self.book, xml.encode(), {"Content-Type": "application/xml", "Depth": "1"})
+        text = self.request("REPORT", self.book, xml.encode(), {"Content-Type": "application/xml", "Depth": "1"})
         hrefs = re.findall(r"<(?:\w+:)?href>([^<]*\.vcf)</", text)
         return hrefs, re.search(r"<(?:\w+:)?sync-token>([^<]*)</", text).group(1)
 
     def fetch(self, hrefs):
         cards = 0
         for at in range(0, len(hrefs), CARDS_AT_ONCE):
-            asked = "".join(f"<D:href>{href}</D:href>" for href in hrefs[at:at + CARDS_AT_ONCE])
+            href_elements = "".join(f"<D:href>{href}</D:href>" for href in hrefs[at:at + CARDS_AT_ONCE])
             xml = ('<C:addressbook-multiget xmlns:D="DAV:" xmlns:C="urn:ietf:params:xml:ns:carddav"><D:prop><D:getetag/>'
-                   f"<C:address-data/></D:prop>{asked}</C:addressbook-multiget>")
+                   f"<C:address-data/></D:prop>{href_elements}</C:addressbook-multiget>")
             headers = {"Content-Type": "application/xml", "Depth": "1"}
-            cards += self.ask("REPORT", self.book, xml.encode(), headers).count("BEGIN:VCARD")
+            cards += self.request("REPORT", self.book, xml.encode(), headers).count("BEGIN:VCARD")
         assert cards == len(hrefs), (self.name, cards, len(hrefs))
 
     def forget_peak(self):
@@ -112,7 +112,7 @@ class Server:
             rounds = []
             for number in range(ROUNDS):
                 if what == "one change":
-                    self.ask("PUT", f"{self.book}{uids[number]}.vcf", card(uids[number], f"New{number}", photo).encode(),
+                    self.request("PUT", f"{self.book}{uids[number]}.vcf", card(uids[number], f"New{number}", photo).encode(),
                              {"Content-Type": "text/vcard"})
                 found, token, seconds, size = self.synchronize(token)
                 assert found == (what == "one change"), (self.name, what, found)
@@ -120,13 +120,13 @@ class Server:
             self.report(what, statistics.median(it[0] for it in rounds), max(it[1] for it in rounds))
 
 
-def wait(ask):
+def wait(operation):
     for _ in range(600):
         try:
-            return ask()
+            return operation()
         except OSError:
             time.sleep(0.1)
-    return ask()
+    return operation()
 
 
 def main():
@@ -152,8 +152,8 @@ def main():
         radicale = Server("Radicale", other, other_port, "/ada/contacts/")
         try:
             vcard = {"Content-Type": "text/vcard"}
-            grapevine.ask("POST", "/v1/contacts/import", cards.encode(), vcard)
-            wait(lambda: radicale.ask("PUT", radicale.book, cards.encode(), vcard))
+            grapevine.request("POST", "/v1/contacts/import", cards.encode(), vcard)
+            wait(lambda: radicale.request("PUT", radicale.book, cards.encode(), vcard))
             for server in [grapevine, radicale]:
                 server.measure(uids, photo)
         finally:

@@ -46,9 +46,9 @@ def put(client, key, value):
     """Returns the time of one write in milliseconds."""
     began = time.perf_counter()
     client.request("PUT", f"/v1/kv/{key}", value)
-    answer = client.getresponse()
-    text = answer.read()
-    assert answer.status == 204, text
+    response = client.getresponse()
+    text = response.read()
+    assert response.status == 204, text
     return (time.perf_counter() - began) * 1_000
 
 
@@ -77,7 +77,7 @@ def measure(server, sent):
         for _ in range(CONNECTIONS):
             hostile = stack.enter_context(socket.socket())
             hostile.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4_096)
-            # As on a real network. On loopback, the kernel would take a whole answer at once.
+            # As on a real network. On loopback, the kernel would take a whole response at once.
             hostile.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1_400)
             hostile.settimeout(30)
             hostile.connect(("127.0.0.1", int(addresses[server].split(":")[1])))

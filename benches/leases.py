@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Renews 1,000 leases each second, in a Grapevine cluster and in an etcd cluster of three nodes each, on this machine.
-Prints how much processor time and disk the nodes use, and how much slower other writes to Grapevine become.
+Prints how much CPU time and disk the nodes use, and how much slower other writes to Grapevine become.
 
     cargo build --release && benches/leases.py                  needs etcd (Debian: etcd-server)
     LEASES=5000 SECONDS=60 benches/leases.py target/release/grapevine
@@ -44,32 +44,32 @@ class Connection:
 
     def send(self, method, path, body):
         self.http.request(method, path, json.dumps(body), {"Content-Type": "application/json"})
-        answer = self.http.getresponse()
-        text = answer.read()
-        if answer.status >= 300:
-            raise RuntimeError(f"{method} {path}: {answer.status} {text}")
+        response = self.http.getresponse()
+        text = response.read()
+        if response.status >= 300:
+            raise RuntimeError(f"{method} {path}: {response.status} {text}")
         return json.loads(text or "null")
 
 
 def encoded(method, path, body):
-    """Returns a request as it is sent. Renewals are encoded once: the client must not take the processor from the nodes."""
+    """Returns a request as it is sent. Renewals are encoded once: the client must not take the CPU from the nodes."""
     body = json.dumps(body).encode()
     head = f"{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
     return head.encode() + body
 
 
 def exchange(connection, request):
-    """Sends an encoded request, and reads its answer."""
+    """Sends an encoded request, and reads its response."""
     connection.sendall(request)
-    answer = connection.recv(65_536)
-    while not is_whole(answer):
-        answer += connection.recv(65_536)
-    if not answer.startswith(b"HTTP/1.1 200"):
-        raise RuntimeError(f"{request}: {answer}")
+    response = connection.recv(65_536)
+    while not is_complete(response):
+        response += connection.recv(65_536)
+    if not response.startswith(b"HTTP/1.1 200"):
+        raise RuntimeError(f"{request}: {response}")
 
 
-def is_whole(answer):
-    head, end, body = answer.partition(b"\r\n\r\n")
+def is_complete(response):
+    head, end, body = response.partition(b"\r\n\r\n")
     length = re.search(rb"(?i)content-length: (\d+)", head)
     return bool(end) and (len(body) >= int(length[1]) if length else body.endswith(b"0\r\n\r\n"))
 
@@ -93,12 +93,12 @@ class Grapevine:
         secret = f"{directory}/secret"
         subprocess.run([PROGRAM, "secret", "new", "--out", secret], check=True, capture_output=True)
         self.processes, self.granted = [], {}
-        for place, port in enumerate(self.ports):
-            flags = ["--name", f"node-{place}", "--data", f"{directory}/grapevine-{place}", "--cluster-secret-file", secret]
-            flags += ["--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peers[place]}"]
-            flags += ["--seed", f"127.0.0.1:{peers[0]}"] if place else []
+        for index, port in enumerate(self.ports):
+            flags = ["--name", f"node-{index}", "--data", f"{directory}/grapevine-{index}", "--cluster-secret-file", secret]
+            flags += ["--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peers[index]}"]
+            flags += ["--seed", f"127.0.0.1:{peers[0]}"] if index else []
             self.processes.append(subprocess.Popen([PROGRAM, "serve", *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        names = [f"node-{place}" for place in range(NODES)]
+        names = [f"node-{index}" for index in range(NODES)]
         put = lambda: Connection(self.ports[0]).send("PUT", "/v1/cluster/voters", {"voters": names})
         until("a group of voters", put)
 
@@ -122,11 +122,11 @@ class Etcd:
 
     def __init__(self, directory):
         self.ports, peers = free_ports(NODES), free_ports(NODES)
-        cluster = ",".join(f"node-{place}=http://127.0.0.1:{port}" for place, port in enumerate(peers))
+        cluster = ",".join(f"node-{index}=http://127.0.0.1:{port}" for index, port in enumerate(peers))
         self.processes = []
-        for place, port in enumerate(self.ports):
-            client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peers[place]}"
-            flags = ["--name", f"node-{place}", "--data-dir", f"{directory}/etcd-{place}", "--initial-cluster", cluster]
+        for index, port in enumerate(self.ports):
+            client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peers[index]}"
+            flags = ["--name", f"node-{index}", "--data-dir", f"{directory}/etcd-{index}", "--initial-cluster", cluster]
             flags += ["--listen-client-urls", client, "--advertise-client-urls", client]
             flags += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
             self.processes.append(subprocess.Popen(["etcd", *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
@@ -138,7 +138,7 @@ class Etcd:
 
 
 def used(cluster):
-    """Returns the processor time and the written bytes of all nodes."""
+    """Returns the CPU time and the written bytes of all nodes."""
     seconds, written = 0.0, 0
     for process in cluster.processes:
         with open(f"/proc/{process.pid}/stat", encoding="ascii") as file:
@@ -163,16 +163,16 @@ class Renewing:
 
     def __init__(self, cluster):
         self.stop, self.renewed, self.late = threading.Event(), 0, 0
-        self.threads = [threading.Thread(target=self.run, args=(cluster, place)) for place in range(CLIENTS)]
+        self.threads = [threading.Thread(target=self.run, args=(cluster, index)) for index in range(CLIENTS)]
         self.ready = threading.Barrier(CLIENTS + 1)
         for thread in self.threads:
             thread.start()
         self.ready.wait()
 
-    def run(self, cluster, place):
-        connection = Connection(cluster.ports[place % NODES])
-        leases = [encoded("POST", *cluster.grant(connection, number)) for number in range(place, LEASES, CLIENTS)]
-        renewing = socket.create_connection(("127.0.0.1", cluster.ports[place % NODES]))
+    def run(self, cluster, index):
+        connection = Connection(cluster.ports[index % NODES])
+        leases = [encoded("POST", *cluster.grant(connection, number)) for number in range(index, LEASES, CLIENTS)]
+        renewing = socket.create_connection(("127.0.0.1", cluster.ports[index % NODES]))
         self.ready.wait()
         due = time.monotonic()
         while not self.stop.is_set():

@@ -2,7 +2,7 @@
 import { GrapevineError } from "../client/error.js";
 import { copy, grapevine, isUnreachable, mayOpen, readStatus } from "./data.js";
 import { t } from "./texts.js";
-import { describe, Failure, go, html, Icon, link, Overlay, tell, useCopyState, useData, useRoute } from "./ui.js";
+import { describe, Failure, go, html, Icon, link, notify, Overlay, useCopyState, useData, useRoute } from "./ui.js";
 import { useEffect } from "./vendor/hooks.js";
 import { DATA } from "./views/browser.js";
 import { Contacts } from "./views/contacts.js";
@@ -92,7 +92,7 @@ function Connection({ node, isLost }) {
   useEffect(() => {
     const merged = (/** @type {any} */ event) => {
       const late = event.detail.filter((/** @type {any} */ edit) => Date.now() - Date.parse(edit.at) > LATE_MS).length;
-      if (late) tell(t.offline.merged(late));
+      if (late) notify(t.offline.merged(late));
     };
     copy?.addEventListener("merged", merged);
     return () => copy?.removeEventListener("merged", merged);
@@ -125,8 +125,8 @@ function useShortcuts() {
       if (event.ctrlKey || event.metaKey || event.altKey || target.closest("input, textarea, select, dialog")) return;
       const part = Object.values(PARTS)[Number(event.key) - 1];
       if (part) return go(part[0]);
-      const wanted = { "/": "input[type=search]", n: "[data-new]" }[event.key];
-      const element = wanted && /** @type {HTMLElement | null} */ (document.querySelector(wanted));
+      const selector = { "/": "input[type=search]", n: "[data-new]" }[event.key];
+      const element = selector && /** @type {HTMLElement | null} */ (document.querySelector(selector));
       if (!element) return;
       event.preventDefault();
       event.key === "n" ? element.click() : element.focus();
@@ -136,4 +136,4 @@ function useShortcuts() {
   }, []);
 }
 
-addEventListener("unhandledrejection", (event) => tell(describe(event.reason)));
+addEventListener("unhandledrejection", (event) => notify(describe(event.reason)));

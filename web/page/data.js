@@ -1,4 +1,4 @@
-// The data of the page: from a node if one answers, otherwise from the copy in this browser.
+// The data of the page: from a node if one responds, otherwise from the copy in this browser.
 import { applyEdit } from "../client/edits.js";
 import { GrapevineError } from "../client/error.js";
 import { Grapevine } from "../client/grapevine.js";
@@ -35,15 +35,15 @@ export const changes = new EventTarget();
 export async function open() {
   copy = await LocalCopy.open(grapevine).catch(() => undefined);
   let wasOnline = copy?.state.isOnline;
-  const tell = () => {
+  const emitChange = () => {
     everyone = undefined;
     changes.dispatchEvent(new Event("change"));
   };
-  copy?.addEventListener("change", tell);
+  copy?.addEventListener("change", emitChange);
   copy?.addEventListener("state", () => {
     if (wasOnline === copy?.state.isOnline) return;
     wasOnline = copy?.state.isOnline;
-    tell();
+    emitChange();
   });
   const remember = () =>
     localStorage.setItem("members", JSON.stringify(grapevine.nodes.filter((node) => node !== location.origin)));
@@ -69,7 +69,7 @@ export function mayOpen(view) {
   return view === "cluster" || (hasData && (view !== "access" || mayManage));
 }
 
-/** The answer to a wrong access token. The page asks nothing after it, because nodes lock out who tries too often. */
+/** The response to a wrong access token. The page asks nothing after it, because nodes lock out who tries too often. */
 let refusal = /** @type {unknown} */ (undefined);
 
 /** The request for the first access token. The node can refuse other requests before the token arrives here. */
@@ -103,7 +103,7 @@ export async function readStatus() {
   }
 }
 
-/** Whether no node answered. @param {unknown} error */
+/** Whether no node responded. @param {unknown} error */
 export function isUnreachable(error) {
   return error instanceof GrapevineError && error.status === 0;
 }
@@ -214,9 +214,9 @@ export async function readContact(id) {
  * @param {Contact | import("../client/client.js").MapEntry} [read] What the person saw.
  */
 export async function edit(change, read) {
-  const held = /** @type {LocalCopy} */ (copy);
-  await held.edit(change, read);
-  if (held.state.isOnline) await held.sync().catch(() => {});
+  const localCopy = /** @type {LocalCopy} */ (copy);
+  await localCopy.edit(change, read);
+  if (localCopy.state.isOnline) await localCopy.sync().catch(() => {});
   else navigator.storage?.persist?.().catch(() => {});
 }
 
@@ -239,15 +239,15 @@ export async function now(act, edit) {
 /**
  * Lists the entities of a collection: from a node, or from the copy.
  * @template T
- * @param {() => Promise<Page<T>>} ask
+ * @param {() => Promise<Page<T>>} fetchPage
  * @param {string} collection
  * @param {string} prefix
  * @param {(key: string, value: any) => T} show
  * @returns {Promise<Page<T>>}
  */
-export async function list(ask, collection, prefix, show) {
+export async function list(fetchPage, collection, prefix, show) {
   try {
-    return await ask();
+    return await fetchPage();
   } catch (error) {
     if (!copy || !isUnreachable(error)) throw error;
     const items = await copy.list(collection, prefix);

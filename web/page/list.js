@@ -1,4 +1,4 @@
-// A list of any length: read page by page, and shown row by row, as far as somebody scrolls.
+// A list of any length: read page by page, and rendered row by row, as far as somebody scrolls.
 
 import { html, onChange } from "./ui.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
@@ -14,7 +14,7 @@ const MAX_PAGES = 50;
 
 /**
  * @template T
- * @typedef {{ cursor: string | null, start: number, count: number, items?: T[], isRead?: boolean, isOld?: boolean, turn?: number }} Part
+ * @typedef {{ cursor: string | null, start: number, count: number, items?: T[], isRead?: boolean, isOld?: boolean, requestId?: number }} Part
  */
 
 /** The rows that were read so far. @template T */
@@ -22,23 +22,23 @@ class Rows {
   /** @type {Part<T>[]} */
   #parts = [{ cursor: null, start: 0, count: 0 }];
   #read;
-  #tell;
+  #onUpdate;
   /** @type {Set<Part<T>>} */
   #reading = new Set();
-  #turns = 0;
-  /** The first and the last row that are shown. */
-  shown = [0, 0];
+  #lastRequestId = 0;
+  /** The first and the last row that are visible. */
+  visibleRange = [0, 0];
   isDone = false;
   /** @type {unknown} */
   error;
 
   /**
    * @param {(cursor: string | null) => Promise<{ items: T[], next: string | null }>} read
-   * @param {() => void} tell
+   * @param {() => void} onUpdate
    */
-  constructor(read, tell) {
+  constructor(read, onUpdate) {
     this.#read = read;
-    this.#tell = tell;
+    this.#onUpdate = onUpdate;
     this.#load(this.#parts[0]);
   }
 
@@ -60,13 +60,13 @@ class Rows {
     if (!this.isDone && !this.error && !last.isRead) this.#load(last);
   }
 
-  /** Reads everything again that is shown. The rest stays until it is shown and read again. */
+  /** Reads everything again that is visible. The rest stays until it is visible and read again. */
   refresh() {
-    const [first, last] = this.shown;
+    const [first, last] = this.visibleRange;
     this.error = undefined;
     for (const part of this.#parts) {
-      const isShown = part.start <= last && part.start + part.count >= first;
-      if (isShown) this.#load(part, true);
+      const isVisible = part.start <= last && part.start + part.count >= first;
+      if (isVisible) this.#load(part, true);
       else part.isOld = true;
     }
   }
@@ -75,17 +75,17 @@ class Rows {
   async #load(part, again) {
     if (this.#reading.has(part) && !again) return;
     this.#reading.add(part);
-    const turn = ++this.#turns;
+    const requestId = ++this.#lastRequestId;
     try {
       const { items, next } = await this.#read(part.cursor);
-      const place = this.#parts.indexOf(part);
-      // A later read may have been answered first.
-      if (place < 0 || turn < (part.turn ?? 0)) return;
-      Object.assign(part, { items, count: items.length, isRead: true, isOld: false, turn });
+      const index = this.#parts.indexOf(part);
+      // A later read may have completed first.
+      if (index < 0 || requestId < (part.requestId ?? 0)) return;
+      Object.assign(part, { items, count: items.length, isRead: true, isOld: false, requestId });
       this.error = undefined;
       // If the page ends elsewhere than before, the pages after it begin elsewhere too.
-      if (this.#parts[place + 1]?.cursor !== next) {
-        this.#parts.length = place + 1;
+      if (this.#parts[index + 1]?.cursor !== next) {
+        this.#parts.length = index + 1;
         this.isDone = next === null;
         if (next !== null) this.#parts.push({ cursor: next, start: 0, count: 0 });
       }
@@ -94,13 +94,13 @@ class Rows {
         each.start = start;
         start += each.count;
       }
-      const kept = this.#parts.filter((each) => each.items);
-      if (kept.length > MAX_PAGES) (place > this.#parts.length / 2 ? kept[0] : kept[kept.length - 1]).items = undefined;
+      const cached = this.#parts.filter((each) => each.items);
+      if (cached.length > MAX_PAGES) (index > this.#parts.length / 2 ? cached[0] : cached[cached.length - 1]).items = undefined;
     } catch (error) {
       this.error = error;
     } finally {
       this.#reading.delete(part);
-      this.#tell();
+      this.#onUpdate();
     }
   }
 }
@@ -115,12 +115,12 @@ class Rows {
  */
 export function useRows(read, inputs) {
   const [, draw] = useState(0);
-  const shown = useRef(/** @type {Rows<T> | undefined} */ (undefined));
+  const rowsRef = useRef(/** @type {Rows<T> | undefined} */ (undefined));
   useEffect(() => {
     let isCurrent = true;
     const rows = new Rows(read, () => {
       if (!isCurrent) return;
-      shown.current = rows;
+      rowsRef.current = rows;
       draw((count) => count + 1);
     });
     const stop = onChange(() => rows.refresh());
@@ -129,7 +129,7 @@ export function useRows(read, inputs) {
       isCurrent = false;
     };
   }, inputs);
-  return shown.current;
+  return rowsRef.current;
 }
 
 /**
@@ -138,11 +138,11 @@ export function useRows(read, inputs) {
  */
 export function List({ rows, height, label, selected, idOf, open, children }) {
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
-  const [{ top, seen }, setView] = useState({ top: 0, seen: 800 });
+  const [{ top, viewHeight }, setView] = useState({ top: 0, viewHeight: 800 });
   const [active, setActive] = useState(-1);
   const measure = () => {
     const { scrollTop = 0, clientHeight = 0 } = box.current ?? {};
-    setView({ top: scrollTop, seen: clientHeight });
+    setView({ top: scrollTop, viewHeight: clientHeight });
   };
   useLayoutEffect(() => {
     const observer = new ResizeObserver(measure);
@@ -152,15 +152,15 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
 
   const full = rows.length * height;
   const drawn = Math.min(full, MAX_HEIGHT_PX);
-  const speed = drawn > seen ? (full - seen) / (drawn - seen) : 1;
+  const speed = drawn > viewHeight ? (full - viewHeight) / (drawn - viewHeight) : 1;
   const offset = top * speed;
   const first = Math.max(0, Math.floor(offset / height) - MARGIN);
-  const last = Math.min(rows.length, Math.ceil((offset + seen) / height) + MARGIN);
-  rows.shown = [first, last];
+  const last = Math.min(rows.length, Math.ceil((offset + viewHeight) / height) + MARGIN);
+  rows.visibleRange = [first, last];
   if (last + AHEAD > rows.length) rows.more();
 
   const move = (/** @type {KeyboardEvent} */ event) => {
-    const page = Math.floor(seen / height) - 1;
+    const page = Math.floor(viewHeight / height) - 1;
     const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity };
     const step = steps[/** @type {keyof typeof steps} */ (event.key)];
     if (event.key === "Enter" && rows.at(active)) return open(rows.at(active));
@@ -169,8 +169,8 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
     const next = Math.max(0, Math.min(rows.length - 1, (active < 0 && step > 0 ? -1 : active) + step));
     setActive(next);
     const [from, to] = [next * height, (next + 1) * height];
-    const wanted = from < offset ? from : to > offset + seen ? to - seen : offset;
-    if (box.current) box.current.scrollTop = wanted / speed;
+    const targetOffset = from < offset ? from : to > offset + viewHeight ? to - viewHeight : offset;
+    if (box.current) box.current.scrollTop = targetOffset / speed;
   };
 
   const drawnRows = [];
@@ -181,7 +181,7 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
       setActive(index);
       open(item);
     };
-    const place = `transform: translateY(${Math.round(top + index * height - offset)}px); height: ${height}px`;
+    const style = `transform: translateY(${Math.round(top + index * height - offset)}px); height: ${height}px`;
     drawnRows.push(
       html`<div
         key=${index}
@@ -191,7 +191,7 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
         aria-selected=${id !== undefined && id === selected}
         aria-posinset=${index + 1}
         aria-setsize=${rows.isDone ? rows.length : -1}
-        style=${place}
+        style=${style}
         onClick=${item && choose}
       >
         ${item ? children(item) : html`<span class="row-placeholder"></span>`}

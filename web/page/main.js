@@ -2,11 +2,11 @@
 import { App, lazyModules } from "./app.js";
 import { grapevine, open } from "./data.js";
 import { LANGUAGES, language, t } from "./texts.js";
-import { html, tell } from "./ui.js";
+import { html, notify } from "./ui.js";
 import { render } from "./vendor/preact.js";
 
 document.documentElement.lang = language;
-grapevine.onSessionLost = () => tell(t.state.sessionLost);
+grapevine.onSessionLost = () => notify(t.state.sessionLost);
 await open();
 render(html`<${App} />`, document.body);
 // Without a service worker, the page loads the other views now, while its node can be reached.

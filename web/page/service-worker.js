@@ -1,9 +1,9 @@
 // Lets the page open without a network. It keeps the files of one version of the page, and nothing of the data.
 //
-// The page says which files it consists of, once it has them all. Their addresses contain the version, so a kept file is
-// always right. The page itself comes from the node if that answers in time.
+// The page says which files it consists of, once it has them all. Their addresses contain the version, so a cached file is
+// always right. The page itself comes from the node if that responds in time.
 const FILES = "/web/";
-const PATIENCE_MS = 2_000;
+const TIMEOUT_MS = 2_000;
 
 self.addEventListener("install", () => self.skipWaiting());
 self.addEventListener("activate", (event) => event.waitUntil(self.clients.claim()));
@@ -22,12 +22,12 @@ async function file(request) {
 }
 
 async function page(request) {
-  const kept = await caches.match("/");
-  if (!kept) return fetch(request);
-  const late = new Promise((resolve) => setTimeout(resolve, PATIENCE_MS, kept));
-  // A proxy answers with an error while its node is away.
-  const fresh = fetch(request).then((response) => (response.status < 500 ? response : kept));
-  return Promise.race([fresh, late]).catch(() => kept);
+  const cached = await caches.match("/");
+  if (!cached) return fetch(request);
+  const late = new Promise((resolve) => setTimeout(resolve, TIMEOUT_MS, cached));
+  // A proxy responds with an error while its node is away.
+  const fresh = fetch(request).then((response) => (response.status < 500 ? response : cached));
+  return Promise.race([fresh, late]).catch(() => cached);
 }
 
 // The page is the first of `files`, and is stored last. So a copy that has the page is complete, and the next visit
@@ -40,7 +40,7 @@ async function keep(version, files) {
     // Another version may have started meanwhile. The next visit keeps that one.
     if (!isWhole || !(await html.clone().text()).includes(`${FILES}${version}/`)) return;
     const cache = await caches.open(version);
-    await Promise.all(parts.map((response, place) => cache.put(files[place + 1], response)));
+    await Promise.all(parts.map((response, index) => cache.put(files[index + 1], response)));
     await cache.put("/", html);
   }
   // The names are in the order of their creation. A tab with an old version must not delete a newer one.

@@ -4,9 +4,9 @@
 export const LANGUAGES = { en: "English", vi: "Tiếng Việt" };
 /** @typedef {keyof typeof LANGUAGES} Language */
 
-const wanted = [localStorage.getItem("language"), ...navigator.languages].map((name) => name?.slice(0, 2));
+const preferred = [localStorage.getItem("language"), ...navigator.languages].map((name) => name?.slice(0, 2));
 /** The chosen language, or the first one of the browser that the page knows. */
-export const language = /** @type {Language} */ (wanted.find((name) => name && name in LANGUAGES) ?? "en");
+export const language = /** @type {Language} */ (preferred.find((name) => name && name in LANGUAGES) ?? "en");
 /** @type {{ default: typeof import("./texts/en.js").default }} */
 const texts = await import(`./texts/${language}.js`);
 /** The texts. */

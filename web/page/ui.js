@@ -83,10 +83,10 @@ export function Failure({ error }) {
  */
 export function useData(load, inputs, { everyMs, isLive = true } = {}) {
   const [state, setState] = useState(/** @type {{ data?: T, error?: unknown, isLoaded: boolean }} */ ({ isLoaded: false }));
-  const turn = useRef(0);
+  const lastRequestId = useRef(0);
   const reload = useCallback(() => {
-    const own = ++turn.current;
-    const isLatest = () => own === turn.current;
+    const requestId = ++lastRequestId.current;
+    const isLatest = () => requestId === lastRequestId.current;
     load().then(
       (data) => isLatest() && setState({ data, isLoaded: true }),
       (error) => isLatest() && setState((old) => ({ ...old, error, isLoaded: true })),
@@ -97,7 +97,7 @@ export function useData(load, inputs, { everyMs, isLive = true } = {}) {
     const stop = isLive ? onChange(reload) : () => {};
     const timer = everyMs ? setInterval(() => document.hidden || reload(), everyMs) : 0;
     return () => {
-      turn.current++;
+      lastRequestId.current++;
       clearInterval(timer);
       stop();
     };
@@ -107,11 +107,11 @@ export function useData(load, inputs, { everyMs, isLive = true } = {}) {
 
 /** Calls `act` soon after data has changed, here or on a node. Returns a function that ends this. @param {() => void} act */
 export function onChange(act) {
-  let isWanted = true;
-  const settle = throttle(() => isWanted && act(), SETTLE_MS);
+  let isSubscribed = true;
+  const settle = throttle(() => isSubscribed && act(), SETTLE_MS);
   changes.addEventListener("change", settle);
   return () => {
-    isWanted = false;
+    isSubscribed = false;
     changes.removeEventListener("change", settle);
   };
 }
@@ -165,7 +165,7 @@ function decode(part) {
   }
 }
 
-/** Returns the link to a place in this page. @param {string[]} parts */
+/** Returns the link to a route of this page. @param {string[]} parts */
 export function link(...parts) {
   return `#/${parts.map(encodeURIComponent).join("/")}`;
 }
@@ -178,9 +178,9 @@ export function go(...parts) {
 /** Questions and messages, which `Overlay` shows. */
 const overlay = new EventTarget();
 
-/** Tells the person something for some seconds. @param {string} text @param {{ label: string, act: () => void }} [action] */
-export function tell(text, action) {
-  overlay.dispatchEvent(new CustomEvent("tell", { detail: { text, action } }));
+/** Shows a notification for some seconds. @param {string} text @param {{ label: string, act: () => void }} [action] */
+export function notify(text, action) {
+  overlay.dispatchEvent(new CustomEvent("notify", { detail: { text, action } }));
 }
 
 /**
@@ -195,43 +195,43 @@ export function ask(question, { help, yes }) {
 
 /** Shows questions and messages above the page. */
 export function Overlay() {
-  const [asked, setAsked] = useState(/** @type {any} */ (undefined));
-  const [told, setTold] = useState(/** @type {any} */ (undefined));
+  const [confirmation, setConfirmation] = useState(/** @type {any} */ (undefined));
+  const [toast, setToast] = useState(/** @type {any} */ (undefined));
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   useEffect(() => {
     let timer = 0;
-    overlay.addEventListener("ask", (event) => setAsked(/** @type {CustomEvent} */ (event).detail));
-    overlay.addEventListener("tell", (event) => {
-      setTold(/** @type {CustomEvent} */ (event).detail);
+    overlay.addEventListener("ask", (event) => setConfirmation(/** @type {CustomEvent} */ (event).detail));
+    overlay.addEventListener("notify", (event) => {
+      setToast(/** @type {CustomEvent} */ (event).detail);
       clearTimeout(timer);
-      timer = Number(setTimeout(() => setTold(undefined), 7_000));
+      timer = Number(setTimeout(() => setToast(undefined), 7_000));
     });
   }, []);
   useEffect(() => {
-    if (asked) dialog.current?.showModal();
-  }, [asked]);
-  const answer = (/** @type {boolean} */ yes) => {
-    asked.resolve(yes);
-    setAsked(undefined);
+    if (confirmation) dialog.current?.showModal();
+  }, [confirmation]);
+  const closeDialog = (/** @type {boolean} */ yes) => {
+    confirmation.resolve(yes);
+    setConfirmation(undefined);
   };
   return html`
     ${
-      asked &&
-      html`<dialog ref=${dialog} aria-labelledby="question" onCancel=${() => answer(false)}>
-        <h2 id="question">${asked.question}</h2>
-        ${asked.help && html`<p>${asked.help}</p>`}
+      confirmation &&
+      html`<dialog ref=${dialog} aria-labelledby="question" onCancel=${() => closeDialog(false)}>
+        <h2 id="question">${confirmation.question}</h2>
+        ${confirmation.help && html`<p>${confirmation.help}</p>`}
         <div class="actions">
-          <button type="button" onClick=${() => answer(false)}>${t.common.cancel}</button>
-          <button type="button" class="main" autofocus onClick=${() => answer(true)}>${asked.yes}</button>
+          <button type="button" onClick=${() => closeDialog(false)}>${t.common.cancel}</button>
+          <button type="button" class="main" autofocus onClick=${() => closeDialog(true)}>${confirmation.yes}</button>
         </div>
       </dialog>`
     }
     <div class="told" role="status">
       ${
-        told &&
+        toast &&
         html`<p>
-          ${told.text}
-          ${told.action && html`<button type="button" class="link" onClick=${told.action.act}>${told.action.label}</button>`}
+          ${toast.text}
+          ${toast.action && html`<button type="button" class="link" onClick=${toast.action.act}>${toast.action.label}</button>`}
         </p>`
       }
     </div>

@@ -37,9 +37,9 @@ export class Cluster {
 
   /** Waits until the nodes agree, so that it does not matter which one is asked. */
   async agreed() {
-    const answer = await fetch(`${this.nodes[0].url}/v1/cluster/convergence?wait=20s`);
-    const text = await answer.text();
-    if (!answer.ok) throw new Error(text);
+    const response = await fetch(`${this.nodes[0].url}/v1/cluster/convergence?wait=20s`);
+    const text = await response.text();
+    if (!response.ok) throw new Error(text);
   }
 
   /** @param {string} name @param {string[]} settings */
@@ -107,7 +107,7 @@ class Node {
 
 /** A bad network between a client and a node. */
 export class Link {
-  /** `open`; `cut`: refuses and ends connections; `silent`: takes requests and answers nothing; `deaf`: loses answers. */
+  /** `open`; `partitioned`: refuses and ends connections; `silent`: takes requests and never responds; `deaf`: loses responses. */
   #state = "open";
   /** @type {Set<import("node:net").Socket>} */
   #sockets = new Set();
@@ -128,20 +128,20 @@ export class Link {
     return `http://127.0.0.1:${port}`;
   }
 
-  /** @param {"open" | "cut" | "silent" | "deaf"} state */
+  /** @param {"open" | "partitioned" | "silent" | "deaf"} state */
   set(state) {
     this.#state = state;
-    if (state === "cut") for (const socket of this.#sockets) socket.destroy();
+    if (state === "partitioned") for (const socket of this.#sockets) socket.destroy();
   }
 
   close() {
-    this.set("cut");
+    this.set("partitioned");
     this.#server.close();
   }
 
   /** @param {import("node:net").Socket} client */
   #join(client) {
-    if (this.#state === "cut") return client.destroy();
+    if (this.#state === "partitioned") return client.destroy();
     const [host, port] = this.#target.split(":");
     const node = connect(Number(port), host);
     for (const [socket, other] of [
@@ -173,8 +173,8 @@ export class Link {
  */
 export async function until(holds, what, seconds = 30) {
   for (const deadline = Date.now() + seconds * 1_000; Date.now() < deadline; ) {
-    const held = await holds();
-    if (held) return held;
+    const result = await holds();
+    if (result) return result;
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
   throw new Error(`did not happen in ${seconds} s: ${what}`);

@@ -1,7 +1,7 @@
 // Access tokens: who may do what.
 import { createFirstToken, grapevine } from "../data.js";
 import { t } from "../texts.js";
-import { Ago, ask, Empty, Failure, html, nameOfCollection, tell, useAction, useData } from "../ui.js";
+import { Ago, ask, Empty, Failure, html, nameOfCollection, notify, useAction, useData } from "../ui.js";
 import { useState } from "../vendor/hooks.js";
 
 const ROLES = /** @type {const} */ (["read", "add", "write", "admin"]);
@@ -41,7 +41,7 @@ export default function Access() {
 
 /** @param {{ token: string }} properties */
 function Secret({ token }) {
-  const copyToken = () => navigator.clipboard.writeText(token).then(() => tell(t.common.copied));
+  const copyToken = () => navigator.clipboard.writeText(token).then(() => notify(t.common.copied));
   return html`<section class="card secret">
     <p>${t.access.secret}</p>
     <code>${token}</code>

@@ -9,7 +9,7 @@ import { useRef } from "../vendor/hooks.js";
 /** @typedef {import("../../client/client.js").Member} Member */
 
 const REFRESH_MS = 2_000;
-/** Only then, other nodes answer this page. */
+/** Only then, other nodes respond to this page. */
 const IS_LOCAL = /^(localhost$|127\.|\[::1\])/.test(location.hostname);
 
 export default function ClusterView() {
@@ -134,10 +134,10 @@ function Leases() {
   const isForbidden = useRef(false);
   const read = async () => {
     if (isForbidden.current) return undefined;
-    const asked = grapevine.request("GET", "/v1/cluster/voters");
-    asked.catch(({ status }) => (isForbidden.current = status === 403));
+    const response = grapevine.request("GET", "/v1/cluster/voters");
+    response.catch(({ status }) => (isForbidden.current = status === 403));
     /** @type {{ voters: { name: string, reachable: boolean, leading: boolean }[], working: boolean }} */
-    const { voters, working } = await asked;
+    const { voters, working } = await response;
     /** @type {{ items: { name: string, holder: string, since: string }[] }} */
     const { items } = working ? await grapevine.request("GET", "/v1/leases", { query: { limit: MAX_LEASES } }) : { items: [] };
     return { voters, working, leases: items };

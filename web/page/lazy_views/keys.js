@@ -1,7 +1,7 @@
 // Key-values: browse by prefix, look at a value, and change it.
 import { copy, grapevine, isUnreachable, list, mayWrite, now, saveFile } from "../data.js";
 import { formatNumber, formatSize, t } from "../texts.js";
-import { Ago, ask, Failure, go, html, link, tell, useAction, useData } from "../ui.js";
+import { Ago, ask, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "../views/browser.js";
 import { CountButtons } from "../views/count_buttons.js";
@@ -9,7 +9,7 @@ import { CountButtons } from "../views/count_buttons.js";
 /** @typedef {import("../../client/client.js").KeyEntry} KeyEntry */
 
 /** A larger text is not shown, because it would make the page slow. */
-const MAX_SHOWN_BYTES = 500_000;
+const MAX_PREVIEW_BYTES = 500_000;
 /** The images that browsers show. An image cannot run scripts. */
 const IMAGE = /^image\/(png|jpeg|gif|webp|avif|svg\+xml)/;
 
@@ -50,7 +50,7 @@ async function readValue(key) {
 
 /** @param {string} type @param {Blob} blob @param {string | null} [expires] @returns {Promise<Value>} */
 async function show(type, blob, expires) {
-  if (IMAGE.test(type) || blob.size > MAX_SHOWN_BYTES) return { type, blob, expires };
+  if (IMAGE.test(type) || blob.size > MAX_PREVIEW_BYTES) return { type, blob, expires };
   const text = await blob
     .arrayBuffer()
     .then(
@@ -83,7 +83,7 @@ function KeyView({ name }) {
           IMAGE.test(data.type)
             ? html`<${Picture} blob=${data.blob} name=${name} />`
             : data.text === undefined
-              ? html`<p>${data.blob.size > MAX_SHOWN_BYTES ? t.keys.large : t.keys.binary}</p>`
+              ? html`<p>${data.blob.size > MAX_PREVIEW_BYTES ? t.keys.large : t.keys.binary}</p>`
               : html`${NUMBER.test(data.text) && html`<${Counted} name=${name} text=${data.text} />`}<${Editor} name=${name} type=${data.type} text=${data.text} />`
         }
         <div class="actions">
@@ -136,7 +136,7 @@ function Editor({ name, type = "text/plain; charset=utf-8", text = "" }) {
       const put = () => grapevine.kv.put(key, value, { type: kind, ttl });
       // An edit that waits has no lifetime.
       await (ttl ? put() : now(put, edit));
-      tell(t.common.saved);
+      notify(t.common.saved);
       go("keys", "id", key);
     });
   };

@@ -66,7 +66,7 @@ function Field({ map, field, value }) {
   const [draft, setDraft] = useState(/** @type {{ text: string, seen: MapEntry, isSaved?: boolean } | undefined} */ (undefined));
   const { run, isRunning, error } = useAction();
   useEffect(() => setDraft((old) => (old?.isSaved ? undefined : old)), [text]);
-  const shown = draft?.text ?? text;
+  const inputText = draft?.text ?? text;
   const type = (/** @type {any} */ event) =>
     setDraft({ text: event.target.value, seen: draft && !draft.isSaved ? draft.seen : map });
   const save = (/** @type {SubmitEvent} */ event) => {
@@ -78,10 +78,10 @@ function Field({ map, field, value }) {
     });
   };
   const add = (/** @type {number} */ by) => run(() => grapevine.maps.add(map.key, field, by));
-  const input = { value: shown, class: "mono", "aria-label": field, spellcheck: false, readonly: !mayWrite, onInput: type };
+  const input = { value: inputText, class: "mono", "aria-label": field, spellcheck: false, readonly: !mayWrite, onInput: type };
   return html`<form class="entry" onSubmit=${save}>
       <span class="entry-name mono">${field}</span>
-      ${shown.includes("\n") ? html`<textarea rows=${Math.min(16, shown.split("\n").length)} ...${input}></textarea>` : html`<input ...${input} />`}
+      ${inputText.includes("\n") ? html`<textarea rows=${Math.min(16, inputText.split("\n").length)} ...${input}></textarea>` : html`<input ...${input} />`}
       ${
         Number.isInteger(value) &&
         !draft &&
@@ -135,7 +135,7 @@ function MapConflicts({ map: { key, fields } }) {
         html`<${Choice}
           key=${field + at}
           title=${html`<span class="mono">${field}</span>`}
-          shown=${side(fields[field])}
+          winner=${side(fields[field])}
           other=${side(value, at)}
           settle=${(/** @type {boolean} */ isOther) => grapevine.maps.set(key, field, isOther ? value : fields[field])}
           changed=${reload}

@@ -1,7 +1,7 @@
 // Conflicts: two values of one field, side by side, until somebody chooses.
 import { grapevine, mayWrite } from "../data.js";
 import { t } from "../texts.js";
-import { Ago, Empty, Failure, html, link, tell, useAction, useData } from "../ui.js";
+import { Ago, Empty, Failure, html, link, notify, useAction, useData } from "../ui.js";
 
 /** @typedef {import("../../client/client.js").Conflict} Conflict */
 
@@ -31,24 +31,24 @@ export function ContactConflicts({ id, changed }) {
 
 /** @param {{ conflict: Conflict, isNamed?: boolean, changed: () => void }} properties */
 function OfContact({ conflict, isNamed, changed }) {
-  const { contact, field, id, shown } = conflict;
+  const { contact, field, id, shown: winner } = conflict;
   const title = html`${isNamed && html`<a href=${link("contacts", "id", contact)}><${ContactName} id=${contact} /></a> · `}
     ${t.fields[/** @type {keyof typeof t.fields} */ (field)] ?? field}`;
   const settle = (/** @type {boolean} */ isOther) => grapevine.contacts[isOther ? "choose" : "dismiss"](contact, id);
-  return html`<${Choice} ...${{ title, shown, other: conflict, settle, changed }} />`;
+  return html`<${Choice} ...${{ title, winner, other: conflict, settle, changed }} />`;
 }
 
 /**
  * Two values, side by side.
  * @typedef {{ value: any, deleted?: boolean, node?: string | null, at?: string }} Side
- * @param {{ title: any, shown: Side, other: Side, settle: (isOther: boolean) => Promise<unknown>, changed: () => void }} properties
+ * @param {{ title: any, winner: Side, other: Side, settle: (isOther: boolean) => Promise<unknown>, changed: () => void }} properties
  */
-export function Choice({ title, shown, other, settle, changed }) {
+export function Choice({ title, winner, other, settle, changed }) {
   const { run, isRunning, error } = useAction();
   const keep = (/** @type {boolean} */ isOther) =>
     run(async () => {
       await settle(isOther);
-      tell(t.conflicts.settled);
+      notify(t.conflicts.settled);
       changed();
     });
   const side = (/** @type {string} */ name, /** @type {Side} */ { value, deleted, node, at }, /** @type {boolean} */ isOther) =>
@@ -60,7 +60,7 @@ export function Choice({ title, shown, other, settle, changed }) {
     </div>`;
   return html`<div class="conflict">
     <h3>${title}</h3>
-    <div class="sides">${side(t.conflicts.shown, shown, false)} ${side(t.conflicts.other, other, true)}</div>
+    <div class="sides">${side(t.conflicts.shown, winner, false)} ${side(t.conflicts.other, other, true)}</div>
     <${Failure} error=${error} />
   </div>`;
 }

@@ -1,7 +1,7 @@
 // One contact: its data, its conflicts and its history.
 import { copy, edit, grapevine, mayWrite, readContact } from "../data.js";
 import { t } from "../texts.js";
-import { Ago, ask, Empty, Failure, go, html, link, tell, useAction, useData } from "../ui.js";
+import { Ago, ask, Empty, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
 import { useEffect, useState } from "../vendor/hooks.js";
 import { ContactConflicts, Value } from "./conflicts.js";
 import { ContactForm } from "./contact_form.js";
@@ -30,7 +30,7 @@ export function ContactView({ id, part }) {
     go("contacts");
     await edit({ collection: "contacts", key: id, op: "remove" }, contact);
     const undo = () => grapevine.contacts.restore(id).then(() => go("contacts", "id", id));
-    tell(t.contacts.deleted(contact.name), copy?.state.isOnline ? { label: t.common.undo, act: undo } : undefined);
+    notify(t.contacts.deleted(contact.name), copy?.state.isOnline ? { label: t.common.undo, act: undo } : undefined);
   };
   const tab = (/** @type {string} */ name, /** @type {string} */ text) =>
     html`<a href=${link("contacts", "id", id, ...(name ? [name] : []))} aria-current=${part === name ? "page" : undefined}
@@ -163,14 +163,14 @@ function History({ id }) {
   if (error) return html`<${Failure} error=${error} />`;
   if (!data) return null;
   if (data.items.length === 0) return html`<${Empty} title=${t.history.empty} help=${t.history.emptyHelp} />`;
-  const undo = () => grapevine.contacts.undo(id).then(() => tell(t.history.undone));
+  const undo = () => grapevine.contacts.undo(id).then(() => notify(t.history.undone));
   return html`<ol class="history">
       ${data.items.map(
-        ({ at, node, change, fields }, place) =>
+        ({ at, node, change, fields }, index) =>
           html`<li>
             <p>
               <strong>${t.history[change]}</strong> <span class="muted"><${Ago} at=${at} /> ${node && t.history.on(node)}</span>
-              ${place === 0 && mayWrite && html`<button type="button" class="link" onClick=${() => run(undo)}>${t.history.undo}</button>`}
+              ${index === 0 && mayWrite && html`<button type="button" class="link" onClick=${() => run(undo)}>${t.history.undo}</button>`}
             </p>
             ${fields.map(
               ({ field, before, after }) =>

@@ -18,7 +18,7 @@ const LISTS = /** @type {const} */ ([
 
 /** @param {{ contact?: Contact }} properties */
 export function ContactForm({ contact: latest }) {
-  // Somebody else may edit the contact meanwhile. What this person changed is told from what the form began with.
+  // Somebody else may edit the contact meanwhile. What this person changed is derived from what the form began with.
   const [contact] = useState(latest);
   const [draft, setDraft] = useState(() => begin(contact));
   const { run, isRunning, error } = useAction();
@@ -74,16 +74,16 @@ export function ContactForm({ contact: latest }) {
 /** @param {any} properties */
 function Entries({ list, value, type, add, entries, set }) {
   const name = t.fields[/** @type {keyof typeof t.fields} */ (list)];
-  const change = (/** @type {number} */ place, /** @type {any} */ changes) =>
+  const change = (/** @type {number} */ index, /** @type {any} */ changes) =>
     set({
       [list]: entries.map((/** @type {any} */ entry, /** @type {number} */ at) =>
-        at === place ? { ...entry, ...changes } : entry,
+        at === index ? { ...entry, ...changes } : entry,
       ),
     });
   return html`<fieldset class="entries">
     <legend>${name}</legend>
     ${entries.map(
-      (/** @type {any} */ entry, /** @type {number} */ place) =>
+      (/** @type {any} */ entry, /** @type {number} */ index) =>
         html`<div class="entry" key=${entry.id}>
           <input
             class="entry-label"
@@ -91,14 +91,14 @@ function Entries({ list, value, type, add, entries, set }) {
             placeholder=${t.fields.label}
             maxlength="64"
             value=${entry.label ?? ""}
-            onInput=${(/** @type {any} */ event) => change(place, { label: event.target.value })}
+            onInput=${(/** @type {any} */ event) => change(index, { label: event.target.value })}
           />
           <input
             aria-label=${name}
             inputmode=${type}
             value=${entry[value]}
             autofocus=${entry.isNew}
-            onInput=${(/** @type {any} */ event) => change(place, { [value]: event.target.value })}
+            onInput=${(/** @type {any} */ event) => change(index, { [value]: event.target.value })}
           />
           <${IconButton}
             icon="close"

@@ -1,7 +1,7 @@
 // Contacts that may be the same person, and how to make one of them.
 import { grapevine, mayWrite } from "../data.js";
 import { t } from "../texts.js";
-import { Empty, Failure, html, link, tell, useAction, useData } from "../ui.js";
+import { Empty, Failure, html, link, notify, useAction, useData } from "../ui.js";
 import { useState } from "../vendor/hooks.js";
 
 export function Duplicates() {
@@ -15,11 +15,11 @@ export function Duplicates() {
 
 /** @param {{ group: import("../../client/client.js").Duplicates, changed: () => void }} properties */
 function Group({ group: { reason, value, contacts, more }, changed }) {
-  const [kept, setKept] = useState(contacts[0].id);
+  const [targetId, setTargetId] = useState(contacts[0].id);
   const { run, isRunning, error } = useAction();
   const join = async () => {
-    for (const { id } of contacts) if (id !== kept) await grapevine.contacts.merge(kept, id);
-    tell(t.duplicates.joined(contacts.find(({ id }) => id === kept)?.name ?? ""));
+    for (const { id } of contacts) if (id !== targetId) await grapevine.contacts.merge(targetId, id);
+    notify(t.duplicates.joined(contacts.find(({ id }) => id === targetId)?.name ?? ""));
     changed();
   };
   return html`<fieldset class="card duplicates">
@@ -27,7 +27,7 @@ function Group({ group: { reason, value, contacts, more }, changed }) {
     ${contacts.map(
       ({ id, name }) =>
         html`<label class="choice">
-          <input type="radio" name=${`keep ${reason} ${value}`} checked=${id === kept} onChange=${() => setKept(id)} />
+          <input type="radio" name=${`keep ${reason} ${value}`} checked=${id === targetId} onChange=${() => setTargetId(id)} />
           <span>${name}</span> <a href=${link("contacts", "id", id)}>${t.contacts.details}</a>
         </label>`,
     )}

@@ -29,13 +29,13 @@ async function start(file) {
   const type = TYPES[/** @type {keyof typeof TYPES} */ (file.name.toLowerCase().split(".").pop())];
   if (!type) return set({ name: undefined, counts: undefined, error: t.import.unknownType });
   set({ name: file.name, read: 0, problems: [], counts: undefined, error: undefined });
-  let told = 0;
+  let reportedMs = 0;
   const onCard = (/** @type {CardReport} */ card) => {
     job.read++;
     const isProblem = card.status === "rejected" || card.rejected?.length;
     if (isProblem && job.problems.length < MAX_LISTED) job.problems.push(card);
-    if (Date.now() - told < 100) return;
-    told = Date.now();
+    if (Date.now() - reportedMs < 100) return;
+    reportedMs = Date.now();
     set({});
   };
   try {
@@ -75,13 +75,13 @@ export function Import() {
 
 /** @param {{ counts: ImportCounts, problems: CardReport[] }} properties */
 function Report({ counts, problems }) {
-  const shown = /** @type {const} */ (["created", "updated", "unchanged", "groups", "rejected"]).filter(
+  const visibleCounts = /** @type {const} */ (["created", "updated", "unchanged", "groups", "rejected"]).filter(
     (name) => counts[name] || name === "created",
   );
   return html`<section class="card report">
     <h3>${t.import.done}</h3>
     <ul class="counts">
-      ${shown.map((name) => html`<li><strong>${formatNumber(counts[name])}</strong> ${t.import[name]}</li>`)}
+      ${visibleCounts.map((name) => html`<li><strong>${formatNumber(counts[name])}</strong> ${t.import[name]}</li>`)}
     </ul>
     ${counts.ignored_columns && html`<p class="muted">${t.import.columns}: ${counts.ignored_columns.join(", ")}</p>`}
     ${

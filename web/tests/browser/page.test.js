@@ -58,8 +58,8 @@ async function fill(grapevine) {
 }
 
 /** Waits until the browser can open the page without its node. @param {import("playwright-core").Page} page */
-function isKept(page) {
-  return until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is kept");
+function untilCached(page) {
+  return until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
 }
 
 /**
@@ -97,19 +97,19 @@ const VIEWS = [
     "offline",
   ],
 ];
-/** Each look has another width, at which everything must fit too. */
-const LOOKS = /** @type {const} */ ([
+/** Each appearance has another width, at which everything must fit too. */
+const APPEARANCES = /** @type {const} */ ([
   { width: 1300, other: 360, colorScheme: "light", locale: "en" },
   { width: 375, other: 800, colorScheme: "dark", locale: "vi" },
 ]);
 
-for (const { other, ...look } of LOOKS) {
-  test(`every view fits and has no barriers: ${Object.values(look).join(", ")}`, async () => {
-    const { page, context, errors, show } = await visit(browser, urls[0], look);
+for (const { other, ...appearance } of APPEARANCES) {
+  test(`every view fits and has no barriers: ${Object.values(appearance).join(", ")}`, async () => {
+    const { page, context, errors, show } = await visit(browser, urls[0], appearance);
     for (const view of VIEWS) {
       await show(view);
       assert.deepEqual(await barriers(page), [], view);
-      for (const width of [other, look.width]) {
+      for (const width of [other, appearance.width]) {
         await page.setViewportSize({ width, height: 800 });
         const needed = await page.evaluate(() => document.documentElement.scrollWidth);
         assert(needed <= width, `${view} is ${needed} pixels wide`);
@@ -239,7 +239,7 @@ test("offline edits on both sides of one contact are merged, and the person sees
   await grapevine.contacts.put("both", { name: "Grace Hopper" });
   const { page, context, errors } = await visit(browser, urls[0]);
   await page.getByRole("option").filter({ hasText: "Grace Hopper" }).waitFor();
-  await isKept(page);
+  await untilCached(page);
   await isCopied(page, "contacts", "both");
   await context.setOffline(true);
   await page.reload();
@@ -281,7 +281,7 @@ test("offline edits on both sides of one contact are merged, and the person sees
 
 test("the next visit completes a copy of the page that was interrupted", async () => {
   const { page, context, errors } = await visit(browser, urls[0]);
-  await isKept(page);
+  await untilCached(page);
   // The next copy fails at one file, as on a full disk.
   const [worker] = context.serviceWorkers();
   await worker.evaluate(async () => {
@@ -297,7 +297,7 @@ test("the next visit completes a copy of the page that was interrupted", async (
   await page.reload();
   await until(() => worker.evaluate(() => "hasFailed" in globalThis), "the copy fails");
   await page.reload();
-  await isKept(page);
+  await untilCached(page);
   await context.setOffline(true);
   await page.reload();
   await page.getByText("Offline", { exact: true }).waitFor();
@@ -356,7 +356,7 @@ test("a page goes on when its node is killed under a live topic", async () => {
     () => page.evaluate(() => JSON.parse(localStorage.getItem("members") ?? "[]").length === 2),
     "the page knows the others",
   );
-  await isKept(page);
+  await untilCached(page);
   await cluster.nodes[2].kill();
   await new Grapevine({ nodes: urls[0] }).topics.post("news", { author: "joan", body: "after the crash" });
   await page.getByText("after the crash").waitFor();
@@ -413,9 +413,9 @@ test("a closed cluster asks for a token, and the page shows what the token allow
 
 test("the examples work as they stand", async () => {
   const folder = new URL("../../../examples/web/", import.meta.url);
-  const server = createServer(async ({ url = "/" }, answer) => {
+  const server = createServer(async ({ url = "/" }, response) => {
     const html = await readFile(new URL(`.${url}`, folder), "utf8").catch(() => "");
-    answer.setHeader("Content-Type", "text/html").end(html.replaceAll("http://127.0.0.1:7801", urls[0]));
+    response.setHeader("Content-Type", "text/html").end(html.replaceAll("http://127.0.0.1:7801", urls[0]));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const site = `http://localhost:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`;
@@ -534,14 +534,14 @@ test("a long list keeps its rows while they are read again", async () => {
   const again = page.waitForRequest(/\/v1\/contacts\?/);
   await grapevine.contacts.patch("hoa", { nickname: "Hoa" });
   await again;
-  const shown = await list.evaluate(async (box) => {
+  const visible = await list.evaluate(async (box) => {
     box.scrollTop = 500 * 52;
     const drawn = () => [...box.querySelectorAll("[role=option]")].some((row) => row.getAttribute("aria-posinset") === "501");
     while (!drawn()) await new Promise(requestAnimationFrame);
     return [...box.querySelectorAll("[role=option]")].map((row) => row.textContent?.trim());
   });
   end();
-  assert.ok(shown.length > 0 && shown.every(Boolean), JSON.stringify(shown));
+  assert.ok(visible.length > 0 && visible.every(Boolean), JSON.stringify(visible));
   assert.deepEqual(errors, []);
   await context.close();
 });

@@ -22,11 +22,11 @@ after(async () => {
 const client = (url = cluster.nodes[0].url) => new Grapevine({ nodes: url, timeoutMs: 1_000 });
 const lateWrite = { name: "GrapevineError", kind: "lease-not-held" };
 
-test("a leader that is cut off learns it, and writes nothing over what the next one wrote", async () => {
+test("a leader that is partitioned learns it, and writes nothing over what the next one wrote", async () => {
   const first = await client(link.url).leases.elect("café/1", "ann", { ttl: 3 });
   await first.client.kv.put("state", "ann");
   const waiting = client().leases.elect("café/1", "bob", { ttl: 3 });
-  link.set("cut");
+  link.set("partitioned");
   await until(() => first.signal.aborted, "ann stops");
   const second = await waiting;
   assert(second.lease.token > first.lease.token);
@@ -44,11 +44,11 @@ test("a leader that is cut off learns it, and writes nothing over what the next 
 });
 
 test("the waiting for a lease can end", async () => {
-  const held = await client().leases.elect("busy", "ann", { ttl: 3 });
+  const leadership = await client().leases.elect("busy", "ann", { ttl: 3 });
   const ending = new AbortController();
   const waiting = client().leases.elect("busy", "bob", { signal: ending.signal });
   ending.abort(new Error("enough"));
   await assert.rejects(waiting, /enough/);
   assert.equal((await client().leases.get("busy")).holder, "ann");
-  await held.resign();
+  await leadership.resign();
 });

@@ -30,7 +30,7 @@ const open = async (options = {}) => {
   copies.push(copy);
   return copy;
 };
-const disconnect = () => links.forEach((link) => link.set("cut"));
+const disconnect = () => links.forEach((link) => link.set("partitioned"));
 const connect = () => links.forEach((link) => link.set("open"));
 
 test("edits that were made without a network survive a restart, and are merged once", async () => {
@@ -59,7 +59,7 @@ test("edits that were made without a network survive a restart, and are merged o
   assert.equal((await reopened.get("counters", "visits")).value, 5);
   assert.equal(reopened.state.waiting, 5);
 
-  // The first node takes the edits, but its answer is lost.
+  // The first node takes the edits, but its response is lost.
   links[0].set("deaf");
   links[1].set("open");
   await reopened.sync();
@@ -74,7 +74,7 @@ test("edits that were made without a network survive a restart, and are merged o
   assert.equal(await (await client().kv.get("draft"))?.text(), "hello");
 });
 
-test("an edit that lost against a later one is told, and stays as a conflict", async () => {
+test("an edit that lost against a later one is reported, and stays as a conflict", async () => {
   const copy = await open();
   await client().contacts.put("grace", { name: "Grace Hopper" });
   await until(() => copy.get("contacts", "grace"), "the copy has the contact");
@@ -161,7 +161,7 @@ test("two copies in one browser send an edit once", async () => {
   await until(async () => (await other.get("counters", "shared"))?.value === 5, "the other copy shows it");
 });
 
-test("an edit that no node accepts is told, and does not hold up the others", async () => {
+test("an edit that no node accepts is reported, and does not hold up the others", async () => {
   const copy = await open();
   disconnect();
   await copy.edit({ collection: "contacts", key: "nobody", op: "patch", patch: { title: "x" } });
@@ -186,7 +186,7 @@ test("a copy of too large a cluster has only what was given to it", async () => 
   assert.equal((await copy.list("contacts")).length, 1);
 });
 
-test("a lost value is told even if the first answer was lost", async () => {
+test("a lost value is reported even if the first response was lost", async () => {
   const copy = await open();
   await client().contacts.put("hedy", { name: "Hedy Lamarr" });
   await until(() => copy.get("contacts", "hedy"), "the copy has the contact");
@@ -214,7 +214,7 @@ test("a copy has what the access token allows, and tells which edits it does not
   copies.push(copy);
   await until(async () => (await copy.get("counters", "visits"))?.value === 1, "the copy has the counter");
   await copy.edit({ collection: "contacts", key: "ada", op: "create", contact: { name: "Ada" } });
-  await until(() => copy.state.unread === 1, "the person is told");
+  await until(() => copy.state.unread === 1, "the person is notified");
   assert.deepEqual([copy.state.waiting, (await copy.outcomes())[0].status], [0, "rejected"]);
   copy.close();
   await closed.close();

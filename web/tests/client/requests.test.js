@@ -20,11 +20,11 @@ after(async () => {
 
 const client = (options = {}) => new Grapevine({ nodes: links.map((link) => link.url), ...options });
 
-test("a read goes to the next node when one is cut off, silent or loses its answers", async () => {
+test("a read goes to the next node when one is unreachable, silent or loses its responses", async () => {
   const grapevine = client({ timeoutMs: 300 });
   await client().kv.put("greeting", "hello");
   await cluster.agreed();
-  for (const state of /** @type {const} */ (["cut", "silent", "deaf"])) {
+  for (const state of /** @type {const} */ (["partitioned", "silent", "deaf"])) {
     for (const link of links) {
       link.set(state);
       assert.equal(await (await grapevine.kv.get("greeting"))?.text(), "hello", state);
@@ -33,7 +33,7 @@ test("a read goes to the next node when one is cut off, silent or loses its answ
   }
 });
 
-test("a message is posted once though the answer was lost", async () => {
+test("a message is posted once though the response was lost", async () => {
   const grapevine = client();
   await grapevine.kv.put("ready", "");
   links[0].set("deaf");
@@ -46,7 +46,7 @@ test("a message is posted once though the answer was lost", async () => {
   }, "both nodes list one message");
 });
 
-test("a count whose answer was lost is not repeated, and the error says that it may have happened", async () => {
+test("a count whose response was lost is not repeated, and the error says that it may have happened", async () => {
   const grapevine = client();
   await grapevine.counters.increment("visits");
   links[0].set("deaf");
@@ -56,9 +56,9 @@ test("a count whose answer was lost is not repeated, and the error says that it 
   await until(async () => (await grapevine.counters.get("visits")).value === 2, "both counts are there");
 });
 
-test("a count goes to the next node when one is cut off", async () => {
+test("a count goes to the next node when one is unreachable", async () => {
   const grapevine = client();
-  links[0].set("cut");
+  links[0].set("partitioned");
   assert.equal((await grapevine.counters.increment("calls", 5)).value, 5);
   links[0].set("open");
 });
@@ -67,7 +67,7 @@ test("a client sees its own write on a node that got it later", async () => {
   const grapevine = client();
   for (let number = 0; number < 20; number++) {
     await grapevine.kv.put("number", String(number));
-    links[number % 2].set("cut");
+    links[number % 2].set("partitioned");
     assert.equal(await (await grapevine.kv.get("number"))?.text(), String(number));
     links[number % 2].set("open");
   }
@@ -139,7 +139,7 @@ test("a client whose last write is lost writes again only in a new session", asy
   const lenient = client({ ...options, onSessionLost: () => losses++ });
   await strict.maps.put("order", { step: 1 });
   await lenient.maps.put("order", { step: 1 });
-  links[0].set("cut");
+  links[0].set("partitioned");
   context.after(() => links[0].set("open"));
   await assert.rejects(strict.maps.put("order", { step: 2 }), { kind: "behind" });
   strict.newSession();

@@ -27,7 +27,7 @@ test("a subscription gets every message once while its connections break", async
     await until(() => connected, "the subscription is connected");
     const sent = [];
     for (let number = 0; number < 60; number++) {
-      if (number % 10 === 5) links[(number / 5) % 2 ? 0 : 1].set("cut");
+      if (number % 10 === 5) links[(number / 5) % 2 ? 0 : 1].set("partitioned");
       if (number % 10 === 9) links.forEach((link) => link.set("open"));
       await writer.topics.post("news", { author: "ada", body: String(number) });
       sent.push(String(number));
@@ -67,7 +67,7 @@ test("a subscription without the right to read ends with an error", async () => 
   });
 });
 
-test("a watcher whose position is lost is told so", async (context) => {
+test("a watcher whose position is lost is notified", async (context) => {
   // A node of another cluster does not know the position.
   const other = await Cluster.start(1);
   context.after(() => other.close());
@@ -84,7 +84,7 @@ test("a watcher whose position is lost is told so", async (context) => {
     await until(() => connections === 2, "both are connected");
     await new Grapevine({ nodes: link.url }).kv.put("greeting", "hello");
     await until(() => changes === 2, "both have a position");
-    link.set("cut");
+    link.set("partitioned");
     await until(() => kind === "gone" && gaps === 1, "one ends, and the other reports a gap");
   });
 });
