@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{Dot, Entity, FieldCell, Rank, Timestamp, VersionVector};
+use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Rank, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Direction, EditOutcome, EntityId, EntityVersion, MergeContext, Moment, OfflineEdit,
     Origin, Since,
@@ -68,6 +68,8 @@ pub(crate) struct Read {
     pub(crate) version: EntityVersion,
     /// The same state for the checks of the simulation.
     pub(crate) seen: VersionVector,
+    /// The time of the latest value or increment of a key-value or a map.
+    pub(crate) time: Timestamp,
 }
 
 impl Read {
@@ -76,6 +78,7 @@ impl Read {
         let dots = cells.flat_map(|cell| cell.seen.iter().chain([cell.dot]));
         Self {
             version: EntityVersion::from_entity(entity),
+            time: OrMap::new(entity).updated(0),
             seen: dots.map(|dot| (dot.replica, dot.seq)).collect(),
         }
     }

@@ -120,7 +120,13 @@ impl<'a> OrMapWrite<'a> {
                 self.cells.push(cell);
                 None
             }
-            Verdict::Unchanged | Verdict::Lost(_) => stored,
+            Verdict::Unchanged | Verdict::Lost(_) => {
+                // Only increments are left to cancel. A retry must not record that again.
+                self.cancellation.take_if(|it| {
+                    it.observation.counts.is_empty() || self.map.cancellations.contains(&&*it)
+                });
+                stored
+            }
         }
     }
 

@@ -107,10 +107,14 @@ fn cells_that_no_honest_writer_makes_are_refused() {
         Err(Malformed::ForeignSlot)
     );
     assert_eq!(check(&slot, cell(1, 5, 9, Value::Counted)), Ok(()));
-    assert_eq!(
-        check(&register, having_seen(4)),
-        Err(Malformed::UnwantedMemory)
-    );
+    // In a register, only a tombstone has a causal context: the one value that it cancels.
+    assert_eq!(check(&register, having_seen(4)), Ok(()));
+    let (mut value, mut two) = (having_seen(4), having_seen(4));
+    value.value = Value::Bytes(Vec::new());
+    two.seen.insert(dot(2, 1));
+    for cell in [value, two] {
+        assert_eq!(check(&register, cell), Err(Malformed::UnwantedMemory));
+    }
     assert_eq!(check(&attribute, having_seen(4)), Ok(()));
     assert_eq!(
         check(&attribute, having_seen(5)),

@@ -54,7 +54,7 @@ impl OfflineOperation for Operation {
         }
         traced(outside, trace(edit), dot, || {
             let current = MapEdit::new(entity, dot, context.time, now_ms);
-            let (cells, ()) = match self {
+            let (mut cells, ()) = match self {
                 Self::Remove if current.exists() && edit.observation(context.own).is_empty() => {
                     return (Vec::new(), EditOutcome::without_version());
                 }
@@ -70,15 +70,14 @@ impl OfflineOperation for Operation {
                 .as_ref()
                 .map(|map| self.unobserved(map, context))
                 .unwrap_or_default();
-            let outcome = if map.is_none() && cells.iter().any(|it| it.cell.bytes().is_some()) {
-                // The values have joined a generation that has expired. A renewal may still arrive.
-                EditOutcome::Gone
-            } else if cells.is_empty() && later.is_empty() {
-                EditOutcome::AlreadyThere
-            } else {
-                EditOutcome::Applied(later)
-            };
-            (cells, outcome)
+            if cells.is_empty() {
+                if later.is_empty() {
+                    return (cells, EditOutcome::AlreadyThere);
+                }
+                // The edit cancels nothing, but it has a result, so it leaves its trace.
+                cells = current.write().touch().finish();
+            }
+            (cells, EditOutcome::Applied(later))
         })
     }
 }

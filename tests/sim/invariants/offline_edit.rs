@@ -33,18 +33,27 @@ fn timed(decided: &DecidedEdit) -> impl Iterator<Item = &FieldCell> {
             let visible = stored.winner();
             visible.value == cell.cell.value && visible.rank == cell.cell.rank
         });
+        // A baseline or a cancellation is not a value of the client. It has the time of the write.
+        let own = own || (matches!(cell.cell.value, Value::Part(_)) && cell.cell.bytes().is_none());
         cell.field.is_timed() && !cell.cell.is_marker() && !own && !again
     })
 }
 
 /// The greatest rank that the edit must be above.
 fn least(decided: &DecidedEdit, field: &FieldKey) -> Rank {
+    // The client may have read from a node whose clock is ahead.
+    let read = decided
+        .incoming
+        .read
+        .time
+        .as_u64()
+        .min(decided.time.as_u64() - 1);
     let stored = decided.entity.field(field).into_iter();
     let stored = stored.flat_map(grapevine_crdt::Field::cells);
     stored
         .filter(|cell| decided.incoming.read.seen.covers(cell.dot))
         .map(|cell| cell.rank)
-        .fold(decided.forgotten, Rank::max)
+        .fold(decided.forgotten.max(Rank::new(read)), Rank::max)
 }
 
 fn check_ranks(decided: &DecidedEdit) -> Result<(), String> {
