@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(Preface::decode(*b"GET / HT"), None);
         assert_eq!(Preface::decode(*b"GRPV\x00\x06\x02\x00"), None);
         assert_eq!(Preface::decode(*b"GRPV\x00\x06\x00\x03"), None);
-        let later = Preface::decode(*b"GRPV\x00\x06\xff\xff").expect("a later version");
-        assert_eq!(later.version, 6);
+        let later = Preface::decode(*b"GRPV\x00\x07\xff\xff").expect("a later version");
+        assert_eq!(later.version, 7);
     }
 }

@@ -266,7 +266,7 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = "475642554e444c45050000001e0005666c65657404736869701008080808080808080808080808080808050000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c756503100707070707070707070707070707070701000101780000000303010108e35e6d459b1fd37df83fafa58a082140513e0f7358d5392dcc0cd2fffc81c6";
+    const GOLDEN: &str = "475642554e444c45060000001e0005666c65657404736869701008080808080808080808080808080808050000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c7565031007070707070707070707070707070707010001017800000003030101502ef43c17d8e8fa5ddfefebda41a486b73dabedf070c2e874b64a3d0fc68208";
 
     fn sections() -> Vec<Section> {
         let replica = ReplicaId::from_bytes([7; 16]);
@@ -353,11 +353,11 @@ mod tests {
         assert!(matches!(read(&longer), Err(BundleError::Damaged(_))));
         assert!(matches!(read(b"GVBUNDL?"), Err(BundleError::NotABundle)));
         assert!(matches!(
-            read(b"GVBUNDLE\x06"),
-            Err(BundleError::Version(6))
+            read(b"GVBUNDLE\x07"),
+            Err(BundleError::Version(7))
         ));
         assert!(matches!(
-            read(b"GVBUNDLE\x05\xff\xff\xff\xff"),
+            read(b"GVBUNDLE\x06\xff\xff\xff\xff"),
             Err(BundleError::Damaged(_))
         ));
     }
