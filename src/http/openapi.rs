@@ -96,10 +96,6 @@ pub(super) fn description() -> Value {
     schemas["Problem"]["properties"]["type"]["enum"] =
         ProblemKind::ALL.iter().map(|kind| kind.urn()).collect();
     name_items(schemas);
-    // A batch with an invalid write is still a valid request.
-    let write = &mut schemas["BatchBody"]["properties"]["writes"]["items"];
-    let other = json!({"description": "Any other value fails alone, with a problem in its result"});
-    *write = json!({"anyOf": [write.take(), other]});
     let schemas = schemas.clone();
     description["components"]["securitySchemes"]["bearer"] = json!({
         "type": "http",
