@@ -71,7 +71,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
 
 /// Returns the entries of one kind, in order.
 #[must_use]
-pub fn entries(contact: &Contact, kind: Kind) -> Vec<Entry> {
+pub(crate) fn entries(contact: &Contact, kind: Kind) -> Vec<Entry> {
     match kind {
         Kind::Phone => contact.phones.iter().cloned().map(Entry::Phone).collect(),
         Kind::Email => contact.emails.iter().cloned().map(Entry::Email).collect(),

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::{
     address_parts::AddressParts,
     attributes::{NAME, SCALARS},
-    contact::{Contact, Entry},
+    contact::Contact,
     element::{ElementDraft, Kind},
     name_parts::NameParts,
     photo::view as photo,
@@ -19,7 +19,10 @@ use super::{
         contact_key, scalar_rule,
     },
 };
-use crate::{contact::element_drafts, entries, name_parts::NamePartsExt as _};
+use crate::{
+    contact::{element_drafts, entries},
+    name_parts::NamePartsExt as _,
+};
 
 const OTHER_ID: &str = "must be the id in the path, or missing: an id never changes";
 
@@ -117,19 +120,6 @@ impl ContactDraft {
         Ok(draft)
     }
 
-    /// Adds an element. It replaces the one with the same id, or comes last.
-    pub fn put_element(&mut self, kind: Kind, element: ElementDraft) -> Result<(), InvalidField> {
-        let elements = self.elements_mut(kind);
-        let stored = elements
-            .iter_mut()
-            .find(|stored| element.id.is_some() && stored.id == element.id);
-        match stored {
-            Some(stored) => *stored = element,
-            None => elements.push(element),
-        }
-        check_length(kind.list(), elements.len(), "")
-    }
-
     /// Adds the values that are missing here, and the groups, but no elements.
     pub(super) fn complete_from(&mut self, other: &Self) {
         for field in SCALARS {
@@ -147,14 +137,6 @@ impl ContactDraft {
             check_length(kind.list(), self.elements(kind).len(), advice)?;
         }
         check_length("groups", self.groups.len(), advice)
-    }
-
-    /// Removes the element `id`. Returns false if there is none.
-    pub fn remove_element(&mut self, kind: Kind, id: &str) -> bool {
-        let elements = self.elements_mut(kind);
-        let before = elements.len();
-        elements.retain(|element| element.id.as_deref() != Some(id));
-        elements.len() < before
     }
 
     pub(super) fn scalar(&self, field: &str) -> Option<&str> {
@@ -460,25 +442,6 @@ pub(super) fn element(json: &Value, kind: Kind, at: &str) -> Result<ElementDraft
         Kind::Email => read_json::<EmailBody>(json, at)?.checked(at),
         Kind::Url => read_json::<UrlBody>(json, at)?.checked(at),
         Kind::Address => read_json::<AddressBody>(json, at)?.checked(at),
-    }
-}
-
-impl ElementDraft {
-    /// Reads an element that was sent alone. `id` is the id in the path, if there is one.
-    pub fn from_json(kind: Kind, id: Option<&str>, json: &Value) -> Result<Self, InvalidField> {
-        let mut draft = element(json, kind, "")?;
-        if let Some(given) = &draft.id
-            && id != Some(given)
-        {
-            return Err(InvalidField::new("id", OTHER_ID));
-        }
-        draft.id = id.map(str::to_owned);
-        Ok(draft)
-    }
-
-    /// Applies the JSON merge patch `patch` (RFC 7396) to `current`.
-    pub fn patched(kind: Kind, current: &Entry, patch: &Value) -> Result<Self, InvalidField> {
-        Self::from_json(kind, Some(current.id()), &patched::<Value>(current, patch)?)
     }
 }
 

@@ -38,7 +38,7 @@ pub mod vcard;
 
 pub use collection::SCHEMA;
 pub use conflicts::{Conflict, Settlement, Version};
-pub use contact::{Contact, Entry, entries, read_contact};
+pub use contact::{Contact, Entry, read_contact};
 pub use draft::ContactDraft;
 pub use edits::{Change, Creation, WriteStamp};
 pub use element::{ElementDraft, Kind as ElementKind};

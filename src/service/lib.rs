@@ -46,10 +46,10 @@ pub use bundles::BundleImport;
 pub use caller::{AccessEnded, Caller};
 pub use cluster::HealthCheck;
 pub use commands::{
-    Command, ContactCommand, CounterCommand, EntryCommand, ExpiryCondition, KEY_COLLECTIONS,
-    KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand,
-    OfflineCommand, PutCard, PutGroupCard, Replies, Reply, SetCommand, TopicCommand, Write,
-    message_tag, photo_tag, value_tag,
+    Command, ContactCommand, CounterCommand, ExpiryCondition, KEY_COLLECTIONS, KeyOperation,
+    KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand, OfflineCommand,
+    PutCard, PutGroupCard, Replies, Reply, SetCommand, TopicCommand, Write, message_tag, photo_tag,
+    value_tag,
 };
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};

@@ -5,7 +5,7 @@ use axum::{
     response::Response,
 };
 use grapevine_api::{
-    Contact, Counter, Entry, FieldNumber, Message, Number, Photo, SetChange, Tally, TopicSettings,
+    Contact, Counter, FieldNumber, Message, Number, Photo, SetChange, Tally, TopicSettings,
 };
 use grapevine_crdt::Timestamp;
 use grapevine_model::rfc3339;
@@ -46,7 +46,6 @@ pub(crate) enum ResponseValue<'a> {
     Tally(&'a Tally),
     Topic(&'a TopicSettings),
     Contact(&'a Contact),
-    Entry(&'a Entry),
     Photo(&'a Photo),
     Message(&'a Message),
 }
@@ -75,7 +74,6 @@ impl<'a> Outcome<'a> {
                 (Some(ResponseValue::Contact(contact)), *is_new, None)
             }
             Reply::Card { is_new } => (None, *is_new, None),
-            Reply::Entry { entry, is_new } => (Some(ResponseValue::Entry(entry)), *is_new, None),
             Reply::Photo { photo, tag, is_new } => (
                 Some(ResponseValue::Photo(photo)),
                 *is_new,

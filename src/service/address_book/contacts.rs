@@ -1,13 +1,12 @@
-//! Reads of contacts, their entries, photos, conflicts and histories.
+//! Reads of contacts, their  photos, conflicts and histories.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_api::{Conflict, ContactChange, FieldVersion};
 use grapevine_contacts::{
-    Contact, ElementKind, Entry, PhotoContent, Version,
+    Contact, PhotoContent, Version,
     conflicts::{self, ConflictPosition},
-    entries,
     history::field_changes,
     photo, read_contact,
 };
@@ -27,19 +26,6 @@ impl Reader {
     /// Returns a contact.
     pub fn contact(&self, id: &EntityId) -> Result<Contact, ServiceError> {
         read_contact(id.key(), &self.entity(id)?).ok_or_else(no_contact)
-    }
-
-    /// Returns an entry of a contact, such as a phone number.
-    pub fn entry(
-        &self,
-        id: &EntityId,
-        kind: ElementKind,
-        entry: &str,
-    ) -> Result<Entry, ServiceError> {
-        let mut entries = entries(&self.contact(id)?, kind).into_iter();
-        entries
-            .find(|element| element.id() == entry)
-            .ok_or_else(|| no_entry(kind))
     }
 
     /// Returns the photo of a contact.
@@ -220,11 +206,6 @@ fn foreign_cursor() -> ServiceError {
 
 pub(crate) fn no_contact() -> ServiceError {
     ServiceError::NotFound("there is no contact with this id".to_owned())
-}
-
-pub(crate) fn no_entry(kind: ElementKind) -> ServiceError {
-    let list = kind.list();
-    ServiceError::NotFound(format!("the contact has no entry with this id in {list}"))
 }
 
 pub(crate) fn no_photo() -> ServiceError {

@@ -1,16 +1,16 @@
 //! Changes of contacts.
 
 use grapevine_contacts::{
-    Change, Contact, ContactDraft, ContactVersion, Creation, ElementKind, NewPhoto, PhotoContent,
-    Region, Settlement, WriteStamp, cards::name_book, conflicts, edits, has_merged, history,
-    merge_into, photo, read_contact,
+    Change, Contact, ContactDraft, ContactVersion, Creation, NewPhoto, PhotoContent, Region,
+    Settlement, WriteStamp, cards::name_book, conflicts, edits, has_merged, history, merge_into,
+    photo, read_contact,
 };
 use grapevine_crdt::{Entity, FieldCell};
 use grapevine_model::{EntityId, Role, merged};
 use grapevine_store::Edit;
 use serde_json::Value;
 
-use super::{Command, EntryCommand, PutCard, PutGroupCard, Reply, Write, Writer, cards::card_tag};
+use super::{Command, PutCard, PutGroupCard, Reply, Write, Writer, cards::card_tag};
 use crate::{
     Caller, IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Session, Tag,
     address_book::contacts::{no_contact, no_photo},
@@ -34,8 +34,6 @@ pub enum ContactCommand {
     Patch(Value),
     /// Deletes the contact.
     Delete,
-    /// Changes one entry, such as a phone number.
-    Entry(ElementKind, EntryCommand),
     /// Undoes the last change that this node received.
     Undo,
     /// Brings a deleted contact back as it was.
@@ -104,8 +102,6 @@ impl ContactCommand {
             Self::Put(_) => "contacts put",
             Self::Patch(_) => "contacts patch",
             Self::Delete => "contacts delete",
-            Self::Entry(_, EntryCommand::Delete(_)) => "contacts delete entry",
-            Self::Entry(..) => "contacts put entry",
             Self::Undo => "contacts undo",
             Self::Restore => "contacts restore",
             Self::Settle(..) => "contacts settle",
@@ -155,7 +151,6 @@ impl ContactCommand {
                 check(edit.entity)?;
                 deleted(edit)
             }),
-            Self::Entry(kind, command) => command.run(id, kind, preconditions, writer),
             Self::Undo | Self::Restore => {
                 let is_undo = matches!(self, Self::Undo);
                 let last: Option<ContactVersion> = writer.batch.last_change(id)?;

@@ -10,7 +10,6 @@ mod command;
 mod commit;
 mod contacts;
 mod counters;
-mod entries;
 mod hot_keys;
 mod joined;
 mod keys;
@@ -32,7 +31,6 @@ pub use self::{
     commit::Replies,
     contacts::{ContactCommand, photo_tag},
     counters::CounterCommand,
-    entries::EntryCommand,
     keys::{
         ExpiryCondition, KEY_COLLECTIONS, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
     },

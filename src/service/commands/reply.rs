@@ -1,7 +1,7 @@
 //! The replies to writes.
 
 use grapevine_api::{FieldNumber, Message, Number, SetChange, TopicSettings};
-use grapevine_contacts::{Contact, Entry, Photo};
+use grapevine_contacts::{Contact, Photo};
 use grapevine_model::{
     Collection, Counter, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR, Tally,
 };
@@ -70,13 +70,6 @@ pub enum Reply {
         /// True if the write created the contact.
         is_new: bool,
     },
-    /// The entry of a contact after the write.
-    Entry {
-        /// The entry.
-        entry: Entry,
-        /// True if the write added it.
-        is_new: bool,
-    },
     /// The photo of a contact after the write.
     Photo {
         /// The photo.
@@ -131,7 +124,6 @@ impl Reply {
             | Self::Tally(_)
             | Self::Topic(_)
             | Self::Card { .. }
-            | Self::Entry { .. }
             | Self::Photo { .. } => 0,
         }
     }
