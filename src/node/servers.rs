@@ -8,7 +8,6 @@ use std::{
     thread::available_parallelism,
 };
 
-use grapevine_cluster::ClusterView;
 use grapevine_config::NodeConfig;
 use grapevine_http as http;
 use grapevine_http::{HttpLimits, HttpState};

@@ -200,7 +200,7 @@ impl Server {
 }
 
 /// Raises the limit on open files as far as the system allows, and returns how many connections
-/// clients may have. They leave a fifth of the files, and at least [`MIN_OWN_FILES`], to the store
+/// clients may have. They leave a fifth of the files, and at least `MIN_OWN_FILES`, to the store
 /// and the peers.
 pub fn max_connections() -> usize {
     let mut limit = getrlimit(Resource::Nofile);

@@ -23,7 +23,7 @@ pub enum Table {
     /// as soon as every node knows of the deletion.
     Garbage,
     /// (partition, collection, key) -> number of bytes: the entities with a deletion that must be
-    /// remembered ([`Deleted`](grapevine_model::Deleted)).
+    /// remembered ([`GarbageKind`](grapevine_model::GarbageKind)).
     Remembered,
     /// (partition, collection, key): the entities with an attribute that stores a conflict.
     Conflicts,

@@ -18,7 +18,7 @@ pub const PROTOCOL_VERSION: u16 = 6;
 
 /// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
 /// frame, because an entity is never split. Its size is limited by
-/// [`MAX_MERGED_BYTES`](grapevine_store::MAX_MERGED_BYTES).
+/// the store's `MAX_MERGED_BYTES`.
 pub const MAX_FRAME_BYTES: usize = 112 * 1024 * 1024;
 
 /// Frames longer than this, 1 MiB, share [`MAX_LARGE_FRAMES_BYTES`] while they are received.

@@ -1,6 +1,6 @@
 //! Limits warnings that a peer or client could cause as often as it likes.
 //!
-//! Invariant: at most [`MAX_REMEMBERED`] different warnings are logged within [`REPEATED_AFTER`].
+//! Invariant: at most `MAX_REMEMBERED` different warnings are logged within `REPEATED_AFTER`.
 //! This module must not know what the warnings say.
 
 use std::{

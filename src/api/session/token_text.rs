@@ -87,7 +87,7 @@ pub fn write<T: Serialize>(format: u8, value: &T) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// Reads a text that [`write`] made. `max_bytes` limits the length of its decoded bytes.
+/// Reads a text that [`write()`] made. `max_bytes` limits the length of its decoded bytes.
 pub fn read<T: DeserializeOwned>(
     format: u8,
     text: &str,

@@ -1,4 +1,4 @@
-//! The driver: runs the pure [`engine`](super::engine) with a transport and a store.
+//! The driver: runs the pure [`engine`](grapevine_sync::engine) with a transport and a store.
 //!
 //! One task (`event_loop`) owns the engine and handles one event after another: messages from links
 //! (`session`, one task for each connection, after the handshake), commits of the store, results of

@@ -20,7 +20,7 @@
 //! This module does not know the meaning of messages, who a peer is, where a secret comes from, or
 //! the store.
 //!
-//! [`Message`]: super::Message
+//! [`Message`]: grapevine_sync::Message
 
 mod admission;
 mod frame;
