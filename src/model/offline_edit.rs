@@ -310,7 +310,7 @@ pub fn traced(
         return (Vec::new(), outcome);
     }
     let (mut cells, outcome) = decide();
-    if !cells.is_empty() && !matches!(outcome, EditOutcome::Lost(_)) {
+    if !cells.is_empty() {
         cells.push(FieldCell {
             field: trace,
             cell: Cell {

@@ -37,6 +37,11 @@ fn run(seed: u64) -> Result<u64, String> {
     run_with(seed, None)
 }
 
+#[test]
+fn a_rejoin_does_not_clear_the_winner_of_a_register() {
+    assert_eq!(run(27).err(), None);
+}
+
 /// Like [`run`], with a fault.
 pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     let mut world = World::new(seed, None, fault);

@@ -121,10 +121,9 @@ impl<'a> OrMapWrite<'a> {
                 None
             }
             Verdict::Unchanged | Verdict::Lost(_) => {
-                // Only increments are left to cancel. A retry must not record that again.
-                self.cancellation.take_if(|it| {
-                    it.observation.counts.is_empty() || self.map.cancellations.contains(&&*it)
-                });
+                // Only increments are left to cancel.
+                self.cancellation
+                    .take_if(|it| it.observation.counts.is_empty());
                 stored
             }
         }

@@ -15,7 +15,7 @@ use std::{
 
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMap, MergeRule, Rank,
-    ReplicaId, Seq, Timestamp, VersionVector,
+    ReplicaId, Seq, Timestamp, Value, VersionVector,
 };
 use grapevine_model::{
     CellName, EntityCells, EntityId, Frontier, PartitionId, PartitionState, Rejoin,
@@ -301,6 +301,16 @@ fn replace_wrong_times(
     Ok(())
 }
 
+/// Returns true if another node may have hidden values of the entity, so that a rejoin must clear
+/// them. An observed-remove map hides none. A clearing would harm it: it could remove the winner of
+/// its register, and leave the loser on another node.
+pub(super) fn can_hide_values(entity: &Entity) -> bool {
+    entity.cells().any(|(key, _)| key.attribute().is_some())
+        && !entity
+            .cells()
+            .any(|(_, cell)| matches!(cell.value, Value::Part(_)))
+}
+
 /// The facts about one entity on both nodes.
 pub(super) struct Sides<'a> {
     pub(super) rejoin: &'a Rejoin,
@@ -346,11 +356,7 @@ impl Sides<'_> {
             return Ok(());
         }
         let one_holds_none = self.theirs.is_empty() || (self.refreshes_theirs && we_had_none);
-        let clears = one_holds_none
-            && !frontier.is_empty()
-            && entity
-                .cells()
-                .any(|(key, _)| matches!(key, FieldKey::Attribute(_)));
+        let clears = one_holds_none && !frontier.is_empty() && can_hide_values(entity);
         if clears {
             // The clearing could cover some cells by chance. All cells are rewritten, so that the
             // result does not depend on which node still has the old ones.
@@ -401,8 +407,6 @@ impl Sides<'_> {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::Value;
-
     use super::*;
 
     fn dot(replica: u8, seq: u64) -> Dot {

@@ -16,7 +16,7 @@ use grapevine_crdt::{
     CausalContext, Cell, Entity, Field, FieldCell, FieldKey, Timestamp, Value, VersionVector,
 };
 
-use super::rejoin::{DotAllocator, Sides, TimePolicy, reissue};
+use super::rejoin::{DotAllocator, Sides, TimePolicy, can_hide_values, reissue};
 use crate::StoreError;
 
 impl Sides<'_> {
@@ -32,10 +32,8 @@ impl Sides<'_> {
         let we_had_none = entity.dots().iter().all(|dot| !self.ours.covers(*dot));
         self.drop_collected(entity);
         let one_holds_none = self.theirs.is_empty() || (self.refreshes_theirs && we_had_none);
-        let has_attributes = entity
-            .cells()
-            .any(|(key, _)| matches!(key, FieldKey::Attribute(_)));
-        let dropped = if has_attributes {
+        let can_hide = can_hide_values(entity);
+        let dropped = if can_hide {
             self.drop_hidden_cells(entity)
         } else {
             CausalContext::default()
@@ -44,7 +42,7 @@ impl Sides<'_> {
         if !entity.is_visible() {
             return Ok(());
         }
-        if has_attributes && (!dropped.is_empty() || (one_holds_none && !frontier.is_empty())) {
+        if can_hide && (!dropped.is_empty() || (one_holds_none && !frontier.is_empty())) {
             let mut collected = frontier.clone();
             collected.extend(dropped.iter().map(|dot| (dot.replica, dot.seq)));
             reissue(

@@ -79,7 +79,10 @@ fn check_ranks(decided: &DecidedEdit) -> Result<(), String> {
 
 fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
     let applied = matches!(decided.fate, EditOutcome::Applied(_));
-    if applied == decided.cells.is_empty() {
+    // An edit that loses writes no value, but it cancels the increments that its client had read.
+    let only_cancels =
+        matches!(decided.fate, EditOutcome::Lost(_)) && timed(decided).next().is_none();
+    if applied == decided.cells.is_empty() && !only_cancels {
         return Err("the outcome does not match the cells".to_owned());
     }
     let mut after = decided.entity.clone();

@@ -71,7 +71,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
                 let cells = entity.cells.iter();
                 cells.map(|cell| (&entity.id, cell))
             });
-            let mut timed = cells.filter(|(_, cell)| cell.field.is_timed());
+            let mut timed =
+                cells.filter(|(_, cell)| cell.field.is_timed() && !cell.cell.is_marker());
             if timed.all(|(id, cell)| is_written_again(world, id, cell)) {
                 continue;
             }
