@@ -120,6 +120,9 @@ fn the_stored_bytes_of_a_value_a_slot_and_a_lifetime_stay_the_same() -> TestResu
         .expire(Deadline::At(7))
         .finish();
     entity.merge_under(None, cells);
-    assert_eq!(hex(&layout::encode_entity(0, &entity)?), "GOLD");
+    assert_eq!(
+        hex(&layout::encode_entity(0, &entity)?),
+        "01000000000000000000000000000000000003010e2b6e6131613161316131613161310910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c01000501a1a1a1a1a1a1fb2c01000001fb2c01fb2c0103090109a1a1a1a1a1a10001023d760910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010005000109a1a1a1a1a1a101ee0001096c69666574696d65730910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010005020109a1a1a1a1a1a110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c0100070110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010000"
+    );
     Ok(())
 }
