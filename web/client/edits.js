@@ -53,9 +53,7 @@ export function applyEdit(value, edit) {
     case "maps patch": {
       const fields = mergePatch(value?.fields, edit.patch);
       const isGone = Object.keys(fields).length === 0;
-      return isGone
-        ? undefined
-        : { key, conflicts: 0, ...value, fields, updated_at: at };
+      return isGone ? undefined : { key, conflicts: 0, ...value, fields, updated_at: at };
     }
     case "sets add":
       return { member: edit.member };
