@@ -1,6 +1,6 @@
 //! The kinds of problems (RFC 9457) that a node answers with.
 
-use hyper::StatusCode;
+use http::StatusCode;
 
 /// Defines the kinds. Each has a status, the last part of its `type`, its `title`, and whether a
 /// write may have happened.
