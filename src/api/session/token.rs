@@ -35,7 +35,7 @@ pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 /// assert_eq!(read, token);
 /// let behind: VersionVector = [(replica, Seq::new(1))].into_iter().collect();
 /// assert_eq!(read.lacking(|_| &behind), 2);
-/// # Ok::<(), grapevine_api::session::InvalidToken>(())
+/// # Ok::<(), grapevine_api::session::token_text::InvalidToken>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionToken {
