@@ -31,7 +31,7 @@
 //! | `servers` | `Node`, which serves HTTP, `CardDAV` and Redis clients |
 //! | `otlp` | traces |
 //!
-//! With `default-features = false`, the build has no axum. Only openraft still brings clap.
+//! With `default-features = false`, the build has no axum and no clap.
 
 pub use grapevine_api as api;
 pub use grapevine_config::{ConfigError, NodeConfig};

@@ -4,17 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use openraft::{
-    SnapshotMeta, Vote,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
-};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 
 use super::{
     board::HeldLease,
     group::{Voter, VoterGroup, VoterId},
     leases::{AcquireRequest, Token},
-    raft::Types,
+    raft::{SnapshotMeta, Types, Vote},
 };
 
 /// A message on a connection.
@@ -57,10 +54,10 @@ pub(super) enum Call {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RaftCall {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<VoterId>),
+    Vote(VoteRequest<Types>),
     Snapshot {
-        vote: Vote<VoterId>,
-        meta: SnapshotMeta<VoterId, Voter>,
+        vote: Vote,
+        meta: SnapshotMeta,
         leases: Vec<u8>,
     },
 }
@@ -68,9 +65,9 @@ pub(super) enum RaftCall {
 /// The responses to them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RaftResponse {
-    Append(AppendEntriesResponse<VoterId>),
-    Vote(VoteResponse<VoterId>),
-    Snapshot(Vote<VoterId>),
+    Append(AppendEntriesResponse<Types>),
+    Vote(VoteResponse<Types>),
+    Snapshot(Vote),
 }
 
 /// The response to a call.

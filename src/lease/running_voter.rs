@@ -17,8 +17,9 @@ use std::{
 
 use grapevine_util::{clock::WallClock, codec};
 use openraft::{
-    Config, ServerState, Snapshot, SnapshotPolicy,
-    error::{CheckIsLeaderError, ClientWriteError, RaftError},
+    Config, ReadPolicy, ServerState, SnapshotPolicy,
+    async_runtime::WatchReceiver as _,
+    errors::{ClientWriteError, LinearizableReadError, RaftError},
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -32,7 +33,7 @@ use super::{
     leases::{AcquireRequest, Change, Leases, Outcome, Token},
     messages::{Call, Command, NotDone, RaftCall, RaftResponse, Reply, Response},
     peers::Peers,
-    raft::{KnownGroup, LeaseFile, LeaseFileError, Log, Machine, Network, Raft},
+    raft::{KnownGroup, LeaseFile, LeaseFileError, Log, Machine, Network, Raft, Snapshot},
     wait_queue::WaitQueues,
 };
 
@@ -154,12 +155,12 @@ impl RunningVoter {
 
     /// Returns the voter that leads, as far as this one knows.
     pub(super) fn leader(&self) -> Option<VoterId> {
-        self.raft.metrics().borrow().current_leader
+        self.raft.metrics().borrow_watched().current_leader
     }
 
     /// Returns true if this voter leads, as far as it knows.
     pub(super) fn is_leading(&self) -> bool {
-        self.raft.metrics().borrow().state == ServerState::Leader
+        self.raft.metrics().borrow_watched().state == ServerState::Leader
     }
 
     /// Returns the number of leases that are held, as far as this voter knows.
@@ -201,7 +202,7 @@ impl RunningVoter {
                 if let Err(error) = codec::decode::<Leases>(&leases) {
                     return Response::Failed(error.to_string());
                 }
-                let snapshot = Box::new(leases);
+                let snapshot = leases;
                 let snapshot = Snapshot { meta, snapshot };
                 let response = self.raft.install_full_snapshot(vote, snapshot).await;
                 response
@@ -362,7 +363,7 @@ impl RunningVoter {
     async fn end_expired(&self, led: &mut Option<u64>) {
         let (is_leading, term) = {
             let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             (metrics.state == ServerState::Leader, metrics.current_term)
         };
         if !is_leading {
@@ -393,7 +394,7 @@ impl RunningVoter {
         self.confirm().await?;
         let (now, index) = {
             let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             let now: BTreeSet<VoterId> = metrics.membership_config.voter_ids().collect();
             (now, metrics.last_log_index.unwrap_or_default())
         };
@@ -466,13 +467,13 @@ async fn confirm(raft: Raft, mut requests: mpsc::Receiver<oneshot::Sender<Result
 async fn confirmed(raft: &Raft) -> Result<(), NotDone> {
     let confirming = async {
         loop {
-            match raft.ensure_linearizable().await {
+            match raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
                 Ok(_) => return Ok(()),
-                Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(leader))) => {
+                Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(leader))) => {
                     return Err(NotDone::NotLeading(leader.leader_id));
                 }
                 // One heartbeat was lost or late.
-                Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
+                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                     tokio::time::sleep(Duration::from_millis(HEARTBEAT_PERIOD_MS / 4)).await;
                 }
                 Err(RaftError::Fatal(_)) => return Err(NotDone::NotLeading(None)),

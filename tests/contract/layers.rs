@@ -140,7 +140,7 @@ fn dependencies(package: &str, depth: &str) -> BTreeSet<String> {
 fn no_crate_depends_on_what_it_must_not_know() {
     let data = ["grapevine-store", "grapevine-sync", "grapevine-cluster"];
     for (package, depth, forbidden) in [
-        ("grapevine", "99", &["grapevine-cli", "axum"][..]),
+        ("grapevine", "99", &["grapevine-cli", "axum", "clap"][..]),
         ("grapevine-config", "99", &["clap"]),
         ("grapevine-client", "99", &["grapevine-model", "axum"]),
         ("grapevine-store", "99", &["grapevine-contacts"]),

@@ -21,7 +21,7 @@ const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinit
 const VOTER: &str = "voter";
 /// The key of the group to which this node has agreed.
 pub(super) const GROUP: &str = "group";
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 const CACHE_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// The lease file cannot be read or written.

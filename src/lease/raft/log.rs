@@ -1,16 +1,17 @@
 //! The log of the voters, in the lease file.
 
-use std::{fmt::Debug, ops::RangeBounds};
+use std::{fmt::Debug, io, ops::RangeBounds};
 
 use openraft::{
-    AnyError, Entry, ErrorSubject, ErrorVerb, LogId, LogState, OptionalSend, RaftLogReader,
-    StorageError, StorageIOError, Vote,
-    storage::{LogFlushed, RaftLogStorage},
+    LogState, OptionalSend, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
 };
 use tokio::task::spawn_blocking;
 
-use super::{LeaseFile, LeaseFileError, Types};
-use crate::group::VoterId;
+use super::{
+    LeaseFile, LeaseFileError, Types,
+    types::{Entry, LogId, Vote},
+};
 
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
@@ -20,20 +21,15 @@ const PURGED: &str = "purged";
 pub(crate) struct Log(pub(crate) LeaseFile);
 
 /// Converts an error for `openraft`, which then stops this voter.
-pub(super) fn storage_error(error: &LeaseFileError) -> StorageError<VoterId> {
+pub(super) fn storage_error(error: &LeaseFileError) -> io::Error {
     tracing::error!(%error, "this node stops voting on leases");
-    let source = AnyError::new(error);
-    StorageIOError::new(ErrorSubject::Store, ErrorVerb::Write, source).into()
+    io::Error::other(error.to_string())
 }
 
 /// Runs `work` on a thread for blocking work, because it waits for the disk.
-#[allow(
-    clippy::result_large_err,
-    reason = "it is the error that openraft takes"
-)]
 pub(super) async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, LeaseFileError> + Send + 'static,
-) -> Result<T, StorageError<VoterId>> {
+) -> Result<T, io::Error> {
     let done = spawn_blocking(work).await;
     let done = done.unwrap_or(Err(LeaseFileError::Closed));
     done.map_err(|error| storage_error(&error))
@@ -43,19 +39,23 @@ impl RaftLogReader<Types> for Log {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry<Types>>, StorageError<VoterId>> {
+    ) -> Result<Vec<Entry>, io::Error> {
         self.0.entries(range).map_err(|error| storage_error(&error))
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
+        self.0.read(VOTE).map_err(|error| storage_error(&error))
     }
 }
 
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<VoterId>> {
+    async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         let file = self.0.clone();
         on_disk(move || {
-            let last_purged_log_id = file.read::<LogId<VoterId>>(PURGED)?;
-            let last = file.last_entry::<Entry<Types>>()?;
+            let last_purged_log_id = file.read::<LogId>(PURGED)?;
+            let last = file.last_entry::<Entry>()?;
             Ok(LogState {
                 last_purged_log_id,
                 last_log_id: last.map(|entry| entry.log_id).or(last_purged_log_id),
@@ -68,23 +68,14 @@ impl RaftLogStorage<Types> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<VoterId>) -> Result<(), StorageError<VoterId>> {
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let (file, vote) = (self.0.clone(), *vote);
         on_disk(move || file.write(VOTE, &vote)).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<VoterId>>, StorageError<VoterId>> {
-        let file = self.0.clone();
-        on_disk(move || file.read(VOTE)).await
-    }
-
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<Types>,
-    ) -> Result<(), StorageError<VoterId>>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let encoded = entries
@@ -94,16 +85,17 @@ impl RaftLogStorage<Types> for Log {
         let encoded = encoded.map_err(|error| storage_error(&error))?;
         let file = self.0.clone();
         on_disk(move || file.append(&encoded)).await?;
-        callback.log_io_completed(Ok(()));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId<VoterId>) -> Result<(), StorageError<VoterId>> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let file = self.0.clone();
-        on_disk(move || file.delete::<()>(log_id.index.., None)).await
+        let first = last.map_or(0, |last| last.index + 1);
+        on_disk(move || file.delete::<()>(first.., None)).await
     }
 
-    async fn purge(&mut self, log_id: LogId<VoterId>) -> Result<(), StorageError<VoterId>> {
+    async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let file = self.0.clone();
         on_disk(move || file.delete(..=log_id.index, Some((PURGED, &log_id)))).await
     }

@@ -3,12 +3,13 @@
 //! The leases are in memory. A snapshot of them is in the lease file, and the log after it is
 //! applied again at the start.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
+use futures_util::{Stream, TryStreamExt as _};
 use grapevine_util::codec;
 use openraft::{
-    Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
-    StorageError, StoredMembership, storage::RaftStateMachine,
+    EntryPayload, OptionalSend, RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
 };
 use tokio::sync::watch;
 
@@ -16,16 +17,15 @@ use super::{
     LeaseFile, LeaseFileError, Types,
     file::GROUP,
     log::{on_disk, storage_error},
+    types::{LogId, Membership, Snapshot, SnapshotMeta},
 };
 use crate::{
     board::Board,
-    group::{Voter, VoterGroup, VoterId},
+    group::VoterGroup,
     leases::{Leases, Outcome},
 };
 
 const SNAPSHOT: &str = "snapshot";
-
-type Meta = SnapshotMeta<VoterId, Voter>;
 
 /// The group to which this node has agreed. Cheap to clone.
 #[derive(Clone)]
@@ -66,8 +66,8 @@ pub(crate) struct Machine {
     board: Arc<Board>,
     known: KnownGroup,
     epoch: u16,
-    applied: Option<LogId<VoterId>>,
-    membership: StoredMembership<VoterId, Voter>,
+    applied: Option<LogId>,
+    membership: Membership,
 }
 
 impl Machine {
@@ -84,15 +84,15 @@ impl Machine {
             known,
             epoch,
             applied: None,
-            membership: StoredMembership::default(),
+            membership: Membership::default(),
         };
-        if let Some((meta, leases)) = machine.file.read::<(Meta, Vec<u8>)>(SNAPSHOT)? {
+        if let Some((meta, leases)) = machine.file.read::<(SnapshotMeta, Vec<u8>)>(SNAPSHOT)? {
             machine.replace(&meta, &leases)?;
         }
         Ok(machine)
     }
 
-    fn replace(&mut self, meta: &Meta, leases: &[u8]) -> Result<(), LeaseFileError> {
+    fn replace(&mut self, meta: &SnapshotMeta, leases: &[u8]) -> Result<(), LeaseFileError> {
         self.board.replace(codec::decode::<Leases>(leases)?);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -123,82 +123,70 @@ impl Machine {
 }
 
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<VoterId>>, StoredMembership<VoterId, Voter>), StorageError<VoterId>>
-    {
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), io::Error> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcome>, StorageError<VoterId>>
+    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut outcomes = Vec::new();
-        for entry in entries {
+        while let Some((entry, responder)) = entries.try_next().await? {
             self.applied = Some(entry.log_id);
-            outcomes.push(match entry.payload {
+            let outcome = match entry.payload {
                 EntryPayload::Blank => Outcome::Nothing,
                 EntryPayload::Normal(change) => self.board.apply(&change),
                 EntryPayload::Membership(membership) => {
-                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    self.membership = Membership::new(Some(entry.log_id), membership);
                     self.learn(entry.log_id.index)
                         .map_err(|error| storage_error(&error))?;
                     Outcome::Nothing
                 }
-            });
+            };
+            if let Some(responder) = responder {
+                responder.send(outcome);
+            }
         }
         self.board.announce();
-        Ok(outcomes)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
             file: self.file.clone(),
             leases: self.board.leases(),
-            meta: Meta {
+            meta: SnapshotMeta {
                 last_log_id: self.applied,
                 last_membership: self.membership.clone(),
-                snapshot_id: self.applied.map_or_else(String::new, |id| id.to_string()),
             },
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Vec<u8>>, StorageError<VoterId>> {
-        Ok(Box::default())
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &Meta,
-        snapshot: Box<Vec<u8>>,
-    ) -> Result<(), StorageError<VoterId>> {
+        meta: &SnapshotMeta,
+        snapshot: Vec<u8>,
+    ) -> Result<(), io::Error> {
         let installed = self.replace(meta, &snapshot);
         installed.map_err(|error| storage_error(&error))?;
         self.board.announce();
-        store(self.file.clone(), meta.clone(), *snapshot).await
+        store(self.file.clone(), meta.clone(), snapshot).await
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<Snapshot<Types>>, StorageError<VoterId>> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         let file = self.file.clone();
-        let stored = on_disk(move || file.read::<(Meta, Vec<u8>)>(SNAPSHOT)).await?;
+        let stored = on_disk(move || file.read::<(SnapshotMeta, Vec<u8>)>(SNAPSHOT)).await?;
         Ok(stored.map(|(meta, leases)| Snapshot {
             meta,
-            snapshot: Box::new(leases),
+            snapshot: leases,
         }))
     }
 }
 
-#[allow(
-    clippy::result_large_err,
-    reason = "it is the error that openraft takes"
-)]
-async fn store(file: LeaseFile, meta: Meta, leases: Vec<u8>) -> Result<(), StorageError<VoterId>> {
+async fn store(file: LeaseFile, meta: SnapshotMeta, leases: Vec<u8>) -> Result<(), io::Error> {
     on_disk(move || file.write(SNAPSHOT, &(meta, leases))).await
 }
 
@@ -206,17 +194,19 @@ async fn store(file: LeaseFile, meta: Meta, leases: Vec<u8>) -> Result<(), Stora
 pub(crate) struct SnapshotBuilder {
     file: LeaseFile,
     leases: Leases,
-    meta: Meta,
+    meta: SnapshotMeta,
 }
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<VoterId>> {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let leases = codec::encode(&self.leases).map_err(LeaseFileError::from);
         let leases = leases.map_err(|error| storage_error(&error))?;
         store(self.file.clone(), self.meta.clone(), leases.clone()).await?;
         Ok(Snapshot {
             meta: self.meta.clone(),
-            snapshot: Box::new(leases),
+            snapshot: leases,
         })
     }
 }

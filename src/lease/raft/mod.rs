@@ -15,4 +15,4 @@ pub use file::LeaseFileError;
 pub(super) use log::Log;
 pub(super) use machine::{KnownGroup, Machine};
 pub(super) use network::Network;
-pub(super) use types::{Raft, Types};
+pub(super) use types::{Raft, Snapshot, SnapshotMeta, Types, Vote};

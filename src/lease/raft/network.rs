@@ -3,15 +3,15 @@
 use std::{future::Future, time::Duration};
 
 use openraft::{
-    OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
-    error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
+    OptionalSend, RaftNetworkFactory, RaftNetworkV2,
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
     raft::{
         AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
     },
 };
 
-use super::Types;
+use super::{Snapshot, Types, Vote};
 use crate::{
     group::{Voter, VoterId},
     messages::{Call, RaftCall, RaftResponse, Response},
@@ -58,7 +58,7 @@ impl ToVoter {
         call: RaftCall,
         within: Duration,
         expected: fn(RaftResponse) -> Option<T>,
-    ) -> Result<T, Unreachable> {
+    ) -> Result<T, Unreachable<Types>> {
         let call = Call::Raft {
             epoch: self.epoch,
             to: self.id,
@@ -73,14 +73,14 @@ impl ToVoter {
     }
 }
 
-type RpcFailure = RPCError<VoterId, Voter, RaftError<VoterId>>;
+impl RaftNetworkV2<Types> for ToVoter {
+    type SnapshotData = Vec<u8>;
 
-impl RaftNetwork<Types> for ToVoter {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<VoterId>, RpcFailure> {
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let call = RaftCall::Append(rpc);
         let response = self.call(call, option.hard_ttl(), |response| match response {
             RaftResponse::Append(response) => Some(response),
@@ -91,9 +91,9 @@ impl RaftNetwork<Types> for ToVoter {
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<VoterId>,
+        rpc: VoteRequest<Types>,
         option: RPCOption,
-    ) -> Result<VoteResponse<VoterId>, RpcFailure> {
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let call = RaftCall::Vote(rpc);
         let response = self.call(call, option.hard_ttl(), |response| match response {
             RaftResponse::Vote(response) => Some(response),
@@ -104,15 +104,15 @@ impl RaftNetwork<Types> for ToVoter {
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<VoterId>,
-        snapshot: Snapshot<Types>,
+        vote: Vote,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<VoterId>, StreamingError<Types, Fatal<VoterId>>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let call = RaftCall::Snapshot {
             vote,
             meta: snapshot.meta,
-            leases: *snapshot.snapshot,
+            leases: snapshot.snapshot,
         };
         let installed = self.call(call, SNAPSHOT_TIMEOUT, |response| match response {
             RaftResponse::Snapshot(vote) => Some(SnapshotResponse::new(vote)),
@@ -124,7 +124,7 @@ impl RaftNetwork<Types> for ToVoter {
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRIED_AFTER))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(RETRIED_AFTER)))
     }
 }

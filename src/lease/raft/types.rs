@@ -5,6 +5,8 @@
     reason = "the macro of openraft writes the type"
 )]
 
+use openraft::type_config::alias;
+
 use crate::{
     group::{Voter, VoterId},
     leases::{Change, Outcome},
@@ -17,8 +19,14 @@ openraft::declare_raft_types!(
         R = Outcome,
         NodeId = VoterId,
         Node = Voter,
-        SnapshotData = Vec<u8>,
 );
 
 /// A running voter, as `openraft` knows it.
-pub(crate) type Raft = openraft::Raft<Types>;
+pub(crate) type Raft = openraft::Raft<Types, super::Machine>;
+pub(crate) type Entry = alias::EntryOf<Types>;
+pub(crate) type LogId = alias::LogIdOf<Types>;
+pub(crate) type Vote = alias::VoteOf<Types>;
+pub(crate) type Membership = alias::StoredMembershipOf<Types>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
+/// The encoded leases, with the last entry of the log that they include.
+pub(crate) type Snapshot = alias::SnapshotOf<Types, Vec<u8>>;
