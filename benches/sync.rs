@@ -151,6 +151,7 @@ impl Pair {
                 store: uuid::Uuid::from_bytes(*peer.replica.as_bytes()),
                 http: String::new(),
                 peer: String::new(),
+                metered: false,
                 unix_ms: UNIX_MS,
                 clock: peer.data.state.clock(),
             };

@@ -106,6 +106,7 @@ fn info(replica: ReplicaId) -> PeerInfo {
         store: uuid::Uuid::nil(),
         http: String::new(),
         peer: String::new(),
+        metered: false,
         unix_ms: UNIX_MS,
         clock: Timestamp::from_unix_ms(UNIX_MS),
     }

@@ -38,7 +38,7 @@ pub(crate) const MAX_MEMBERS: usize = 10_000;
 pub const MAX_EVICTIONS: usize = 1_000;
 
 const FIELD: &str = "member";
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 /// Prefix of the register that records an eviction. The evicted store, the evicting store and the
 /// time (16 hexadecimal digits) follow, separated by `/`. Each eviction has its own register, so a
 /// node can only clear an eviction that it has seen.
@@ -56,6 +56,8 @@ pub struct Member {
     pub http: String,
     /// The address at which it listens for peers (`host:port`).
     pub peer: String,
+    /// True if it pays for every byte. Other members do not dial it.
+    pub metered: bool,
     /// The id of its store. All incarnations share it.
     pub store_id: Uuid,
 }
@@ -380,6 +382,7 @@ mod tests {
             name: name.to_owned(),
             http: "127.0.0.1:1".to_owned(),
             peer: "127.0.0.1:2".to_owned(),
+            metered: false,
             store_id: store.identity().store_id,
         }
     }
@@ -464,6 +467,7 @@ mod tests {
             name: name.to_owned(),
             http: String::new(),
             peer: String::new(),
+            metered: false,
             store_id: Uuid::from_u128(store),
         };
         let incarnation = |number| ReplicaId::from_bytes([number; 16]);

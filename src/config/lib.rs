@@ -27,6 +27,6 @@ pub use error::{ConfigError, Origin};
 #[cfg(feature = "clap")]
 pub use layers::Layers;
 pub use log_config::{LogConfig, LogFormat};
-pub use node_config::{AuditLog, NodeConfig};
+pub use node_config::{AuditLog, LinkKind, NodeConfig};
 #[cfg(feature = "clap")]
 pub use setting::{SETTINGS, Setting};

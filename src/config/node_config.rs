@@ -29,6 +29,17 @@ pub enum AuditLog {
     Writes,
 }
 
+/// What the network connection of a node costs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+pub enum LinkKind {
+    /// The node gossips, and connects to every member.
+    #[default]
+    Normal,
+    /// The node pays for every byte. It opens one connection to one member, and accepts none.
+    Metered,
+}
+
 /// The help headings of the settings that identify a node. `grapevine dev` has no flags for them.
 #[cfg(feature = "clap")]
 pub(super) const IDENTITY_HEADINGS: [&str; 2] = ["Node", "TLS"];
@@ -113,6 +124,11 @@ settings! {
     /// Peer addresses of nodes to join through; repeat the flag, or separate them with commas
     #[arg(long = "seed", help_heading = "Node", value_name = "HOST:PORT")]
     seeds: Vec<String>, allow seed();
+    /// Kind of the node's network connection; a metered node keeps one outgoing connection to one
+    /// member, accepts none, and does not gossip
+    #[arg(long, help_heading = "Node", value_name = "KIND", value_enum, default_value_t)]
+    #[serde(skip)]
+    link: LinkKind;
     /// Name of the cluster; nodes of other clusters are refused
     #[arg(long, help_heading = "Node", value_name = "NAME")]
     cluster: String = "grapevine".to_owned(), allow name();

@@ -12,7 +12,7 @@ use grapevine_cluster::{
     driver::{Driver, DriverConfig, DriverTotals, LocalPeer},
     transport::{TcpConnector, TcpTransport},
 };
-use grapevine_config::NodeConfig;
+use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::ReplicaId;
 use grapevine_lease::Leasing;
@@ -81,6 +81,7 @@ impl NodeCore {
             name: config.name.clone(),
             http,
             peer: addresses.peer_advertised.to_string(),
+            metered: config.link == LinkKind::Metered,
         };
         let started = match check_guarded(config, &store) {
             Ok(()) => Self::run(config, addresses, local, redis, store.clone(), clock).await,
@@ -387,6 +388,7 @@ fn member(local: &LocalPeer, store: &Store) -> Member {
         name: local.name.clone(),
         http: local.http.clone(),
         peer: local.peer.clone(),
+        metered: local.metered,
         store_id: store.identity().store_id,
     }
 }

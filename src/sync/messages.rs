@@ -45,6 +45,8 @@ pub struct PeerInfo {
     pub http: String,
     /// The address at which it listens for peers (`host:port`).
     pub peer: String,
+    /// True if it pays for every byte. It keeps one connection, which it has opened.
+    pub metered: bool,
     /// Its wall clock (milliseconds since 1970-01-01T00:00:00Z).
     pub unix_ms: u64,
     /// Its hybrid logical clock.

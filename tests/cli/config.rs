@@ -507,6 +507,7 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         "compact_at_start" | "insecure" => "true",
         "merge_cards" => "false",
         "audit_log" => "writes",
+        "link" => "metered",
         "default_region" => "FR",
         "locale" => "sv",
         "cors_origins" => "https://example.org",

@@ -35,6 +35,7 @@ async fn open(site: &Site, name: &str) -> Store {
         name: name.to_owned(),
         http: String::new(),
         peer: name.to_owned(),
+        metered: false,
         store_id: store.identity().store_id,
     };
     let entered = MemberList::new(store.clone()).enter(&member).await;
@@ -56,6 +57,7 @@ impl Pair {
                 name: name.to_owned(),
                 http: String::new(),
                 peer: name.to_owned(),
+                metered: false,
             };
             Driver::start(
                 DriverConfig::new(local, 60_000),

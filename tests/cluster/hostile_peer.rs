@@ -117,6 +117,7 @@ async fn a_second_hello_ends_the_link() {
         store: uuid::Uuid::nil(),
         http: String::new(),
         peer: String::new(),
+        metered: false,
         unix_ms: 0,
         clock: Timestamp::ZERO,
     };
@@ -144,6 +145,7 @@ async fn a_peer_whose_clock_is_far_off_is_refused() {
         store: uuid::Uuid::nil(),
         http: String::new(),
         peer: String::new(),
+        metered: false,
         unix_ms: 1_000,
         clock: Timestamp::ZERO,
     };

@@ -172,6 +172,7 @@ impl World {
             store: store_id(node.store),
             http: String::new(),
             peer: String::new(),
+            metered: false,
             unix_ms: self.wall_ms(number),
             clock: node.state.clock(),
         }

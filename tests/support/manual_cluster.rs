@@ -116,6 +116,7 @@ impl ManualCluster {
             name,
             http: "127.0.0.1:1".to_owned(),
             peer: "127.0.0.1:2".to_owned(),
+            metered: false,
             store_id: store.identity().store_id,
         };
         let replica = MemberList::new(store.clone()).enter(&member).await;

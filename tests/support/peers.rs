@@ -39,6 +39,7 @@ impl Peer {
             name: name.to_owned(),
             http: String::new(),
             peer: name.to_owned(),
+            metered: false,
             store_id: store.identity().store_id,
         };
         let entered = MemberList::new(store.clone()).enter(&member).await;
@@ -48,6 +49,7 @@ impl Peer {
             name: name.to_owned(),
             http: String::new(),
             peer: name.to_owned(),
+            metered: false,
         };
         let mut config = DriverConfig {
             min_redial_period: Duration::from_millis(1),

@@ -54,6 +54,7 @@ impl RawPeer {
             // No server listens at this address.
             http: "127.0.0.1:1".to_owned(),
             peer: "127.0.0.1:1".to_owned(),
+            metered: false,
             ..theirs
         }));
         raw_peer

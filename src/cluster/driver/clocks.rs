@@ -261,6 +261,7 @@ mod tests {
             store: uuid::Uuid::nil(),
             http: String::new(),
             peer: format!("127.0.0.1:{peer}"),
+            metered: false,
             unix_ms: (START_MS + now.monotonic_ms).saturating_add_signed(offset_ms),
             clock: Timestamp::ZERO,
         };

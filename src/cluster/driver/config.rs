@@ -18,6 +18,8 @@ pub struct LocalPeer {
     pub http: String,
     /// The address at which others reach it for sync (`host:port`).
     pub peer: String,
+    /// True if it pays for every byte. It keeps one connection, which it has opened.
+    pub metered: bool,
 }
 
 /// The settings of a driver.

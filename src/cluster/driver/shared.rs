@@ -109,6 +109,7 @@ impl Shared {
             store: self.store.identity().store_id,
             http: local.http.clone(),
             peer: local.peer.clone(),
+            metered: local.metered,
             unix_ms: self.clock.unix_ms(),
             clock: self.store.snapshot().state().clock(),
         })

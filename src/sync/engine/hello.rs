@@ -115,6 +115,7 @@ mod tests {
             store: uuid::Uuid::nil(),
             http: "127.0.0.1:7000".to_owned(),
             peer: "127.0.0.1:7001".to_owned(),
+            metered: false,
             unix_ms,
             clock: Timestamp::from_unix_ms(unix_ms),
         }

@@ -125,6 +125,7 @@ fn info(replica: ReplicaId) -> PeerInfo {
         store: uuid::Uuid::nil(),
         http: String::new(),
         peer: String::new(),
+        metered: false,
         unix_ms: UNIX_MS,
         clock: clock(),
     }

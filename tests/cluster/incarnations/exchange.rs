@@ -105,6 +105,7 @@ impl Side {
             store: uuid::Uuid::from_bytes(*self.view.1.as_bytes()),
             http: String::new(),
             peer: String::new(),
+            metered: false,
             unix_ms: UNIX_MS,
             clock: Timestamp::from_unix_ms(UNIX_MS),
         }
