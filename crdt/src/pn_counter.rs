@@ -21,7 +21,7 @@ use crate::{
 /// Concurrent counts may add up to more. Then the counter shows the full sum, and can only be moved
 /// back.
 pub const MAX_COUNT: u64 = u64::MAX;
-/// The greatest number of requests with keys that a replica accepts for one counter, while they can
+/// The maximum number of requests with keys that a replica accepts for one counter, while they can
 /// be repeated and nobody has removed the counter. Keys that stay for ever have as many slots
 /// again, and take no others. A writer can use at most as many slots as are still free, so a single
 /// writer gets half of them. Requests that other replicas accept during a network partition are
@@ -31,15 +31,15 @@ pub const MAX_REQUESTS: usize = 2_048;
 /// long as a member of the cluster is absent.
 const MAX_RECORDS: usize = 2 * MAX_REQUESTS;
 /// The number of records with which a counter begins to forget requests.
-const MANY_RECORDS: usize = MAX_REQUESTS / 4;
+const PRUNE_THRESHOLD: usize = MAX_REQUESTS / 4;
 /// The least time between two moments at which a counter forgets requests, in milliseconds. All
 /// members of the cluster must receive the first before the second replaces it. Otherwise no record
 /// would ever go.
-const FORGET_EVERY_MS: u64 = 5 * 60 * 1_000;
-/// The greatest number of external writers that a replica accepts for one counter. Writers that
+const PRUNE_PERIOD_MS: u64 = 5 * 60 * 1_000;
+/// The maximum number of external writers that a replica accepts for one counter. Writers that
 /// other replicas accept at the same time are added to these.
 pub const MAX_TALLIES: usize = 1_024;
-/// The greatest length of the name of an external writer, in bytes.
+/// The maximum length of the name of an external writer, in bytes.
 pub const MAX_WRITER_BYTES: usize = 128;
 
 /// The reason why a counter could not be changed. No state changed.
@@ -241,9 +241,9 @@ impl<'a> PnCounter<'a> {
         if self.forgotten().is_some_and(|until| count.until <= until) {
             return Err(CounterError::ForgottenRequest);
         }
-        let forgetting = (records >= MANY_RECORDS).then(|| self.forget_requests(dot, now));
-        let forgetting = forgetting.flatten();
-        let is_full = stored >= MAX_RECORDS && forgetting.is_none();
+        let expiry_cell = (records >= PRUNE_THRESHOLD).then(|| self.forget_requests(dot, now));
+        let expiry_cell = expiry_cell.flatten();
+        let is_full = stored >= MAX_RECORDS && expiry_cell.is_none();
         if is_full || repeatable >= MAX_REQUESTS {
             return Err(CounterError::TooManyRequests);
         }
@@ -255,7 +255,7 @@ impl<'a> PnCounter<'a> {
                 ..counted.cell.clone()
             },
         };
-        Ok([counted, accepted].into_iter().chain(forgetting).collect())
+        Ok([counted, accepted].into_iter().chain(expiry_cell).collect())
     }
 
     /// Returns the cell of the write `dot` that forgets all requests that could be repeated until
@@ -264,10 +264,10 @@ impl<'a> PnCounter<'a> {
     #[must_use]
     pub fn forget_requests(self, dot: Dot, now: Timestamp) -> Option<FieldCell> {
         let last = self.forgotten();
-        let due_ms = last.map_or(0, |last| last.unix_ms() + FORGET_EVERY_MS);
-        let mut untils = self.entity.accepted().map(|accepted| accepted.count.until);
+        let due_ms = last.map_or(0, |last| last.unix_ms() + PRUNE_PERIOD_MS);
+        let mut deadlines = self.entity.accepted().map(|accepted| accepted.count.until);
         let forgets = now.unix_ms() >= due_ms
-            && untils.any(|until| until <= now && last.is_none_or(|last| until > last));
+            && deadlines.any(|until| until <= now && last.is_none_or(|last| until > last));
         forgets.then(|| counted(FieldKey::ForgottenRequests, now.as_u64(), dot))
     }
 

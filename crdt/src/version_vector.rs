@@ -27,10 +27,10 @@ use serde::{
 
 use crate::{Dot, Malformed, ReplicaId, Seq};
 
-/// The greatest number of recent entries. With more, all entries are settled.
+/// The maximum number of recent entries. With more, all entries are settled.
 const MAX_RECENT: usize = 64;
 
-/// The greatest number of entries to reserve memory for while decoding, whatever length the input
+/// The maximum number of entries to reserve memory for while decoding, whatever length the input
 /// claims.
 const MAX_RESERVED: usize = 4_096;
 

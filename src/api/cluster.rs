@@ -157,16 +157,16 @@ pub struct Alarms {
     pub clashes: u64,
 }
 
-/// The answer if all live members agree.
+/// The response if all live members agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Converged {
     /// Always true.
     pub converged: bool,
 }
 
-/// The answer if the node has left its cluster.
+/// The response if the node has left its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Left {
+pub struct LeaveResult {
     /// Always true.
     pub left: bool,
 }

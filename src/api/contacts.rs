@@ -152,7 +152,7 @@ pub struct NameParts {
 #[serde(untagged)]
 pub enum Photo {
     /// The nodes have the photo.
-    Held {
+    Stored {
         /// The media type: that of an image, or `application/octet-stream` if it is not known.
         media_type: String,
         /// The size in bytes.

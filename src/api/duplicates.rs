@@ -38,14 +38,14 @@ pub struct Duplicates {
     /// The shared phone number, address or name, in the form that is compared.
     pub value: String,
     /// The first 100 contacts of the group.
-    pub contacts: Vec<Named>,
+    pub contacts: Vec<ContactName>,
     /// Whether more contacts than these share it.
     pub more: bool,
 }
 
 /// The id and the name of a contact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Named {
+pub struct ContactName {
     /// The id.
     pub id: String,
     /// The full name.

@@ -29,8 +29,8 @@ use utoipa::ToSchema;
 pub use batch::{BatchBody, BatchResults, WriteBody, WriteResult};
 pub use bundles::{BundleImported, BundleToken, ExportBody};
 pub use cluster::{
-    Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health, Left,
-    LogLevel, Member, Namesakes, NodeStatus, RefusedPeer,
+    Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
+    LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer,
 };
 pub use contacts::{
     AddressBody, ChangeKind, Conflict, Contact, ContactBody, ContactChange, Email, EmailBody,
@@ -38,7 +38,7 @@ pub use contacts::{
     UrlBody,
 };
 pub use counters::{CountBody, Counter, Tally, TallyBody};
-pub use duplicates::{DuplicateReason, Duplicates, Named};
+pub use duplicates::{ContactName, DuplicateReason, Duplicates};
 pub use export::ExportFormat;
 pub use import::{
     CardReport, CardStatus, ImportCounts, ImportLine, ImportReport, RejectedProperty,
@@ -50,7 +50,7 @@ pub use leases::{
 };
 pub use live::{Change, ChangesPage};
 pub use maps::{FieldNumber, LostField, MapEntry};
-pub use offline::{Later, MergeBody, MergeResult, MergeResults};
+pub use offline::{MergeBody, MergeResult, MergeResults, WinningEdit};
 pub use problem_kind::ProblemKind;
 pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry};
 pub use tokens::{NewToken, Ticket, TokenDraft, TokenInfo};

@@ -19,7 +19,7 @@ pub struct MergeBody {
 
 /// A later edit that the client had not seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Later {
+pub struct WinningEdit {
     /// The field, as in a patch.
     pub field: String,
     /// The current value; null if the field was deleted.
@@ -49,7 +49,7 @@ pub struct MergeResult {
     /// conflict.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub later: Option<Vec<Later>>,
+    pub later: Option<Vec<WinningEdit>>,
     /// True if later edits won, but `later` is left out because the results before this one already
     /// have 8 MiB of later edits. Read the entity to see its value.
     #[serde(skip_serializing_if = "Option::is_none")]

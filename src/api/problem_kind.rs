@@ -107,7 +107,7 @@ impl ProblemKind {
 
     /// Returns the kind with this `type`. `None` stands for a kind of a newer node.
     #[must_use]
-    pub fn named(urn: &str) -> Option<Self> {
+    pub fn from_urn(urn: &str) -> Option<Self> {
         let slug = urn.strip_prefix(Self::TYPE_PREFIX)?;
         Self::ALL.iter().copied().find(|kind| kind.slug() == slug)
     }

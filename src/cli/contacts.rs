@@ -257,7 +257,7 @@ fn locale_of_reader() -> Option<String> {
         .into_iter()
         .filter_map(|name| std::env::var(name).ok());
     let name = set.find(|locale| !locale.is_empty())?;
-    let is_own = SortLocale::named(&name).is_some_and(|locale| locale != SortLocale::default());
+    let is_own = SortLocale::from_name(&name).is_some_and(|locale| locale != SortLocale::default());
     is_own.then_some(name)
 }
 

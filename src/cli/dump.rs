@@ -95,20 +95,20 @@ async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
         "node": status.node.name,
         "at": rfc3339(at),
     }))?;
-    let everything = client.everything();
-    dumper.all(Kind::Contact, everything.contacts()).await?;
+    let raw_data = client.raw_data();
+    dumper.all(Kind::Contact, raw_data.contacts()).await?;
     let mut counters = client.counters().list("");
     while let Some(counter) = counters.next().await? {
         dumper.item(Kind::Counter, counter.to_json())?;
     }
     dumper.key_values().await?;
-    dumper.all(Kind::Map, everything.maps()).await?;
+    dumper.all(Kind::Map, raw_data.maps()).await?;
     dumper.sets().await?;
-    let mut topics = everything.topics();
+    let mut topics = raw_data.topics();
     while let Some(topic) = topics.next().await? {
         let name = topic["topic"].as_str().unwrap_or_default().to_owned();
         dumper.item(Kind::Topic, topic)?;
-        let messages = everything.messages(&name);
+        let messages = raw_data.messages(&name);
         dumper.all(Kind::Message, messages).await?;
     }
     let end = json!({ "end": dumper.counts.to_json() });
@@ -134,7 +134,7 @@ impl<W: Write> Dumper<'_, W> {
     }
 
     async fn key_values(&mut self) -> anyhow::Result<()> {
-        let mut keys = self.client.everything().keys();
+        let mut keys = self.client.raw_data().keys();
         while let Some(mut entry) = keys.next().await? {
             let Some(key) = entry["key"].as_str() else {
                 bail!("the node listed an entry without a key: {entry}");

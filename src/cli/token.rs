@@ -149,7 +149,7 @@ impl Token {
                 out,
             }) => {
                 return create_offline(&data, &out, output, async |grants| {
-                    grants.make_first(SystemClock.unix_ms()).await
+                    grants.create_first(SystemClock.unix_ms()).await
                 })
                 .await;
             }
@@ -252,7 +252,7 @@ impl New {
         };
         let data = self.data.clone().unwrap_or_default();
         create_offline(&data, &self.out, output, async |grants| {
-            grants.make(draft, now_ms).await
+            grants.create(draft, now_ms).await
         })
         .await
     }

@@ -78,7 +78,7 @@ impl Topic {
         let mut output = self.nodes.output();
         match self.action {
             Action::List { limit } => {
-                let topics = client.everything().topics();
+                let topics = client.raw_data().topics();
                 list_limit::print(&mut output, topics, &limit, ["TOPIC"], |topic| {
                     [printable(topic["topic"].as_str().unwrap_or("?"))]
                 })

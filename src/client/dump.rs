@@ -14,17 +14,17 @@ use super::{
 
 /// The operations on the data of all collections.
 #[derive(Clone, Copy, Debug)]
-pub struct Everything<'a>(pub(super) &'a Client);
+pub struct RawData<'a>(pub(super) &'a Client);
 
 impl Client {
     /// Returns the data of all collections as JSON values.
     #[must_use]
-    pub const fn everything(&self) -> Everything<'_> {
-        Everything(self)
+    pub const fn raw_data(&self) -> RawData<'_> {
+        RawData(self)
     }
 }
 
-impl Everything<'_> {
+impl RawData<'_> {
     /// Lists all contacts.
     #[must_use]
     pub fn contacts(&self) -> List<Value> {

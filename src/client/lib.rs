@@ -66,12 +66,12 @@ pub use cluster::Cluster;
 pub use contact::PhotoBytes;
 pub use contacts::Contacts;
 pub use counters::{Counter, Counters, Tally};
-pub use dump::Everything;
+pub use dump::RawData;
 pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
-    BundleImported, CardReport, CardStatus, ClusterStatus, DuplicateReason, Duplicates,
-    ExportFormat, ImportCounts, ImportReport, Member, Named, NewToken, NodeStatus,
+    BundleImported, CardReport, CardStatus, ClusterStatus, ContactName, DuplicateReason,
+    Duplicates, ExportFormat, ImportCounts, ImportReport, Member, NewToken, NodeStatus,
     RejectedProperty, TokenDraft, TokenInfo,
 };
 pub use import::ContactsFile;

@@ -43,7 +43,7 @@ impl Problem {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         let members = Members::deserialize(&body).unwrap_or_default();
         Self {
-            kind: ProblemKind::named(&members.kind),
+            kind: ProblemKind::from_urn(&members.kind),
             status,
             title: members.title,
             detail: members.detail,

@@ -154,13 +154,13 @@ pub(super) fn network() -> CheckedParser<IpNet> {
 pub(super) fn region() -> CheckedParser<Region> {
     allowed(
         "the two-letter code of a country or territory (ISO 3166-1 alpha-2), such as FR",
-        Region::named,
+        Region::from_name,
     )
 }
 
 /// A language, optionally with a country (BCP 47).
 pub(super) fn locale() -> CheckedParser<SortLocale> {
-    allowed("a language, such as sv or vi-VN", SortLocale::named)
+    allowed("a language, such as sv or vi-VN", SortLocale::from_name)
 }
 
 /// The text of a [`log_filter`].

@@ -63,7 +63,7 @@ impl AddressParts {
 
     /// Checks one part; the error says what is wrong with it.
     pub(super) fn check(text: &str) -> Result<(), String> {
-        TextRule::lines(MAX_ADDRESS_PART_CHARS).check_filled(text)
+        TextRule::lines(MAX_ADDRESS_PART_CHARS).check_not_blank(text)
     }
 
     /// The address as one text, as an element stores it.

@@ -222,7 +222,7 @@ pub(super) fn check_content(kind: Kind, text: &str) -> Result<(), String> {
         Kind::Url => MAX_URL_CHARS,
         Kind::Address => return check_address(text),
     };
-    TextRule::line(max_chars).check_filled(text)
+    TextRule::line(max_chars).check_not_blank(text)
 }
 
 /// Returns `text` as the content of an element, but not of an address with parts; `None` if it is
@@ -261,7 +261,7 @@ fn check_address(content: &str) -> Result<(), String> {
 }
 
 pub(super) fn check_group(text: &str) -> Result<(), String> {
-    TextRule::line(MAX_GROUP_CHARS).check_filled(text)
+    TextRule::line(MAX_GROUP_CHARS).check_not_blank(text)
 }
 
 /// A JSON merge patch (RFC 7396, section 2). Unlike there, the target must exist.

@@ -41,7 +41,7 @@ pub enum Change {
     Created,
     /// The contact was visible, and has changed.
     Updated,
-    /// The contact already was as wanted. Nothing is written.
+    /// The contact already had these values. Nothing is written.
     Unchanged,
 }
 
@@ -145,7 +145,7 @@ pub(super) fn draft_attributes(
     target
 }
 
-/// Adds to `target` the shown attributes whose names begin with one of `prefixes`, unless `target`
+/// Adds to `target` the visible attributes whose names begin with one of `prefixes`, unless `target`
 /// has them.
 pub(super) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) {
     for (name, bytes) in LwwMap::new(entity).iter() {

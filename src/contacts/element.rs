@@ -368,7 +368,7 @@ mod tests {
     }
 
     fn region(code: &str) -> Region {
-        Region::named(code).expect("the region exists")
+        Region::from_name(code).expect("the region exists")
     }
 
     #[test]

@@ -271,7 +271,7 @@ pub fn is_same_person(current: &Contact, card: &ContactDraft, in_one_file: bool)
     let addresses = |it: &ContactDraft| {
         let phones = it.phones.iter().map(|phone| {
             let digits = PhoneDigits::new(&phone.content);
-            digits.same.unwrap_or_else(|| fold(&phone.content))
+            digits.match_key.unwrap_or_else(|| fold(&phone.content))
         });
         let emails = it.emails.iter().map(|email| fold(&email.content));
         phones.chain(emails).collect::<BTreeSet<String>>()

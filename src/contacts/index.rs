@@ -222,7 +222,7 @@ impl ContactTerms {
             let digits = PhoneDigits::new(&phone.content);
             let read = phone.e164.as_deref().map(PhoneDigits::new);
             let read = read.unwrap_or_default();
-            let same = read.same.or(digits.same);
+            let same = read.match_key.or(digits.match_key);
             terms
                 .phones
                 .extend(same.filter(|same| same.len() <= MAX_PART_BYTES));

@@ -300,7 +300,7 @@ fn editing_one_field_after_a_revival_keeps_a_concurrent_edit_of_another() {
 
 #[test]
 fn nodes_in_different_regions_show_the_same_e164_number() {
-    let region = |code: &str| Region::named(code);
+    let region = |code: &str| Region::from_name(code);
     let french = WriteStamp {
         region: region("FR"),
         ..stamp(1, 1)

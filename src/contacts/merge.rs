@@ -20,7 +20,7 @@ use super::{
 };
 use crate::read_contact;
 
-/// The greatest number of merged contacts that one contact remembers.
+/// The maximum number of merged contacts that one contact remembers.
 pub(crate) const MAX_MERGED: usize = 100;
 
 /// The vCard properties that a contact can have only once.
@@ -42,14 +42,15 @@ pub fn merge_into(
     let (Some(current), Some(second)) = both else {
         return Ok(Vec::new());
     };
-    let mut target = draft_attributes(entity, &joined(&current, &second)?, stamp.region);
+    let mut target = draft_attributes(entity, &merge_drafts(&current, &second)?, stamp.region);
     let stored: BTreeSet<String> = RawProperty::read_all(entity)
         .into_iter()
         .map(|(_, raw)| raw.property)
         .collect();
     for (name, raw) in RawProperty::read_all(other) {
-        let is_taken = SINGLE.contains(&raw.property.as_str()) && stored.contains(&raw.property);
-        if !is_taken && let Some(bytes) = LwwMap::new(other).get(&name) {
+        let is_duplicate =
+            SINGLE.contains(&raw.property.as_str()) && stored.contains(&raw.property);
+        if !is_duplicate && let Some(bytes) = LwwMap::new(other).get(&name) {
             target.insert(name, bytes.to_vec());
         }
     }
@@ -96,7 +97,7 @@ fn merged_into(entity: &Entity) -> impl Iterator<Item = &str> {
         .filter_map(|(name, _)| name.strip_prefix(MERGED_PREFIX))
 }
 
-fn joined(current: &Contact, other: &Contact) -> Result<ContactDraft, InvalidField> {
+fn merge_drafts(current: &Contact, other: &Contact) -> Result<ContactDraft, InvalidField> {
     let (mut draft, other) = (ContactDraft::from(current), ContactDraft::from(other));
     if draft.name.trim().is_empty() {
         draft.name.clone_from(&other.name);
@@ -126,7 +127,7 @@ fn comparison_key(kind: Kind, element: &ElementDraft) -> String {
         Kind::Phone => {
             let number = element.e164.as_ref().unwrap_or(content);
             PhoneDigits::new(number)
-                .same
+                .match_key
                 .unwrap_or_else(|| fold(number))
         }
         Kind::Email | Kind::Address => fold(content),

@@ -68,7 +68,7 @@ impl NamePartsExt for NameParts {
             self.prefix,
             self.suffix,
         ];
-        let check = |text: &str| TextRule::line(MAX_LINE_CHARS).check_filled(text);
+        let check = |text: &str| TextRule::line(MAX_LINE_CHARS).check_not_blank(text);
         for (name, part) in Self::PARTS.into_iter().zip(&mut parts) {
             *part = checked(part.take(), format!("{}.{name}", Self::FIELD), check)?;
         }

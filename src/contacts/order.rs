@@ -49,7 +49,7 @@ impl SortBy {
 
     /// Reads the value of a request parameter.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         let known = ["name", "family", "given"].into_iter().zip(Self::ALL);
         known
             .into_iter()
@@ -133,7 +133,7 @@ pub struct SortLocale {
 impl SortLocale {
     /// Reads a locale such as `sv`, `sv-SE` or `sv_SE.UTF-8`; `None` if it is invalid.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         let name = name.split(['.', '@']).next()?.replace('_', "-");
         let locale: Locale = name.parse().ok()?;
         let code = locale.id.language.as_str().to_owned();
@@ -360,7 +360,7 @@ mod tests {
     use super::*;
 
     fn sorted(locale: &str, mut names: Vec<&str>) -> Vec<String> {
-        let language = SortLocale::named(locale)
+        let language = SortLocale::from_name(locale)
             .expect("the locale exists")
             .language
             .map(usize::from);
@@ -387,7 +387,7 @@ mod tests {
             mixed.reverse();
             assert_eq!(sorted(locale, mixed), names, "{locale}");
         }
-        assert_eq!(SortLocale::named("no locale"), None);
+        assert_eq!(SortLocale::from_name("no locale"), None);
     }
 
     #[test]

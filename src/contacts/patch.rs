@@ -4,7 +4,7 @@
 use grapevine_crdt::{
     Cell, Dot, Entity, FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict,
 };
-use grapevine_model::{EditOutcome, Later, offline_edit::bring_back, rfc3339};
+use grapevine_model::{EditOutcome, WinningEdit, offline_edit::bring_back, rfc3339};
 use serde_json::{Map, Value};
 
 use super::{
@@ -141,13 +141,13 @@ impl ContactPatch {
 }
 
 /// Describes the value that is shown instead of the one in the edit.
-pub(super) fn later_value(attribute: &str, winner: &Cell) -> Later {
+pub(super) fn later_value(attribute: &str, winner: &Cell) -> WinningEdit {
     // The name is as in a patch: `phones.3b1f…`.
     let field = match conflicts::split(attribute) {
         (field, Some(element)) => format!("{field}.{element}"),
         (field, None) => field.to_owned(),
     };
-    Later {
+    WinningEdit {
         field,
         value: json_value(attribute, winner.bytes()),
         at: rfc3339(winner.rank.time()),

@@ -19,7 +19,7 @@ pub(super) struct PhoneDigits {
     /// digits.
     pub(super) readings: Vec<String>,
     /// The same text for equal numbers; `None` if the number is too short to identify anybody.
-    pub(super) same: Option<String>,
+    pub(super) match_key: Option<String>,
 }
 
 impl PhoneDigits {
@@ -70,7 +70,7 @@ impl PhoneDigits {
         };
         Self {
             readings,
-            same: (digits.len() >= MIN_DISTINCT_DIGITS).then_some(same),
+            match_key: (digits.len() >= MIN_DISTINCT_DIGITS).then_some(same),
         }
     }
 }
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn equal_numbers_are_recognized_in_different_notations() {
-        let same = |number| PhoneDigits::new(number).same;
+        let same = |number| PhoneDigits::new(number).match_key;
         assert_eq!(same("+44 20 7946 0000"), same("0044 (20) 7946-0000"));
         assert_eq!(same("+44 20 7946 0000"), same("+44 (0)20 79460000"));
         assert_ne!(same("+44 20 7946 0000"), same("44 20 7946 0000"));

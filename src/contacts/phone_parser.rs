@@ -161,7 +161,7 @@ mod tests {
 
     fn read(number: &str, region: &str) -> Option<String> {
         let region =
-            (!region.is_empty()).then(|| Region::named(region).expect("the region exists"));
+            (!region.is_empty()).then(|| Region::from_name(region).expect("the region exists"));
         e164(number, region)
     }
 
@@ -249,11 +249,11 @@ mod tests {
     #[test]
     fn only_codes_of_regions_with_phone_numbers_are_accepted() {
         assert_eq!(
-            Region::named("fr").map(|r| r.to_string()).as_deref(),
+            Region::from_name("fr").map(|r| r.to_string()).as_deref(),
             Some("FR")
         );
         for none in ["", "F", "FRA", "ZZ", "XX", "UM", "33", "é"] {
-            assert_eq!(Region::named(none), None, "{none}");
+            assert_eq!(Region::from_name(none), None, "{none}");
         }
     }
 

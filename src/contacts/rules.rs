@@ -89,9 +89,9 @@ impl TextRule {
         let fitted = if self.check(text).is_ok() {
             text.trim().to_owned()
         } else {
-            let is_end =
+            let is_forbidden =
                 |c: char| c.is_control() && !(self.lines && matches!(c, '\n' | '\r' | '\t'));
-            let pieces = text.split(is_end).map(str::trim);
+            let pieces = text.split(is_forbidden).map(str::trim);
             let pieces: Vec<&str> = pieces.filter(|piece| !piece.is_empty()).collect();
             let text: String = pieces.join(" ").chars().take(self.max_chars).collect();
             text.trim().to_owned()
@@ -100,7 +100,7 @@ impl TextRule {
     }
 
     /// Like [`Self::check`], but a blank text is not valid.
-    pub(super) fn check_filled(self, text: &str) -> Result<(), String> {
+    pub(super) fn check_not_blank(self, text: &str) -> Result<(), String> {
         if text.trim().is_empty() {
             return Err("must not be blank".to_owned());
         }

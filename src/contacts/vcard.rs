@@ -158,7 +158,7 @@ impl Card {
             .map(|line| Property::read(&line.text, &version).filter(|_| line.problem.is_none()))
             .collect();
         let labels = labels(&properties);
-        let form = CardForm::Card(CardVersion::named(&version));
+        let form = CardForm::Card(CardVersion::from_name(&version));
         let mut parser = CardParser::new(version, labels);
         for (index, (line, property)) in raw_card.lines.iter().zip(&properties).enumerate() {
             parser.take(index, line, property.as_ref());

@@ -16,7 +16,7 @@ use super::{
     HttpState,
     request::{
         api_request::{ApiRequest, ApiResult},
-        body::{empty, located},
+        body::{empty, with_location},
         streamed::streamed,
     },
 };
@@ -44,7 +44,7 @@ pub(super) fn routes() -> Router<Arc<HttpState>> {
 
 /// Tells a program where the address book is (RFC 6764, section 5).
 async fn find() -> ApiResult {
-    located(empty(StatusCode::MOVED_PERMANENTLY), carddav::ROOT)
+    with_location(empty(StatusCode::MOVED_PERMANENTLY), carddav::ROOT)
 }
 
 async fn serve(mut request: ApiRequest) -> ApiResult {

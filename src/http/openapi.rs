@@ -196,16 +196,16 @@ fn describe_contact_patch(operation: &mut Value, schemas: &Value) {
 
 /// Adds what follows from the path, the method and the parameters of an operation.
 fn complete(path: &str, method: &str, operation: &mut Value) {
-    let takes = |name: &str| {
+    let has_parameter = |name: &str| {
         let parameters = operation["parameters"].as_array();
         parameters.is_some_and(|all| all.iter().any(|parameter| parameter["name"] == name))
     };
     let is_read_by_post =
         READS_BY_POST.contains(&operation["operationId"].as_str().unwrap_or_default());
     let reads = method == "get" || is_read_by_post;
-    let conditional = takes("If-None-Match");
-    let in_session = takes("Grapevine-Token");
-    let fenced = takes("Grapevine-Lease");
+    let conditional = has_parameter("If-None-Match");
+    let in_session = has_parameter("Grapevine-Token");
+    let fenced = has_parameter("Grapevine-Lease");
     let body = &operation["requestBody"]["content"];
     let (has_body, has_json) = (body.is_object(), body["application/json"].is_object());
     let guarded = !OPEN.contains(&path);

@@ -102,7 +102,7 @@ impl Problem {
     }
 
     /// Sets a header of the response.
-    pub(super) fn saying(mut self, name: HeaderName, value: HeaderValue) -> Self {
+    pub(super) fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.retain(|(existing, _)| *existing != name);
         self.headers.push((name, value));
         self
@@ -162,7 +162,7 @@ impl From<ServiceError> for Problem {
             ServiceError::Invalid { field, .. } => Self::invalid(&field, detail),
             ServiceError::Forbidden(_) => {
                 let problem = Self::new(ProblemKind::Forbidden, detail);
-                problem.saying(header::WWW_AUTHENTICATE, INSUFFICIENT_SCOPE)
+                problem.with_header(header::WWW_AUTHENTICATE, INSUFFICIENT_SCOPE)
             }
             ServiceError::NotFound(_) => Self::not_found(detail),
             ServiceError::NoSuch { field, .. } => Self::not_found(detail).about(field),

@@ -138,7 +138,7 @@ async fn connection(
         Some(NegotiatedStream::Http2(stream)) => {
             http2::serve(stream, handler, closing, headers_within).await;
         }
-        Some(NegotiatedStream::AsExpected(stream)) => {
+        Some(NegotiatedStream::Ready(stream)) => {
             serve_connection(stream, handler, closing, headers_within).await;
         }
         Some(NegotiatedStream::WithoutTls(stream)) => {
@@ -201,7 +201,7 @@ async fn handle_request(
         ..
     } = &*context;
     let state = &authorization.state;
-    let takes_events_alone = events::takes_nothing_else(request.headers());
+    let accepts_only_events = events::accepts_only_events(request.headers());
     let is_safe = request.method().is_safe();
     let shares_connection = request.version() == Version::HTTP_2;
     if request.body().is_end_stream() {
@@ -242,8 +242,8 @@ async fn handle_request(
     }
     timing.end(response.status());
     span.end(response.status().as_u16());
-    if takes_events_alone && response.status() == StatusCode::SERVICE_UNAVAILABLE {
-        events::come_back(&mut response);
+    if accepts_only_events && response.status() == StatusCode::SERVICE_UNAVAILABLE {
+        events::turn_into_reconnect(&mut response);
     }
     if state.draining.is_cancelled() {
         let headers = response.headers_mut();

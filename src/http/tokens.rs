@@ -10,7 +10,7 @@ use super::{
     problem::Problem,
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
-        body::{empty, json, located, page, to_json},
+        body::{empty, json, page, to_json, with_location},
         cursor::ListKind,
         idempotency,
         query::PageQuery,
@@ -172,7 +172,7 @@ fn check(request: &ApiRequest) -> Result<(), Problem> {
 /// The only response that shows the secret of a token.
 fn created(token: &NewToken) -> ApiResult {
     let location = format!("/v1/tokens/{}", token.info.id);
-    located(json(StatusCode::CREATED, token)?, &location)
+    with_location(json(StatusCode::CREATED, token)?, &location)
 }
 
 /// The path of a token.

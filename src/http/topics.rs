@@ -15,7 +15,7 @@ use super::{
     problem::Problem,
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
-        body::{json_bytes, located, page, to_json},
+        body::{json_bytes, page, to_json, with_location},
         conditions::tagged_response,
         cursor::ListKind,
         idempotency,
@@ -70,7 +70,7 @@ pub(super) async fn post(PathOf(topic): PathOf<String>, mut request: ApiRequest)
     };
     let topic = utf8_percent_encode(topic.name(), ESCAPED);
     let location = format!("/v1/topics/{topic}/messages/{}", message.id);
-    located(respond(&reply, &token)?, &location)
+    with_location(respond(&reply, &token)?, &location)
 }
 
 #[derive(Deserialize, IntoParams)]

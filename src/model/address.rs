@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Collection, PartitionId, Partitioning};
 
-/// The greatest length of a key, in bytes.
+/// The maximum length of a key, in bytes.
 pub const MAX_KEY_BYTES: usize = 1_024;
 
 /// Returns the partition of an entity: the first two bytes of BLAKE3(key) as a number, modulo 253.
@@ -15,10 +15,10 @@ pub const MAX_KEY_BYTES: usize = 1_024;
 /// belong to the system, one for each of its collections.
 fn partition_of(collection: Collection, key: &str) -> PartitionId {
     let rules = collection.rules();
-    let key = match rules.spread {
+    let key = match rules.partitioning {
         Partitioning::OnePartition(partition) => return partition,
         Partitioning::Groups { .. } | Partitioning::Keys => {
-            rules.spread.group_of(key).unwrap_or(key)
+            rules.partitioning.group_of(key).unwrap_or(key)
         }
     };
     let hash = blake3::hash(key.as_bytes());

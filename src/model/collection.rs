@@ -135,7 +135,7 @@ pub struct CollectionRules {
     /// Whether users write to the collection. The system writes to the others.
     pub is_of_users: bool,
     /// Which entities share a partition.
-    pub spread: Partitioning,
+    pub partitioning: Partitioning,
     /// Whether several writes together determine what an entity shows.
     pub has_fields: bool,
     /// Whether an edit replaces only what its writer had seen. A peer then needs those writes
@@ -153,7 +153,7 @@ impl CollectionRules {
         Self {
             name,
             is_of_users: true,
-            spread: Partitioning::Keys,
+            partitioning: Partitioning::Keys,
             has_fields: false,
             keeps_conflicts: false,
             deletions: Deletions::Remembered,
@@ -169,7 +169,7 @@ impl CollectionRules {
     pub const fn system(name: &'static str, partition: PartitionId) -> Self {
         Self {
             is_of_users: false,
-            spread: Partitioning::OnePartition(partition),
+            partitioning: Partitioning::OnePartition(partition),
             deletions: Deletions::Passing,
             ..Self::user(name)
         }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::PartitionId;
 
-/// The greatest length of the name of a grant, in characters.
+/// The maximum length of the name of a grant, in characters.
 pub const MAX_GRANT_NAME_CHARS: usize = 128;
 
 /// The rules of the collection of access tokens.
@@ -77,7 +77,7 @@ impl Role {
 
     /// Returns the role with this name.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|role| role.name() == name)
     }
 }
@@ -130,7 +130,7 @@ impl Limit {
     /// Returns the limit to one key of `collection`, or to one group, such as a topic.
     #[must_use]
     pub fn key(collection: Collection, key: &str) -> Self {
-        match collection.rules().spread {
+        match collection.rules().partitioning {
             Partitioning::Groups { separator, .. } => {
                 Self::prefix(collection, format!("{key}{separator}"))
             }
@@ -144,20 +144,20 @@ impl Limit {
     /// Returns true if the limit allows the entity. The entities of a group, such as a topic, are
     /// allowed if the whole group is.
     #[must_use]
-    pub fn takes(&self, id: &EntityId) -> bool {
-        let group = id.collection().rules().spread.group_of(id.key());
+    pub fn allows(&self, id: &EntityId) -> bool {
+        let group = id.collection().rules().partitioning.group_of(id.key());
         // The separator is one byte.
         let key = group.map_or(id.key(), |group| &id.key()[..=group.len()]);
         if self.is_exact {
             id.collection() == self.collection && key == self.prefix
         } else {
-            self.takes_keys(id.collection(), key)
+            self.allows_prefix(id.collection(), key)
         }
     }
 
     /// Returns true if the limit allows all keys of `collection` that begin with `prefix`.
     #[must_use]
-    pub fn takes_keys(&self, collection: Collection, prefix: &str) -> bool {
+    pub fn allows_prefix(&self, collection: Collection, prefix: &str) -> bool {
         !self.is_exact && self.collection == collection && prefix.starts_with(&self.prefix)
     }
 }
@@ -424,22 +424,24 @@ mod tests {
     fn a_limit_allows_only_keys_of_its_collection_that_begin_with_its_prefix() {
         let limit = Limit::prefix(Collection::Kv, "a/".to_owned());
         let id = |collection, key: &str| EntityId::new(collection, key).expect("the key is valid");
-        assert!(limit.takes(&id(Collection::Kv, "a/b")));
-        assert!(!limit.takes(&id(Collection::Kv, "a")));
-        assert!(!limit.takes(&id(Collection::Counters, "a/b")));
+        assert!(limit.allows(&id(Collection::Kv, "a/b")));
+        assert!(!limit.allows(&id(Collection::Kv, "a")));
+        assert!(!limit.allows(&id(Collection::Counters, "a/b")));
         let topics = Limit::prefix(Collection::Topics, "news/0".to_owned());
-        assert!(!topics.takes(&id(Collection::Topics, "news/01")));
+        assert!(!topics.allows(&id(Collection::Topics, "news/01")));
         let topics = Limit::prefix(Collection::Topics, "news/".to_owned());
-        assert!(topics.takes(&id(Collection::Topics, "news/~01")));
-        assert!(!topics.takes(&id(Collection::Topics, "newsletter/01")));
-        assert!(limit.takes_keys(Collection::Kv, "a/") && !limit.takes_keys(Collection::Kv, "a"));
+        assert!(topics.allows(&id(Collection::Topics, "news/~01")));
+        assert!(!topics.allows(&id(Collection::Topics, "newsletter/01")));
+        assert!(
+            limit.allows_prefix(Collection::Kv, "a/") && !limit.allows_prefix(Collection::Kv, "a")
+        );
         let counter = Limit::key(Collection::Counters, "visits");
-        assert!(counter.takes(&id(Collection::Counters, "visits")));
-        assert!(!counter.takes(&id(Collection::Counters, "visits2")));
-        assert!(!counter.takes_keys(Collection::Counters, "visits"));
+        assert!(counter.allows(&id(Collection::Counters, "visits")));
+        assert!(!counter.allows(&id(Collection::Counters, "visits2")));
+        assert!(!counter.allows_prefix(Collection::Counters, "visits"));
         let topic = Limit::key(Collection::Topics, "news");
-        assert!(topic.takes(&id(Collection::Topics, "news/01")));
-        assert!(!topic.takes(&id(Collection::Topics, "news2/01")));
+        assert!(topic.allows(&id(Collection::Topics, "news/01")));
+        assert!(!topic.allows(&id(Collection::Topics, "news2/01")));
     }
 
     #[test]

@@ -26,9 +26,9 @@ pub(super) const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-/// The greatest length of a value, in bytes.
+/// The maximum length of a value, in bytes.
 pub const MAX_VALUE_BYTES: usize = 8 * 1_024 * 1_024;
-/// The greatest length of a content type, in bytes.
+/// The maximum length of a content type, in bytes.
 pub const MAX_CONTENT_TYPE_BYTES: usize = 255;
 /// The content type of a value that was written without one.
 pub const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";

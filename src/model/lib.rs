@@ -52,7 +52,7 @@ pub use message::{
 };
 pub use message_id::MessageId;
 pub use offline_edit::{
-    EditOutcome, Later, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
+    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit,
 };
 pub use partition::short_hash;
 pub use partition::{PartitionState, root_term, vector_term};

@@ -31,7 +31,7 @@ pub(super) const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-/// The greatest length of the name of a field, in bytes.
+/// The maximum length of the name of a field, in bytes.
 pub(crate) const MAX_FIELD_BYTES: usize = 1_024;
 /// The maximum number of arrays and objects inside each other in a value. Lists and dumps add
 /// levels, and many parsers stop at 128.

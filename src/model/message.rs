@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::{MessageId, Topic, instant::rfc3339, register::Register};
 pub use grapevine_api::Message;
 
-/// The greatest length of an author's name, in bytes.
+/// The maximum length of an author's name, in bytes.
 pub const MAX_AUTHOR_BYTES: usize = 256;
-/// The greatest length of the body of a message, in bytes.
+/// The maximum length of the body of a message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 262_144;
 
 const MESSAGE: Register = Register {

@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::{Collection, EntityId, EntityVersion, Frontier, Region, Schema, read_instant};
 
-pub use grapevine_api::Later;
+pub use grapevine_api::WinningEdit;
 
 /// The prefix of the name of a trace. The id of the edit follows.
 const TRACE_PREFIX: &str = "edit/";
@@ -85,11 +85,11 @@ pub struct OfflineEdit {
 pub enum EditOutcome {
     /// The edit is written. These later edits stay visible, and the values of this edit are listed
     /// as conflicts.
-    Applied(Vec<Later>),
+    Applied(Vec<WinningEdit>),
     /// Nothing is written: the edit was applied before, or the entity already has these values.
     AlreadyThere,
     /// The value is not written: a register, which keeps no conflicts, has a later one.
-    Lost(Later),
+    Lost(WinningEdit),
     /// Nothing is written: the entity no longer exists.
     Gone,
     /// Nothing is written: the edit is so old that no node could recognize it if it was applied
@@ -102,7 +102,7 @@ pub enum EditOutcome {
 impl EditOutcome {
     /// Returns the later edits that won against this one.
     #[must_use]
-    pub fn later(&self) -> &[Later] {
+    pub fn later(&self) -> &[WinningEdit] {
         match self {
             Self::Applied(later) => later,
             Self::Lost(later) => core::slice::from_ref(later),
@@ -357,7 +357,7 @@ pub fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
 pub fn remove(
     outside: &OutsideEdit<'_>,
     dot: Dot,
-    later: &dyn Fn(&str, &Cell) -> Later,
+    later: &dyn Fn(&str, &Cell) -> WinningEdit,
 ) -> (Vec<FieldCell>, EditOutcome) {
     let Some(removal) = outside.remove(dot) else {
         return (Vec::new(), EditOutcome::without_version());

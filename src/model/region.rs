@@ -15,7 +15,7 @@ impl Region {
     /// Returns the region with this two-letter code, in upper or lower case; `None` if there is
     /// none.
     #[must_use]
-    pub fn named(code: &str) -> Option<Self> {
+    pub fn from_name(code: &str) -> Option<Self> {
         let region = Self(code.to_ascii_uppercase().parse().ok()?);
         region.metadata().map(|_| region)
     }

@@ -23,7 +23,7 @@ const SEPARATOR: char = '\0';
 
 /// The rules of the collection.
 pub(super) const RULES: CollectionRules = CollectionRules {
-    spread: Partitioning::Groups {
+    partitioning: Partitioning::Groups {
         separator: SEPARATOR,
         are_counted: true,
     },
@@ -36,9 +36,9 @@ pub(super) const HOOKS: Hooks = Hooks {
     ..Hooks::NONE
 };
 
-/// The greatest length of the key of a set, in bytes.
+/// The maximum length of the key of a set, in bytes.
 pub(crate) const MAX_SET_KEY_BYTES: usize = 512;
-/// The greatest length of a member, in bytes.
+/// The maximum length of a member, in bytes.
 pub const MAX_MEMBER_BYTES: usize = 65_536;
 
 const TEXT: &str = "=";

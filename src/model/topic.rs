@@ -17,7 +17,7 @@ use super::{
 /// The rules of the collection. Clients are told of messages only when they come, so a deletion
 /// need not be remembered.
 pub(super) const RULES: CollectionRules = CollectionRules {
-    spread: Partitioning::Groups {
+    partitioning: Partitioning::Groups {
         separator: GROUP_SEPARATOR,
         are_counted: false,
     },
@@ -25,7 +25,7 @@ pub(super) const RULES: CollectionRules = CollectionRules {
     ..CollectionRules::user("topics")
 };
 
-/// The greatest length of the name of a topic, in bytes.
+/// The maximum length of the name of a topic, in bytes.
 pub const MAX_TOPIC_BYTES: usize = 128;
 
 const SETTINGS: Register = Register {
@@ -130,9 +130,9 @@ pub fn read_topic_key(key: &str) -> Option<(Topic, TopicEntity)> {
 /// removed some seconds later, the oldest first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// The greatest number of messages; `None` for the limit of the node.
+    /// The maximum number of messages; `None` for the limit of the node.
     pub count: Option<u64>,
-    /// The greatest age of a message, in seconds; `None` for the limit of the node.
+    /// The maximum age of a message, in seconds; `None` for the limit of the node.
     pub seconds: Option<u64>,
 }
 

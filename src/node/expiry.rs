@@ -23,7 +23,7 @@ use grapevine_config::NodeConfig;
 use grapevine_crdt::{Dot, FieldCell, OrMap, VersionVector};
 use grapevine_model::{ExpiryRow, PartitionId};
 use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError};
-use grapevine_telemetry::metrics::{Exposition, real};
+use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
 use tokio::sync::{Mutex, watch};
 
@@ -320,7 +320,7 @@ impl ExpiryMetrics {
         out.gauge(
             "grapevine_expired_retained_bytes",
             "Expired values that stay until no member can have renewed them",
-            real(self.retained_bytes.load(Ordering::Relaxed)),
+            to_f64(self.retained_bytes.load(Ordering::Relaxed)),
         );
         out.count(
             "grapevine_expired_early_removals",

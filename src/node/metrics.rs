@@ -10,7 +10,7 @@ use grapevine_cluster::{
     transport::TrafficTotals,
 };
 use grapevine_store::Store;
-use grapevine_telemetry::metrics::{Exposition, Labels, real};
+use grapevine_telemetry::metrics::{Exposition, Labels, to_f64};
 
 use super::{census::LastCount, view::View};
 
@@ -35,7 +35,7 @@ pub(super) async fn export(view: &View, out: &mut Exposition) {
     out.gauge(
         "grapevine_peers_refused",
         "Peers whose handshake was refused in the last minutes",
-        real(refused.len()),
+        to_f64(refused.len()),
     );
     out.flag(
         "grapevine_clock_off",
@@ -116,13 +116,13 @@ fn export_store(store: &Store, out: &mut Exposition) {
     );
     let (waiting, limit) = store.queue();
     let help = "Writes that wait for the writer thread";
-    out.gauge("grapevine_store_queue_steps", help, real(waiting));
+    out.gauge("grapevine_store_queue_steps", help, to_f64(waiting));
     let help = "The most writes that may wait for the writer thread";
-    out.gauge("grapevine_store_queue_limit_steps", help, real(limit));
+    out.gauge("grapevine_store_queue_limit_steps", help, to_f64(limit));
     out.gauge(
         "grapevine_store_memtable_rows",
         "Rows in the write-ahead log that are not in data.redb yet",
-        real(store.snapshot().memtable_rows()),
+        to_f64(store.snapshot().memtable_rows()),
     );
     let help = "1 if the store accepts writes";
     out.flag(
@@ -131,7 +131,7 @@ fn export_store(store: &Store, out: &mut Exposition) {
         store.write_fault().is_none(),
     );
     let (wal, data) = store.file_bytes();
-    let file = |name: &str, bytes| (labels("file", name), real(bytes));
+    let file = |name: &str, bytes| (labels("file", name), to_f64(bytes));
     out.gauges(
         "grapevine_store_file_bytes",
         "Size of the files of the store",
@@ -147,7 +147,7 @@ fn export_census(count: &LastCount, out: &mut Exposition) {
     let state = |collection: &str, state: &str, number| {
         let mut labels = labels("collection", collection);
         labels.push(("state", state.to_owned()));
-        (labels, real(number))
+        (labels, to_f64(number))
     };
     let entities = count.stats.iter().flat_map(|(collection, stats)| {
         let name = collection.name();
@@ -166,18 +166,18 @@ fn export_census(count: &LastCount, out: &mut Exposition) {
         "grapevine_entity_bytes",
         "Bytes of the stored entities by collection; counted in the background",
         bytes.map(|(collection, stats)| {
-            (labels("collection", collection.name()), real(stats.bytes))
+            (labels("collection", collection.name()), to_f64(stats.bytes))
         }),
     );
     out.gauge(
         "grapevine_conflicting_contacts",
         "Contacts with conflicts; counted in the background",
-        real(count.conflicting),
+        to_f64(count.conflicting),
     );
     out.gauge(
         "grapevine_count_timestamp_seconds",
         "Time of the last background count, in seconds since 1970",
-        real(count.unix_ms) / 1_000.0,
+        to_f64(count.unix_ms) / 1_000.0,
     );
 }
 
@@ -299,7 +299,7 @@ async fn export_members(view: &View, out: &mut Exposition) {
     let waiting = view.driver.peers().await;
     let waiting = waiting.iter().filter_map(|report| {
         let name = &report.info.as_ref()?.name;
-        Some((labels("peer", name), real(report.waiting_bytes)))
+        Some((labels("peer", name), to_f64(report.waiting_bytes)))
     });
     let help = "Bytes that wait to be sent to a peer";
     out.gauges(
@@ -310,7 +310,7 @@ async fn export_members(view: &View, out: &mut Exposition) {
 
     let members = view.members().await;
     let help = "Nodes on the member list or alive, including this node";
-    out.gauge("grapevine_members", help, real(members.len()));
+    out.gauge("grapevine_members", help, to_f64(members.len()));
     let ourselves = view.store.replica();
     let others = members
         .iter()
@@ -336,7 +336,7 @@ async fn export_members(view: &View, out: &mut Exposition) {
     out.gauges(
         "grapevine_peer_lag_writes",
         "Writes of this node that the peer lacked when it last reported",
-        each(|member| member.lag.map(real)),
+        each(|member| member.lag.map(to_f64)),
     );
     out.gauges(
         "grapevine_peer_last_heard_seconds",
@@ -431,22 +431,22 @@ fn export_health(health: &Health, out: &mut Exposition) {
     out.gauge(
         "grapevine_collection_partitions",
         "Partitions, of 256, in which something was garbage-collected",
-        real(collection.partitions_collected),
+        to_f64(collection.partitions_collected),
     );
     out.gauge(
         "grapevine_collection_garbage_entities",
         "Entities with deletions that are garbage-collected as soon as every member has them",
-        real(collection.garbage),
+        to_f64(collection.garbage),
     );
     out.gauge(
         "grapevine_collection_remembered_entities",
         "Entities with deletions that are kept for clients that were offline",
-        real(collection.remembered),
+        to_f64(collection.remembered),
     );
     out.gauge(
         "grapevine_collection_remembered_bytes",
         "Approximate size of the deletions that are kept for clients that were offline",
-        real(collection.remembered_bytes),
+        to_f64(collection.remembered_bytes),
     );
     // If several blockers have the same name and reason, the last one counts, which is the longest.
     let mut blocked: Vec<_> = collection.blocked_by.iter().collect();
@@ -465,7 +465,7 @@ fn export_health(health: &Health, out: &mut Exposition) {
     out.gauge(
         "grapevine_diverging_partitions",
         "Partitions that differ from a peer's although both have the same writes; repair is in progress",
-        real(health.divergences.len()),
+        to_f64(health.divergences.len()),
     );
     let alarms = health.alarms;
     let alarm = |kind: &str, number| (labels("kind", kind), number);
@@ -486,6 +486,6 @@ fn labels(name: &'static str, value: &str) -> Labels {
 
 /// Converts milliseconds to seconds, with their sign.
 fn seconds(ms: i64) -> f64 {
-    let seconds = real(ms.unsigned_abs()) / 1_000.0;
+    let seconds = to_f64(ms.unsigned_abs()) / 1_000.0;
     if ms < 0 { -seconds } else { seconds }
 }

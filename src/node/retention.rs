@@ -18,7 +18,7 @@ use grapevine_model::{
     Collection, EntityId, MessageId, PartitionId, PostRecord, Retention, Topic, TopicEntity,
     read_topic_key,
 };
-use grapevine_store::{EntityRow, Range, Snapshot, Store, StoreError, list_groups, list_within};
+use grapevine_store::{EntityRow, Range, Snapshot, Store, StoreError, list_groups, list_range};
 use grapevine_util::clock::WallClock;
 use tokio::task::JoinSet;
 
@@ -195,7 +195,7 @@ impl TopicScan {
             to: &format!("{prefix}{to}"),
         };
         let mut failed = Ok(());
-        list_within(snapshot, &range, &mut |id, row| {
+        list_range(snapshot, &range, &mut |id, row| {
             if row.is_hidden() {
                 return ControlFlow::Continue(());
             }

@@ -78,7 +78,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let has_replied = self.process_input().await?;
             self.flush().await?;
             if self.client.has_ended {
-                return leave(self.stream).await;
+                return close_gracefully(self.stream).await;
             }
             let transaction = self.client.transaction.as_ref();
             let is_large = transaction.is_some_and(|it| it.buffered_bytes() > SMALL_BYTES);
@@ -229,7 +229,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Ok(_) => &self.client.shared.response_memory,
                 Err(_) => &self.client.shared.anonymous_response_memory,
             };
-            let pending = response_memory.reserve(out.len(), self.permit.cut_off());
+            let pending = response_memory.reserve(out.len(), self.permit.abort_token());
             let pending = pending.await.map_err(io::Error::other)?;
             for chunk in out.chunks(SMALL_BYTES) {
                 self.stream.write_all(chunk).await?;
@@ -242,7 +242,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
 /// Ends a connection, and reads for a moment what the client still sends. Closing at once would
 /// destroy the last reply on its way.
-pub(super) async fn leave<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) -> io::Result<()> {
+pub(super) async fn close_gracefully<S: AsyncRead + AsyncWrite + Unpin>(
+    mut stream: S,
+) -> io::Result<()> {
     stream.shutdown().await?;
     let _late = timeout(LINGER, copy(&mut stream, &mut sink())).await;
     Ok(())
@@ -349,7 +351,7 @@ fn fail_transaction(client: &mut Client) {
 /// Refuses a command with a wrong number of arguments, or that the client may not use now.
 fn check(client: &Client, command: &Command, arguments: usize) -> Result<(), RedisError> {
     let name = command.name;
-    if !command.takes(arguments) {
+    if !command.accepts_arity(arguments) {
         return Err(wrong_arguments(name));
     }
     let role = match command.access {

@@ -255,7 +255,7 @@ pub(super) fn persist(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 pub(super) fn ttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let query = KeyOperation::Read(KeyQuery::Left);
+    let query = KeyOperation::Read(KeyQuery::Ttl);
     one(&arguments[1], query, |replies| match left(replies) {
         Reply::Integer(ms @ 0..) => Reply::Integer((ms + 500) / 1_000),
         other => other,
@@ -263,7 +263,7 @@ pub(super) fn ttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 pub(super) fn pttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    one(&arguments[1], KeyOperation::Read(KeyQuery::Left), left)
+    one(&arguments[1], KeyOperation::Read(KeyQuery::Ttl), left)
 }
 
 /// How a command says when a key expires.
@@ -336,8 +336,8 @@ pub(super) fn count_of(items: impl Iterator) -> Reply {
 /// is none.
 fn left(mut replies: Replies) -> Reply {
     match replies.next() {
-        Some(KeyReply::Left(Some(ms))) => Reply::count(ms),
-        Some(KeyReply::Left(None)) => Reply::Integer(-1),
+        Some(KeyReply::Ttl(Some(ms))) => Reply::count(ms),
+        Some(KeyReply::Ttl(None)) => Reply::Integer(-1),
         _ => Reply::Integer(-2),
     }
 }
@@ -366,7 +366,7 @@ pub(super) fn to_reply(reply: KeyReply) -> Reply {
         KeyReply::WrongType => Reply::Error(WRONG_TYPE),
         KeyReply::NotAdded(AddError::OutOfRange) => Reply::Error(OVERFLOW),
         KeyReply::NotAdded(_) => Reply::Error(RedisError::NO_INTEGER),
-        KeyReply::Left(left) => left.map_or(Reply::Nothing, Reply::count),
+        KeyReply::Ttl(left) => left.map_or(Reply::Nothing, Reply::count),
         KeyReply::Type(KeyType::String) => Reply::Status("string"),
         KeyReply::Type(KeyType::Hash) => Reply::Status("hash"),
         KeyReply::Type(KeyType::Set) => Reply::Status("set"),

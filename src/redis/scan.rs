@@ -56,8 +56,8 @@ impl Client {
             limit,
         };
         let pattern = pattern.clone();
-        let takes = move |key: &str| matches(&pattern, key.as_bytes());
-        let page = reader.key_names(KEY_COLLECTIONS[collection], request, takes);
+        let includes = move |key: &str| matches(&pattern, key.as_bytes());
+        let page = reader.key_names(KEY_COLLECTIONS[collection], request, includes);
         let page = self.service.unless_closing(page).await??;
         let next = match page.next {
             Some(last) => Some((collection, Some(last))),

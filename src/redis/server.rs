@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     client::Client,
-    connection::{Connection, leave},
+    connection::{Connection, close_gracefully},
     cursors::Cursors,
     meter::Meter,
     shared::{RedisLimits, Shared},
@@ -73,14 +73,14 @@ async fn connection(accepted: IncomingConnection, client: Client) {
     let (address, closing) = (accepted.client, accepted.closing.clone());
     let permit = accepted.permit.clone();
     let ended = match accepted.open().await {
-        Some(NegotiatedStream::AsExpected(stream) | NegotiatedStream::Http2(stream)) => {
+        Some(NegotiatedStream::Ready(stream) | NegotiatedStream::Http2(stream)) => {
             let connection = Connection::new(stream, client, permit);
             connection.serve(&closing).await
         }
         Some(NegotiatedStream::WithoutTls(mut stream)) => {
             let error = b"-ERR this port needs TLS; use rediss:// instead of redis://\r\n";
             match stream.write_all(error).await {
-                Ok(()) => leave(stream).await,
+                Ok(()) => close_gracefully(stream).await,
                 Err(error) => Err(error),
             }
         }

@@ -209,7 +209,7 @@ pub(super) fn find(name: &[u8]) -> Option<CommandIndex> {
 
 impl Command {
     /// Checks the number of arguments, with the name.
-    pub(super) fn takes(&self, arguments: usize) -> bool {
+    pub(super) fn accepts_arity(&self, arguments: usize) -> bool {
         let expected = usize::from(self.arity.unsigned_abs());
         if self.arity < 0 {
             arguments >= expected

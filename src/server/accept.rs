@@ -98,7 +98,7 @@ pub(crate) type Stream = ReadDeadline<Either<Box<TlsStream<TcpStream>>, TcpStrea
 /// A connection that is ready for requests.
 pub enum NegotiatedStream {
     /// The client speaks TLS if the server does.
-    AsExpected(Stream),
+    Ready(Stream),
     /// The same, and the client chose HTTP/2 in the TLS handshake.
     Http2(Stream),
     /// The client speaks without TLS to a server that needs it.
@@ -132,7 +132,7 @@ impl Server {
         } = self;
         let connections = &*CONNECTIONS;
         let tasks = TaskTracker::new();
-        let cut_off = CancellationToken::new();
+        let abort_token = CancellationToken::new();
         let had_clients = AtomicBool::new(false);
         let mut drained = Box::pin(async {
             shutdown.await;
@@ -151,7 +151,7 @@ impl Server {
         loop {
             let accepted = async {
                 let (stream, client) = listener.accept().await?;
-                let permit = connections.enter(cut_off.child_token()).await;
+                let permit = connections.acquire(abort_token.child_token()).await;
                 Ok::<_, io::Error>((Arc::new(permit), stream, client))
             };
             let (permit, stream, client) = tokio::select! {
@@ -175,7 +175,7 @@ impl Server {
                 tls: tls.clone(),
             });
             tasks.spawn(async move {
-                permit.cut_off().run_until_cancelled(served).await;
+                permit.abort_token().run_until_cancelled(served).await;
             });
         }
         drop(drained);
@@ -193,7 +193,7 @@ impl Server {
                 connections = tasks.len(),
                 "requests did not finish in time and are cut off"
             );
-            cut_off.cancel();
+            abort_token.cancel();
             tasks.wait().await;
         }
     }
@@ -234,14 +234,14 @@ impl IncomingConnection {
         }
         let bounded = |stream| ReadDeadline::new(stream, READ_WITHIN);
         let Some(tls) = tls else {
-            return Some(NegotiatedStream::AsExpected(bounded(Either::Right(stream))));
+            return Some(NegotiatedStream::Ready(bounded(Either::Right(stream))));
         };
         match closing.run_until_cancelled(tls.accept(stream)).await? {
             Ok(Either::Left(stream)) => {
                 let opened = if is_http2(&stream) {
                     NegotiatedStream::Http2
                 } else {
-                    NegotiatedStream::AsExpected
+                    NegotiatedStream::Ready
                 };
                 Some(opened(bounded(Either::Left(Box::new(stream)))))
             }

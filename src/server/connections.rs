@@ -33,7 +33,7 @@ pub(crate) struct Connections {
 struct Idle {
     /// Milliseconds since the start of the node, plus one; 0 if the connection is not waiting.
     since_ms: AtomicU64,
-    cut_off: CancellationToken,
+    abort_token: CancellationToken,
 }
 
 /// The slot of one connection.
@@ -53,12 +53,12 @@ impl Connections {
         }
     }
 
-    /// Returns a slot for a connection that `cut_off` closes. Waits only if all other connections
+    /// Returns a slot for a connection that `abort_token` closes. Waits only if all other connections
     /// are busy with a request.
-    pub(crate) async fn enter(&self, cut_off: CancellationToken) -> ConnectionPermit {
+    pub(crate) async fn acquire(&self, abort_token: CancellationToken) -> ConnectionPermit {
         let slot = loop {
             if self.slots.available_permits() == 0 {
-                self.cut_idlest();
+                self.abort_idlest();
             }
             if let Ok(slot) = timeout(RETRY_PERIOD, self.slots.clone().acquire_owned()).await {
                 break slot.ok();
@@ -66,7 +66,7 @@ impl Connections {
         };
         let idle = Arc::new(Idle {
             since_ms: AtomicU64::new(self.now_ms()),
-            cut_off,
+            abort_token,
         });
         let mut registry = self.registry();
         let number = registry.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -79,14 +79,14 @@ impl Connections {
         }
     }
 
-    fn cut_idlest(&self) {
+    fn abort_idlest(&self) {
         let registry = self.registry();
         let since = |idle: &Arc<Idle>| idle.since_ms.load(Ordering::Relaxed);
         let waiting = registry
             .values()
-            .filter(|idle| since(idle) > 0 && !idle.cut_off.is_cancelled());
+            .filter(|idle| since(idle) > 0 && !idle.abort_token.is_cancelled());
         if let Some(idlest) = waiting.min_by_key(|idle| since(idle)) {
-            idlest.cut_off.cancel();
+            idlest.abort_token.cancel();
         }
     }
 
@@ -102,8 +102,8 @@ impl Connections {
 impl ConnectionPermit {
     /// Returns the token that closes the connection at once.
     #[must_use]
-    pub fn cut_off(&self) -> &CancellationToken {
-        &self.idle.cut_off
+    pub fn abort_token(&self) -> &CancellationToken {
+        &self.idle.abort_token
     }
 
     /// Notes that the client has sent a request and waits for the response.
@@ -132,14 +132,14 @@ mod tests {
     async fn the_connection_that_is_idle_longest_is_closed() {
         let connections = Connections::new(2);
         let tokens: Vec<_> = (0..3).map(|_| CancellationToken::new()).collect();
-        let busy = connections.enter(tokens[0].clone()).await;
+        let busy = connections.acquire(tokens[0].clone()).await;
         busy.mark_busy();
-        let silent = connections.enter(tokens[1].clone()).await;
+        let silent = connections.acquire(tokens[1].clone()).await;
         let ended = async {
             tokens[1].cancelled().await;
             drop(silent);
         };
-        let (new, ()) = tokio::join!(connections.enter(tokens[2].clone()), ended);
+        let (new, ()) = tokio::join!(connections.acquire(tokens[2].clone()), ended);
         assert!(!tokens[0].is_cancelled() && !tokens[2].is_cancelled());
         drop((busy, new));
         assert!(connections.registry().is_empty());
@@ -148,13 +148,13 @@ mod tests {
     #[tokio::test]
     async fn a_connection_that_becomes_idle_makes_space_for_one_that_waits() {
         let connections = Connections::new(1);
-        let busy = connections.enter(CancellationToken::new()).await;
+        let busy = connections.acquire(CancellationToken::new()).await;
         busy.mark_busy();
         let ends = async move {
             busy.mark_idle();
-            let closed = timeout(Duration::from_secs(30), busy.cut_off().cancelled());
+            let closed = timeout(Duration::from_secs(30), busy.abort_token().cancelled());
             closed.await.expect("the idle connection is closed");
         };
-        tokio::join!(connections.enter(CancellationToken::new()), ends);
+        tokio::join!(connections.acquire(CancellationToken::new()), ends);
     }
 }

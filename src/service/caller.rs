@@ -62,7 +62,7 @@ impl Caller {
     /// Refuses access to an entity that the token does not allow.
     pub fn check(&self, id: &EntityId) -> Result<(), ServiceError> {
         match self.limit() {
-            Some(limit) if !limit.takes(id) => Err(self.outside(limit, Some(id))),
+            Some(limit) if !limit.allows(id) => Err(self.outside(limit, Some(id))),
             Some(_) | None => Ok(()),
         }
     }
@@ -70,7 +70,7 @@ impl Caller {
     /// Returns true if the token allows access to an entity.
     #[must_use]
     pub(crate) fn may_see(&self, id: &EntityId) -> bool {
-        self.limit().is_none_or(|limit| limit.takes(id))
+        self.limit().is_none_or(|limit| limit.allows(id))
     }
 
     /// Refuses access to keys of `collection` that begin with `prefix`, unless the token allows all
@@ -81,7 +81,9 @@ impl Caller {
         prefix: &str,
     ) -> Result<(), ServiceError> {
         match self.limit() {
-            Some(limit) if !limit.takes_keys(collection, prefix) => Err(self.outside(limit, None)),
+            Some(limit) if !limit.allows_prefix(collection, prefix) => {
+                Err(self.outside(limit, None))
+            }
             Some(_) | None => Ok(()),
         }
     }

@@ -28,7 +28,7 @@ impl Tag {
 
     /// The tag with this text: visible ASCII without quotes.
     #[must_use]
-    pub const fn named(text: String) -> Self {
+    pub const fn new(text: String) -> Self {
         Self(text)
     }
 
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_weak_tag_matches_no_write() {
-        let current = || Ok(Some(Tag::named("a".to_owned())));
+        let current = || Ok(Some(Tag::new("a".to_owned())));
         let weak = Preconditions {
             if_match: Some(listed(true, "a")),
             if_none_match: None,
@@ -177,7 +177,7 @@ mod tests {
             lease: None,
         };
         assert!(absent.check_write(|| Ok(None)).is_ok());
-        let current = Tag::named("a".to_owned());
+        let current = Tag::new("a".to_owned());
         assert!(absent.check_write(|| Ok(Some(current))).is_err());
     }
 }

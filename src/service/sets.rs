@@ -7,7 +7,7 @@ use grapevine_model::{
     Collection, EntityId,
     set::{Member, SetKey},
 };
-use grapevine_store::{EntityRow, Range, Rows, StoreError, group_size, list_groups, list_within};
+use grapevine_store::{EntityRow, Range, Rows, StoreError, group_size, list_groups, list_range};
 
 use super::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
@@ -105,7 +105,7 @@ fn list_members(
         exclusive: after.is_some(),
         to: &format!("{}\u{1}", set.text()),
     };
-    list_within(rows, &range, visit)
+    list_range(rows, &range, visit)
 }
 
 /// Returns the first `limit` members of a set.

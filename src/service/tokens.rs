@@ -21,7 +21,7 @@ impl Service {
         let _writing = self.begin_writing()?;
         let now_ms = self.clock.unix_ms();
         let draft = grant_draft(draft, now_ms)?;
-        created(caller, self.grants.make(draft, now_ms)).await
+        audit_creation(caller, self.grants.create(draft, now_ms)).await
     }
 
     /// Creates the first access token. It has the role `admin`, and from then on every request
@@ -29,7 +29,7 @@ impl Service {
     pub async fn create_first_token(&self, caller: &Caller) -> Result<NewToken, ServiceError> {
         caller.require(Role::Admin)?;
         let _writing = self.begin_writing()?;
-        created(caller, self.grants.make_first(self.clock.unix_ms())).await
+        audit_creation(caller, self.grants.create_first(self.clock.unix_ms())).await
     }
 
     /// Lists the access tokens in the order of their ids.
@@ -52,7 +52,7 @@ impl Service {
     pub fn token(&self, caller: &Caller, id: GrantId) -> Result<TokenInfo, ServiceError> {
         caller.require(Role::Admin)?;
         let grant = self.grants.find(id)?;
-        grant.as_ref().map(info).ok_or_else(absent)
+        grant.as_ref().map(info).ok_or_else(no_token)
     }
 
     /// Creates a ticket, with which the client opens live streams for a short time.
@@ -73,7 +73,7 @@ impl Service {
         let audited = audited.with_entity(&id.entity_id());
         let revoked = match self.grants.revoke(id).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(absent()),
+            Ok(false) => Err(no_token()),
             Err(error) => Err(error.into()),
         };
         audited.end(&revoked);
@@ -94,7 +94,7 @@ impl Caller {
     }
 }
 
-async fn created(
+async fn audit_creation(
     caller: &Caller,
     creating: impl Future<Output = Result<(Grant, Bearer), GrantError>>,
 ) -> Result<NewToken, ServiceError> {
@@ -111,12 +111,12 @@ async fn created(
     })
 }
 
-fn absent() -> ServiceError {
+fn no_token() -> ServiceError {
     ServiceError::NotFound("there is no token with this id, or it was revoked".to_owned())
 }
 
 fn grant_draft(draft: TokenDraft, now_ms: u64) -> Result<GrantDraft, ServiceError> {
-    let role = Role::named(&draft.role).ok_or_else(|| {
+    let role = Role::from_name(&draft.role).ok_or_else(|| {
         let names = Role::ALL.map(Role::name).join(", ");
         ServiceError::invalid("role", format!("role must be one of: {names}"))
     })?;

@@ -9,7 +9,7 @@ use grapevine_model::{
     TopicEntity, read_topic_key,
 };
 use grapevine_store::{
-    EntityRow, Range, Snapshot, StoreError, list_groups, list_within, list_within_back,
+    EntityRow, Range, Snapshot, StoreError, list_groups, list_range, list_range_reversed,
 };
 
 use super::{
@@ -70,8 +70,8 @@ impl Reader {
                 })
             };
             match order {
-                MessageOrder::Oldest => list_within(&*self.snapshot, &range, &mut take)?,
-                MessageOrder::Newest => list_within_back(&self.snapshot, &range, &mut take)?,
+                MessageOrder::Oldest => list_range(&*self.snapshot, &range, &mut take)?,
+                MessageOrder::Newest => list_range_reversed(&self.snapshot, &range, &mut take)?,
             }
             page.finish()
         })
@@ -152,7 +152,7 @@ fn is_visible(
         to: &format!("{prefix}~"),
     };
     let mut is_visible = false;
-    list_within(snapshot, &range, &mut |_, row| {
+    list_range(snapshot, &range, &mut |_, row| {
         is_visible = !row.is_hidden() || *left == 0;
         *left = left.saturating_sub(1);
         if is_visible {

@@ -38,7 +38,7 @@ pub enum StoreError {
         entity: Box<grapevine_model::EntityId>,
         /// The number of bytes that its row would have.
         bytes: usize,
-        /// The greatest number of bytes that a row may have.
+        /// The maximum number of bytes that a row may have.
         limit: usize,
     },
     /// The replica has written 2^64 - 1 times to one partition, or the clock is exhausted.

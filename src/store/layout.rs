@@ -37,7 +37,7 @@ pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Bytes> {
     let Partitioning::Groups {
         separator,
         are_counted: true,
-    } = id.collection().rules().spread
+    } = id.collection().rules().partitioning
     else {
         return None;
     };

@@ -47,7 +47,7 @@ pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
 pub(crate) use reading::delta::read_sound_delta;
 pub use reading::delta::{DeltaBudget, read_delta};
 pub use reading::groups::{
-    EntityRow, Range, group_size, list_groups, list_within, list_within_back, size_of_group,
+    EntityRow, Range, group_size, group_size_by_name, list_groups, list_range, list_range_reversed,
 };
 pub use reading::history::read_history;
 pub use reading::index::indexed;

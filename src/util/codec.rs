@@ -8,7 +8,7 @@
 use bincode::config::{Configuration, Limit};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The greatest size of one decoded value: 256 MiB. Frames and rows have lower limits of their own.
+/// The maximum size of one decoded value: 256 MiB. Frames and rows have lower limits of their own.
 /// This one is far above them, because bincode counts a number with its full width, however short
 /// its encoding is.
 pub(crate) const MAX_ENCODED_BYTES: usize = 256 * 1024 * 1024;

@@ -12,7 +12,7 @@ use std::{
 /// The least time between two equal warnings.
 const REPEATED_AFTER: Duration = Duration::from_secs(60);
 
-/// The greatest number of different warnings within that time. Further ones are not logged.
+/// The maximum number of different warnings within that time. Further ones are not logged.
 const MAX_REMEMBERED: usize = 256;
 
 /// The time at which a warning was last logged, and how many times it was skipped since.

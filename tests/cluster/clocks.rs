@@ -96,7 +96,7 @@ fn assert_no_clock_is_too_far_ahead(nodes: &[&Node]) {
     }
 }
 
-async fn takes_writes_again(node: &Node, key: &str) {
+async fn wait_until_writable(node: &Node, key: &str) {
     eventually("writes are accepted again", async || {
         let (status, _, _) = client_put(node, key).await;
         (status == StatusCode::NO_CONTENT).then_some(())
@@ -204,7 +204,7 @@ async fn a_clock_jumps(offset_ms: i64) {
     assert_eq!(status, StatusCode::NO_CONTENT, "{problem}");
     all_equal(&[ann, bob]).await;
     clock.move_to(0);
-    takes_writes_again(carol, "again").await;
+    wait_until_writable(carol, "again").await;
     assert_eq!(get(carol.store(), "wrong"), None);
     three.agree_again().await;
 }
@@ -243,7 +243,7 @@ async fn a_clock_that_drifts_is_compared_again_and_again() {
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{problem}");
     refused(ann, "carol").await;
     clock.move_to(0);
-    takes_writes_again(carol, "again").await;
+    wait_until_writable(carol, "again").await;
     three.agree_again().await;
 }
 
@@ -266,7 +266,7 @@ async fn a_node_that_starts_in_1970_joins_when_its_clock_is_right() {
     .await;
     assert_eq!(get(ann.store(), "early"), None);
     clock.move_to(0);
-    takes_writes_again(&carol, "again").await;
+    wait_until_writable(&carol, "again").await;
     all_equal(&[&ann, &bob, &carol]).await;
     for node in [&ann, &bob, &carol] {
         assert!(get(node.store(), "early").is_some(), "{}", node.name());

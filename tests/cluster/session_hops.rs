@@ -181,7 +181,7 @@ async fn an_edit_is_seen_together_with_the_fields_that_it_left_unchanged() {
 }
 
 /// Returns two nodes: Ann has the client's writes, and Bob is cut off from her.
-async fn cut_off(writes: &[(&str, &str, &str)]) -> (Archipelago, Client) {
+async fn partitioned_cluster(writes: &[(&str, &str, &str)]) -> (Archipelago, Client) {
     let archipelago = Archipelago::start(&["ann", "bob"]).await;
     archipelago.settle().await;
     archipelago.isolate(0);
@@ -229,7 +229,7 @@ async fn refused_then_done(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_contact_that_is_deleted_before_it_arrives_stays_deleted() {
-    let (archipelago, mut client) = cut_off(&[
+    let (archipelago, mut client) = partitioned_cluster(&[
         ("PUT", "/v1/contacts/ada", r#"{"name": "Ada"}"#),
         ("PATCH", "/v1/contacts/ada", r#"{"note": "x"}"#),
     ])
@@ -267,7 +267,7 @@ async fn an_edit_back_to_the_value_on_a_lagging_node_is_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_includes_what_its_session_counted_on_another_node() {
-    let (archipelago, mut client) = cut_off(&[
+    let (archipelago, mut client) = partitioned_cluster(&[
         ("POST", "/v1/counters/visits/increment", r#"{"by": 7}"#),
         ("POST", "/v1/counters/visits/increment", ""),
     ])

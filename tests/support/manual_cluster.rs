@@ -43,8 +43,12 @@ impl ManualNode {
         self.pull_partitions(other, |_| true).await;
     }
 
-    pub(crate) async fn pull_partitions(&self, other: &Self, takes: impl Fn(PartitionId) -> bool) {
-        pull(&self.store, &other.store, takes).await;
+    pub(crate) async fn pull_partitions(
+        &self,
+        other: &Self,
+        includes: impl Fn(PartitionId) -> bool,
+    ) {
+        pull(&self.store, &other.store, includes).await;
     }
 
     pub(crate) async fn apply(&self, op: Op, announced: Timestamp) {
@@ -205,7 +209,7 @@ fn open_store(directory: &Path, is_ahead: bool) -> Store {
 pub(crate) async fn pull(
     store: &Store,
     peer: &Store,
-    takes: impl Fn(PartitionId) -> bool,
+    includes: impl Fn(PartitionId) -> bool,
 ) -> usize {
     let mut bytes = Vec::new();
     let (ours, theirs) = (store.snapshot(), peer.snapshot());
@@ -213,7 +217,7 @@ pub(crate) async fn pull(
         entities: usize::MAX,
         bytes: usize::MAX,
     };
-    for (partition, state) in ours.state().partitions().filter(|(id, _)| takes(*id)) {
+    for (partition, state) in ours.state().partitions().filter(|(id, _)| includes(*id)) {
         if state
             .vector
             .includes(&theirs.state().partition(partition).vector)

@@ -114,7 +114,7 @@ impl TestServer {
 
     /// Starts a server that reads phone numbers as in `region`.
     pub(crate) async fn start_in(region: &str) -> Self {
-        let region = Some(Region::named(region).expect("a region"));
+        let region = Some(Region::from_name(region).expect("a region"));
         Self::start_set(|_| {}, |_| {}, |options| options.region = region).await
     }
 

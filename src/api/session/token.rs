@@ -18,7 +18,7 @@ use super::{
 
 const FORMAT: u8 = 1;
 
-/// The greatest length of a session token, in bytes before base64. These are 500 characters, so
+/// The maximum length of a session token, in bytes before base64. These are 500 characters, so
 /// that an answer fits the buffer of every proxy.
 pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 

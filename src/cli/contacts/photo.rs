@@ -164,7 +164,7 @@ pub(crate) fn described(photo: &Photo, id: &str) -> String {
     match photo {
         Photo::Unreadable { problem } => format!("cannot be read: {}", printable(problem)),
         Photo::Elsewhere { uri } => format!("at {}", printable(uri)),
-        Photo::Held {
+        Photo::Stored {
             media_type, bytes, ..
         } => {
             let size = sized(media_type, *bytes as u64);

@@ -184,14 +184,14 @@ fn name(kind: Kind, item: &Value) -> &str {
 }
 
 async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::Result<()> {
-    let everything = client.everything();
+    let raw_data = client.raw_data();
     let name = name(kind, item);
     let text = |field: &str| {
         let text = item[field].as_str();
         text.with_context(|| format!("the field {field} is missing"))
     };
     match kind {
-        Kind::Contact => everything.put_contact(name, item).await?,
+        Kind::Contact => raw_data.put_contact(name, item).await?,
         Kind::Counter => {
             let value = match &item["value"] {
                 Value::String(digits) => digits.parse().ok(),
@@ -215,7 +215,7 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
                 return Ok(());
             };
             let content_type = text("content_type")?;
-            everything.put_kv(name, content_type, bytes, ttl_s).await?;
+            raw_data.put_kv(name, content_type, bytes, ttl_s).await?;
         }
         Kind::Map => {
             let fields = item["fields"]
@@ -234,7 +234,7 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
         Kind::Topic => {
             let (count, seconds) = (&item["retain_count"], &item["retain_seconds"]);
             if !(count.is_null() && seconds.is_null()) {
-                everything.put_topic(name, count, seconds).await?;
+                raw_data.put_topic(name, count, seconds).await?;
             }
         }
         Kind::Message => {

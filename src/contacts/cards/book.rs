@@ -29,7 +29,7 @@ pub fn name_book(
     let mut target = Attributes::new();
     target.insert(KIND.to_owned(), b"book".to_vec());
     if let Some(name) = name {
-        let checked = TextRule::line(MAX_NAME_CHARS).check_filled(name);
+        let checked = TextRule::line(MAX_NAME_CHARS).check_not_blank(name);
         checked.map_err(|detail| InvalidField::new("displayname", detail))?;
         target.insert(NAME.to_owned(), name.as_bytes().to_vec());
     }

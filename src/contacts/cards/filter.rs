@@ -67,42 +67,42 @@ pub struct CardFilter {
 }
 
 impl CardFilter {
-    /// Returns true if the filter takes the card with this text.
+    /// Returns true if the filter matches the card with this text.
     #[must_use]
-    pub fn takes(&self, card: &str) -> bool {
+    pub fn matches(&self, card: &str) -> bool {
         if self.properties.is_empty() {
             return true;
         }
         let card = card.replace("\r\n ", "");
         let lines: Vec<(String, &str, &str)> = card.lines().filter_map(parts).collect();
-        let takes = |filter: &PropertyFilter| {
+        let matches = |filter: &PropertyFilter| {
             let mut named = lines.iter().filter(|(name, ..)| *name == filter.name);
             if filter.is_missing {
                 return named.next().is_none();
             }
-            named.any(|(_, parameters, value)| filter.takes(parameters, value))
+            named.any(|(_, parameters, value)| filter.matches(parameters, value))
         };
-        holds(self.needs_all, self.properties.iter().map(takes))
+        holds(self.needs_all, self.properties.iter().map(matches))
     }
 }
 
 impl PropertyFilter {
-    fn takes(&self, parameters: &str, value: &str) -> bool {
+    fn matches(&self, parameters: &str, value: &str) -> bool {
         if self.texts.is_empty() && self.parameters.is_empty() {
             return true;
         }
         let value = unescaped(value);
-        let texts = self.texts.iter().map(|text| text.takes(&value));
+        let texts = self.texts.iter().map(|text| text.matches(&value));
         let parameters = self
             .parameters
             .iter()
-            .map(|filter| filter.takes(parameters));
+            .map(|filter| filter.matches(parameters));
         holds(self.needs_all, texts.chain(parameters))
     }
 }
 
 impl ParameterFilter {
-    fn takes(&self, parameters: &str) -> bool {
+    fn matches(&self, parameters: &str) -> bool {
         let values = split_unquoted(parameters, ';').filter_map(|parameter| {
             let (name, value) = parameter.split_once('=')?;
             name.eq_ignore_ascii_case(&self.name)
@@ -113,12 +113,12 @@ impl ParameterFilter {
             return self.is_missing == values.peek().is_none();
         }
         let text = self.text.as_ref();
-        text.is_none_or(|text| values.any(|value| text.takes(value)))
+        text.is_none_or(|text| values.any(|value| text.matches(value)))
     }
 }
 
 impl TextMatch {
-    fn takes(&self, value: &str) -> bool {
+    fn matches(&self, value: &str) -> bool {
         let value = value.to_lowercase();
         let found = match self.kind {
             MatchKind::Equals => value == self.text,

@@ -358,32 +358,32 @@ fn a_filter_finds_cards_by_properties_and_parameters() {
         texts,
         ..PropertyFilter::default()
     };
-    let takes = |filter: PropertyFilter| {
+    let matches = |filter: PropertyFilter| {
         let properties = vec![filter];
         CardFilter {
             needs_all: false,
             properties,
         }
-        .takes(CARD)
+        .matches(CARD)
     };
-    assert!(takes(property(
+    assert!(matches(property(
         "FN",
         vec![text("ada", MatchKind::StartsWith, false)]
     )));
-    assert!(!takes(property(
+    assert!(!matches(property(
         "FN",
         vec![text("ada", MatchKind::Equals, false)]
     )));
-    assert!(takes(property(
+    assert!(matches(property(
         "FN",
         vec![text("x", MatchKind::Contains, true)]
     )));
-    assert!(takes(property("TEL", Vec::new())) && !takes(property("NOTE", Vec::new())));
+    assert!(matches(property("TEL", Vec::new())) && !matches(property("NOTE", Vec::new())));
     let missing = PropertyFilter {
         is_missing: true,
         ..property("NOTE", Vec::new())
     };
-    assert!(takes(missing));
+    assert!(matches(missing));
     for (kind, found) in [("cell", true), ("work", false)] {
         let typed = ParameterFilter {
             name: "TYPE".to_owned(),
@@ -394,6 +394,6 @@ fn a_filter_finds_cards_by_properties_and_parameters() {
             parameters: vec![typed],
             ..property("TEL", Vec::new())
         };
-        assert_eq!(takes(filter), found);
+        assert_eq!(matches(filter), found);
     }
 }

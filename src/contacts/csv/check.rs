@@ -16,7 +16,7 @@ pub struct InvalidCsv {
     pub line: u64,
     /// The character in the line, counted from 1.
     pub column: u64,
-    /// The error at this place.
+    /// The error at this position.
     pub problem: String,
 }
 
@@ -26,7 +26,7 @@ pub struct CsvShape {
     /// The separator of fields.
     pub(crate) delimiter: u8,
     /// Whether the first line names the delimiter (`sep=;`), so that the header is the second line.
-    pub(crate) is_named: bool,
+    pub(crate) has_sep_line: bool,
 }
 
 /// The position of the check within a field.
@@ -47,10 +47,10 @@ pub fn check_csv(mut reader: impl BufRead) -> io::Result<Result<CsvShape, Invali
         let problem = "the file is empty: it needs at least a header";
         return Ok(Err(invalid((1, 1), problem)));
     }
-    let named = named_delimiter(beginning);
-    let delimiter = named.unwrap_or_else(|| delimiter(beginning));
-    let is_named = named.is_some();
-    let mut check = Check {
+    let declared = declared_delimiter(beginning);
+    let delimiter = declared.unwrap_or_else(|| delimiter(beginning));
+    let has_sep_line = declared.is_some();
+    let mut checker = Checker {
         delimiter,
         state: State::Start,
         line: 1,
@@ -65,21 +65,21 @@ pub fn check_csv(mut reader: impl BufRead) -> io::Result<Result<CsvShape, Invali
             break;
         }
         for byte in buffer {
-            if let Err(problem) = check.take(*byte) {
+            if let Err(problem) = checker.feed(*byte) {
                 return Ok(Err(problem));
             }
         }
         let bytes = buffer.len();
         reader.consume(bytes);
     }
-    Ok(check.finish().map(|()| CsvShape {
+    Ok(checker.finish().map(|()| CsvShape {
         delimiter,
-        is_named,
+        has_sep_line,
     }))
 }
 
 /// Returns the delimiter from Excel's optional first line (`sep=;`).
-fn named_delimiter(beginning: &[u8]) -> Option<u8> {
+fn declared_delimiter(beginning: &[u8]) -> Option<u8> {
     let line = beginning.split(|byte| b"\r\n".contains(byte)).next()?;
     let bare = line
         .strip_prefix(b"\"")
@@ -108,7 +108,7 @@ fn delimiter(beginning: &[u8]) -> u8 {
     best.map_or(b',', |(delimiter, _)| *delimiter)
 }
 
-struct Check {
+struct Checker {
     delimiter: u8,
     state: State,
     line: u64,
@@ -120,8 +120,8 @@ struct Check {
     row_bytes: usize,
 }
 
-impl Check {
-    fn take(&mut self, byte: u8) -> Result<(), InvalidCsv> {
+impl Checker {
+    fn feed(&mut self, byte: u8) -> Result<(), InvalidCsv> {
         self.row_bytes += 1;
         if self.row_bytes > MAX_CSV_ROW_BYTES {
             let detail =

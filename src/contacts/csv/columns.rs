@@ -61,7 +61,7 @@ impl ColumnMap {
                 ("email", label) => Some(Column::Element(Kind::Email, slot, label)),
                 ("url", label) => Some(Column::Element(Kind::Url, slot, label)),
                 ("birthday", Some(order)) => {
-                    let order = DayOrder::named(&order).ok_or_else(wrong)?;
+                    let order = DayOrder::from_name(&order).ok_or_else(wrong)?;
                     Some(Column::Birthday(Some(order)))
                 }
                 (field, None) => Some(own(field).ok_or_else(wrong)?),

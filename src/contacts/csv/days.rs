@@ -13,7 +13,7 @@ pub enum DayOrder {
 
 impl DayOrder {
     /// Reads the order from a column map.
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         match name {
             "mdy" => Some(Self::MonthFirst),
             "dmy" => Some(Self::DayFirst),

@@ -52,7 +52,7 @@ impl<'a> RowReader<'a> {
             .flexible(true)
             .from_reader(reader);
         let mut record = ByteRecord::new();
-        for _ in 0..=usize::from(shape.is_named) {
+        for _ in 0..=usize::from(shape.has_sep_line) {
             let read = rows.read_byte_record(&mut record);
             read.map_err(|error| invalid((1, 1), error.to_string()))?;
         }

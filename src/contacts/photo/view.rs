@@ -34,7 +34,7 @@ pub(crate) fn visible_photo(id: &str, raw: &[(String, RawProperty)]) -> Option<P
     Some(match visible(raw)? {
         PhotoSource::Inline {
             media_type, bytes, ..
-        } => Photo::Held {
+        } => Photo::Stored {
             media_type,
             bytes,
             href: format!("/v1/contacts/{id}/photo"),

@@ -11,7 +11,7 @@ pub enum CardVersion {
 
 impl CardVersion {
     /// Reads the value of a `VERSION` property; `None` if it cannot be exported.
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         [Self::V3, Self::V4]
             .into_iter()
             .find(|it| it.name() == name)

@@ -55,7 +55,7 @@ pub(super) async fn propfind(
         Resource::Card(name) => {
             // A missing card is an error here, and not a part of the response.
             service.card(caller, name, selection.version).await?;
-            Some(CardsRequest::Named(vec![name.clone()]))
+            Some(CardsRequest::ByName(vec![name.clone()]))
         }
     };
     let Some(cards) = cards else {

@@ -62,7 +62,7 @@ fn multiget(body: &Element, selection: PropertySelection) -> (CardsRequest, Rend
             _ => begin += &multistatus::missing(href.text.trim()),
         }
     }
-    (CardsRequest::Named(names), all(begin, selection))
+    (CardsRequest::ByName(names), all(begin, selection))
 }
 
 /// Renders the cards that `filter` takes, at most `limit`.
@@ -71,7 +71,7 @@ fn search(filter: CardFilter, limit: Option<usize>, selection: PropertySelection
     Box::new(move |event| {
         let mut text = std::mem::take(&mut begin);
         match event {
-            CardEvent::Card(name, card) if filter.takes(&card.text(CardVersion::V3)) => {
+            CardEvent::Card(name, card) if filter.matches(&card.text(CardVersion::V3)) => {
                 if limit == Some(found) {
                     text = text + &multistatus::has_more(BOOK) + END;
                     return ControlFlow::Break(text.into_bytes());

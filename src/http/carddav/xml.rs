@@ -11,14 +11,14 @@ use quick_xml::{
     name::ResolveResult,
 };
 
-/// The greatest number of elements in a request. A program that asks for more cards at once gets an
+/// The maximum number of elements in a request. A program that asks for more cards at once gets an
 /// error.
 pub(super) const MAX_ELEMENTS: usize = 50_000;
-/// The greatest number of elements that name no card: properties and filters. Each one causes work
+/// The maximum number of elements that name no card: properties and filters. Each one causes work
 /// for every card.
 const MAX_OTHER_ELEMENTS: usize = 200;
 const MAX_DEPTH: usize = 12;
-/// The greatest length of a tag with its attributes, in bytes.
+/// The maximum length of a tag with its attributes, in bytes.
 const MAX_TAG_BYTES: usize = 2_048;
 
 /// A namespace.

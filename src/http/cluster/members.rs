@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use grapevine_api::{ClusterStatus, Converged, Left, Nothing};
+use grapevine_api::{ClusterStatus, Converged, LeaveResult, Nothing};
 use grapevine_crdt::ReplicaId;
 use serde::Deserialize;
 use serde_json::json;
@@ -131,7 +131,7 @@ pub(crate) struct LeaveQuery {
     request_body(content = Option<Nothing>),
     responses(
         (
-            status = 200, description = "The node has left", body = Left,
+            status = 200, description = "The node has left", body = LeaveResult,
             example = json!({"left": true})
         ),
         (status = 409, description = "No other member is alive, or the node is already leaving"),
@@ -146,5 +146,5 @@ pub(crate) async fn leave(mut request: ApiRequest<LeaveQuery>) -> ApiResult {
     let Nothing {} = request.json_or_default().await?;
     let wait = wait.unwrap_or(DEFAULT_LEAVE_WAIT);
     request.state.leave_cluster(&request.caller, wait).await?;
-    json(StatusCode::OK, &Left { left: true })
+    json(StatusCode::OK, &LeaveResult { left: true })
 }

@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderValue, header},
     response::Response,
 };
-use grapevine_telemetry::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_process, real};
+use grapevine_telemetry::metrics::{Exposition, METRICS_CONTENT_TYPE, measure_process, to_f64};
 
 use crate::{
     problem::Problem,
@@ -29,7 +29,7 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
     out.gauge(
         "grapevine_http_listeners",
         "Clients that are subscribed to topics or to all changes",
-        real(request.state.feed().listeners()),
+        to_f64(request.state.feed().listeners()),
     );
     let help = "1 while this node is shutting down";
     out.flag(

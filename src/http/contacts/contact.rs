@@ -13,7 +13,7 @@ use crate::{
     },
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
-        body::{located, to_json},
+        body::{to_json, with_location},
         conditions::read_response,
         idempotency,
     },
@@ -59,7 +59,7 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
     )?;
     let location = format!("/v1/contacts/{}", id.key());
     let response = request.write(id, command, Preconditions::default()).await?;
-    located(response, &location)
+    with_location(response, &location)
 }
 
 /// Get a contact

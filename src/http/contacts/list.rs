@@ -100,13 +100,13 @@ pub(crate) async fn list(request: ApiRequest<ContactsQuery>) -> ApiResult {
         sort: read_named(
             query.sort.as_deref(),
             "sort",
-            SortBy::named,
+            SortBy::from_name,
             "name, family or given",
         )?,
         locale: read_named(
             query.locale.as_deref(),
             "locale",
-            SortLocale::named,
+            SortLocale::from_name,
             locales,
         )?,
         after: query.cursor.decode(ListKind::Contacts)?,

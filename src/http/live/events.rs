@@ -39,13 +39,13 @@ const OVERFLOW: &[u8] =
 
 /// Returns true if a request accepts only server-sent events, as the requests of an `EventSource`
 /// do.
-pub(crate) fn takes_nothing_else(headers: &HeaderMap) -> bool {
+pub(crate) fn accepts_only_events(headers: &HeaderMap) -> bool {
     headers.get(header::ACCEPT) == Some(&EVENT_STREAM)
 }
 
 /// Turns a temporary refusal into an empty event stream, after which an `EventSource` reconnects.
 /// After a 503 it never does.
-pub(crate) fn come_back(response: &mut Response) {
+pub(crate) fn turn_into_reconnect(response: &mut Response) {
     *response.status_mut() = StatusCode::OK;
     *response.body_mut() = Body::from(COME_BACK);
     let headers = response.headers_mut();

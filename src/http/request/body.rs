@@ -207,7 +207,7 @@ pub(crate) fn with_token(mut response: Response, token: &str) -> Response {
 }
 
 /// Adds the header `Location` with the path of the new entity.
-pub(crate) fn located(mut response: Response, path: &str) -> Result<Response, Problem> {
+pub(crate) fn with_location(mut response: Response, path: &str) -> Result<Response, Problem> {
     let path = HeaderValue::try_from(path).map_err(|error| Problem::internal(&error))?;
     response.headers_mut().insert(header::LOCATION, path);
     Ok(response)

@@ -105,7 +105,7 @@ impl Authorization {
             let needs_login = is_dav && !matches!(refusal, Refusal::TooMany { .. });
             let problem = refused(refusal);
             if needs_login {
-                problem.saying(WWW_AUTHENTICATE, PASSWORD)
+                problem.with_header(WWW_AUTHENTICATE, PASSWORD)
             } else {
                 problem
             }
@@ -229,7 +229,7 @@ pub(crate) fn refused(refusal: Refusal) -> Problem {
         let problem = Problem::new(ProblemKind::Unauthorized, detail);
         problem
             .about("Authorization")
-            .saying(WWW_AUTHENTICATE, challenge)
+            .with_header(WWW_AUTHENTICATE, challenge)
     };
     match refusal {
         Refusal::NoToken { has_tokens: true } => {
@@ -248,7 +248,7 @@ pub(crate) fn refused(refusal: Refusal) -> Problem {
             let seconds = wait.as_secs() + 1;
             let detail = format!("too many attempts with bad tokens; try again in {seconds} s");
             let problem = Problem::new(ProblemKind::TooManyAttempts, detail);
-            problem.saying(RETRY_AFTER, seconds.into())
+            problem.with_header(RETRY_AFTER, seconds.into())
         }
         Refusal::Store(error) => ServiceError::from(error).into(),
     }
@@ -266,5 +266,5 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
     let detail = "compressed bodies are not supported; send the body without `Content-Encoding`";
     Err(Problem::new(ProblemKind::UnsupportedMediaType, detail)
         .about("Content-Encoding")
-        .saying(ACCEPT_ENCODING, IDENTITY))
+        .with_header(ACCEPT_ENCODING, IDENTITY))
 }

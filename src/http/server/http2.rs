@@ -29,13 +29,13 @@ const MAX_RESPONSE_BUFFER_BYTES: usize = 64 * 1_024;
 const PING_PERIOD: Duration = Duration::from_secs(20);
 
 /// Serves one connection until its client closes it, or until `closing` is cancelled and all its
-/// requests are answered. A client that makes the node wait for `patience` is asked to leave, and
+/// requests are answered. A client that makes the node wait for `idle_timeout` is asked to leave, and
 /// is disconnected a little later.
 pub(super) async fn serve<S, A, F>(
     stream: S,
     handler: A,
     closing: CancellationToken,
-    patience: Duration,
+    idle_timeout: Duration,
 ) where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     A: Fn(Request<Incoming>) -> F,
@@ -44,8 +44,8 @@ pub(super) async fn serve<S, A, F>(
     let progress = Progress::new();
     let requests = progress.clone();
     let handler = move |request| {
-        let (watched, response_future) = (requests.begin(), handler(with_host(request)));
-        async move { Ok::<_, Infallible>(response_future.await?.map(|body| watched.with(body))) }
+        let (tracked, response_future) = (requests.begin(), handler(with_host(request)));
+        async move { Ok::<_, Infallible>(response_future.await?.map(|body| tracked.with(body))) }
     };
     let stalled = async |limit: Duration| {
         while let Some(left) = limit.checked_sub(progress.waited()) {
@@ -65,11 +65,11 @@ pub(super) async fn serve<S, A, F>(
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        _ = closing.run_until_cancelled(stalled(patience)) => {
+        _ = closing.run_until_cancelled(stalled(idle_timeout)) => {
             connection.as_mut().graceful_shutdown();
             tokio::select! {
                 ended = connection => ended,
-                () = stalled(patience + patience / 10) => return,
+                () = stalled(idle_timeout + idle_timeout / 10) => return,
             }
         }
     };

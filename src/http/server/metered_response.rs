@@ -38,7 +38,7 @@ pub(crate) fn is_small(response: &Response) -> bool {
 pub(crate) async fn reserve_memory(
     response_memory: &ResponseMemory,
     response: Response,
-    holder: Option<Caller>,
+    caller: Option<Caller>,
     permit: &Arc<ConnectionPermit>,
 ) -> Result<Response, OutOfResponseMemory> {
     let exact = HttpBody::size_hint(response.body()).exact();
@@ -46,12 +46,12 @@ pub(crate) async fn reserve_memory(
     let pending = response_memory
         .reserve(
             exact.map_or(MIN_COUNTED_BYTES, |bytes| bytes.max(MIN_SMALL_BYTES)),
-            permit.cut_off(),
+            permit.abort_token(),
         )
         .await?;
     Ok(response.map(|body| {
         Body::new(Chunks {
-            inner: AuthorizedBody::new(body, holder),
+            inner: AuthorizedBody::new(body, caller),
             rest: Bytes::new(),
             has_known_size: exact.is_some(),
             pending,

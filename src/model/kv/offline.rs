@@ -7,13 +7,13 @@ use uuid::Uuid;
 
 use super::{DEFAULT_CONTENT_TYPE, KeyValue, encode};
 use crate::{
-    EditOutcome, EntityVersion, Later, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
-    merged,
+    EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
+    WinningEdit, merged,
     offline_edit::{text, traced},
     rfc3339,
 };
 
-/// The greatest size of a value that won, in bytes. The response leaves out the bytes of a larger
+/// The maximum size of a value that won, in bytes. The response leaves out the bytes of a larger
 /// value.
 const MAX_WINNER_BYTES: usize = 4_096;
 
@@ -79,7 +79,7 @@ impl OfflineOperation for Operation {
                 Some((time, replica)) => {
                     let after = merged(outside.entity, &cells);
                     let value = kv_json(&after, context.time.unix_ms(), MAX_WINNER_BYTES);
-                    EditOutcome::Lost(Later {
+                    EditOutcome::Lost(WinningEdit {
                         field: "value".to_owned(),
                         value: value.unwrap_or_default(),
                         at: rfc3339(time),

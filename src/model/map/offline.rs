@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{Map, MapEdit, apply, check_field};
 use crate::{
-    EditOutcome, Later, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, merged,
+    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit, merged,
     offline_edit::{text, traced},
     rfc3339,
 };
@@ -88,7 +88,7 @@ fn trace(edit: &OfflineEdit) -> FieldKey {
 
 impl Operation {
     /// Returns the values of others that stay visible in the fields that the edit has changed.
-    fn unobserved(&self, after: &Map<'_>, context: MergeContext<'_>) -> Vec<Later> {
+    fn unobserved(&self, after: &Map<'_>, context: MergeContext<'_>) -> Vec<WinningEdit> {
         let names = match self {
             Self::Patch(patch) => patch.keys().map(String::as_str).collect(),
             Self::Remove => after.state.names(after.now_ms),
@@ -97,7 +97,7 @@ impl Operation {
             let field = after.state.get(name, after.now_ms)?;
             let is_own = field.cell.dot == context.dot && field.bytes.is_some();
             let value = after.get(name).filter(|_| !is_own)?;
-            Some(Later {
+            Some(WinningEdit {
                 field: name.to_owned(),
                 value: value.to_json(),
                 at: rfc3339(field.cell.rank.time()),

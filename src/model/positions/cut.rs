@@ -11,7 +11,7 @@ use crate::{PARTITIONS, PartitionId};
 
 const FORMAT: u8 = 2;
 
-/// The greatest length of the text of a cut, in bytes before base64: enough for some thousand
+/// The maximum length of the text of a cut, in bytes before base64: enough for some thousand
 /// incarnations.
 pub(crate) const MAX_CUT_BYTES: usize = 4 * 1_024 * 1_024;
 

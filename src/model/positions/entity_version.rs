@@ -10,7 +10,7 @@ use grapevine_crdt::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u8 = 4;
-/// The greatest length of a version, in bytes before base64: enough for a thousand incarnations
+/// The maximum length of a version, in bytes before base64: enough for a thousand incarnations
 /// that wrote to one entity, and for the counts of its numbers.
 const MAX_VERSION_BYTES: usize = 32_768;
 

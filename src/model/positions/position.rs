@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::PartitionId;
 
 const FORMAT: u8 = 3;
-/// The greatest length of a position, in bytes before base64: 100 characters.
+/// The maximum length of a position, in bytes before base64: 100 characters.
 const MAX_POSITION_BYTES: usize = 75;
 
 /// The point up to which a client has received everything.

@@ -25,10 +25,10 @@ use crate::{PartitionState, partition::joined, vector_term};
 const LEAST: ReplicaId = ReplicaId::from_bytes([0; 16]);
 const GREATEST: ReplicaId = ReplicaId::from_bytes([0xFF; 16]);
 
-/// The greatest number of ranges of a table, and of spans of a compact vector.
+/// The maximum number of ranges of a table, and of spans of a compact vector.
 pub(crate) const MAX_RANGES: usize = 1_024;
 
-/// The greatest number of replicas that a table names as likely to differ.
+/// The maximum number of replicas that a table names as likely to differ.
 pub(crate) const MAX_LIKELY: usize = 1_024;
 
 /// The smallest number of entries in a range. In a long vector, a range has about the square root

@@ -93,7 +93,7 @@ impl Grants {
 
     /// Creates a grant at `now_ms` (milliseconds since 1970-01-01T00:00:00Z) and returns its token,
     /// which is never shown again.
-    pub async fn make(
+    pub async fn create(
         &self,
         draft: GrantDraft,
         now_ms: u64,
@@ -106,7 +106,7 @@ impl Grants {
 
     /// Creates the first token: an admin token without limits. Fails if a token was ever created,
     /// as far as this store knows.
-    pub async fn make_first(&self, now_ms: u64) -> Result<(Grant, Bearer), GrantError> {
+    pub async fn create_first(&self, now_ms: u64) -> Result<(Grant, Bearer), GrantError> {
         let draft = GrantDraft {
             name: FIRST.to_owned(),
             role: Role::Admin,

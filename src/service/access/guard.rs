@@ -324,7 +324,7 @@ mod tests {
         let grants = Grants::new(store.clone());
         let guard = Guard::new(store.clone(), true);
         assert!(matches!(guard.admit(None, HERE, 0), Ok(Principal::Open)));
-        let (one, other) = tokio::join!(grants.make_first(0), grants.make_first(0));
+        let (one, other) = tokio::join!(grants.create_first(0), grants.create_first(0));
         let (first, second) = if one.is_ok() {
             (one, other)
         } else {
@@ -367,7 +367,7 @@ mod tests {
             Err(Refusal::NoToken { has_tokens: false })
         ));
         let (grant, bearer) = grants
-            .make(draft(Role::Read, Some(10)), 0)
+            .create(draft(Role::Read, Some(10)), 0)
             .await
             .expect("the token is created");
         let text = bearer.to_text();
@@ -379,7 +379,7 @@ mod tests {
             Err(Refusal::Expired)
         ));
         let (other, _) = grants
-            .make(draft(Role::Write, None), 0)
+            .create(draft(Role::Write, None), 0)
             .await
             .expect("the token is created");
         assert_eq!(grants.list().expect("it can be read").len(), 2);
@@ -411,7 +411,7 @@ mod tests {
         let grants = Grants::new(store.clone());
         let guard = Guard::new(store.clone(), false);
         let make = async || {
-            let created = grants.make(draft(Role::Read, None), 0).await;
+            let created = grants.create(draft(Role::Read, None), 0).await;
             created.expect("the token is created").1.to_text()
         };
         let (known, new) = (make().await, make().await);

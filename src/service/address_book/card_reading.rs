@@ -1,4 +1,4 @@
-//! Reads the cards of the address book, piece by piece. No snapshot is held between two pieces, so
+//! Reads the cards of the address book, chunk by chunk. No snapshot is held between two chunks, so
 //! neither a large address book nor a slow client takes much memory.
 
 use std::{
@@ -27,8 +27,8 @@ use crate::{
     search::{group_cards, group_members},
 };
 
-/// A piece ends after the card with which it reaches this size.
-const PIECE_BYTES: usize = 256 * 1_024;
+/// A chunk ends after the card with which it reaches this size.
+const CHUNK_BYTES: usize = 256 * 1_024;
 /// The maximum number of contacts, deleted ones included, that are read from one snapshot.
 const MAX_READ_AT_ONCE: usize = 1_000;
 /// The maximum size in bytes of the changed contacts that are in memory at once.
@@ -76,7 +76,7 @@ impl<'a> ServedCard<'a> {
     /// Returns the tag, which names this version of the card on every node.
     #[must_use]
     pub fn tag(&self) -> Tag {
-        Tag::named(self.card_tag().to_text())
+        Tag::new(self.card_tag().to_text())
     }
 
     /// Returns the card as text.
@@ -125,7 +125,7 @@ pub enum CardsRequest {
     /// All cards.
     All,
     /// The cards with these names.
-    Named(Vec<String>),
+    ByName(Vec<String>),
     /// The cards that have changed since a position, or all cards if there is none.
     Changed {
         /// The position.
@@ -141,7 +141,7 @@ struct Changes {
     position: Position,
     since: Option<Since>,
     /// How many more the response may have.
-    left: usize,
+    remaining: usize,
     /// The groups that may have changed, because contacts in them have.
     groups: BTreeSet<String>,
     /// The ids of the cards of groups that are in the response already.
@@ -153,11 +153,11 @@ enum Source {
         prefix: String,
         after: Option<String>,
     },
-    Named(vec::IntoIter<String>),
+    ByName(vec::IntoIter<String>),
     Changed(Changes),
 }
 
-/// The cards of a response, as an iterator over its pieces. Making one may block.
+/// The cards of a response, as an iterator over its chunks. Making one may block.
 pub struct Cards {
     store: Store,
     caller: Caller,
@@ -169,30 +169,30 @@ pub struct Cards {
 struct Output {
     caller: Caller,
     render: RenderCard,
-    piece: Vec<u8>,
+    chunk: Vec<u8>,
     has_ended: bool,
     failure: Option<ServiceError>,
 }
 
 impl Output {
-    /// Adds the text for an event. Breaks if the piece is complete.
+    /// Adds the text for an event. Breaks if the chunk is complete.
     fn add(&mut self, event: CardEvent<'_>) -> ControlFlow<()> {
         self.has_ended |= matches!(event, CardEvent::End { .. });
         match (self.render)(event) {
-            ControlFlow::Continue(text) => self.piece.extend(text),
+            ControlFlow::Continue(text) => self.chunk.extend(text),
             ControlFlow::Break(text) => {
-                self.piece.extend(text);
+                self.chunk.extend(text);
                 self.has_ended = true;
             }
         }
-        if self.has_ended || self.piece.len() >= PIECE_BYTES {
+        if self.has_ended || self.chunk.len() >= CHUNK_BYTES {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
         }
     }
 
-    fn show(
+    fn add_card(
         &mut self,
         snapshot: &Snapshot,
         name: &str,
@@ -220,21 +220,21 @@ impl Output {
 }
 
 impl Cards {
-    /// Reads cards until there is a piece or the limit of one snapshot is reached.
+    /// Reads cards until there is a chunk or the limit of one snapshot is reached.
     fn read_some(&mut self) -> Result<(), ServiceError> {
         let snapshot = self.store.snapshot();
         let output = &mut self.output;
         match &mut self.source {
-            Source::All { prefix, after } => output.show_all(&snapshot, prefix, after)?,
-            Source::Named(names) => output.show_named(&snapshot, &self.caller, names)?,
-            Source::Changed(changes) => output.show_changed(&snapshot, &self.caller, changes)?,
+            Source::All { prefix, after } => output.add_all(&snapshot, prefix, after)?,
+            Source::ByName(names) => output.add_by_name(&snapshot, &self.caller, names)?,
+            Source::Changed(changes) => output.add_changed(&snapshot, &self.caller, changes)?,
         }
         output.failure.take().map_or(Ok(()), Err)
     }
 }
 
 impl Output {
-    fn show_all(
+    fn add_all(
         &mut self,
         snapshot: &Snapshot,
         prefix: &str,
@@ -250,7 +250,7 @@ impl Output {
         snapshot.list(&listing, &mut |id, entity| {
             read += 1;
             let flow = if entity.is_visible() {
-                self.show(snapshot, &card_name(id.key(), &entity), id.key(), &entity)
+                self.add_card(snapshot, &card_name(id.key(), &entity), id.key(), &entity)
             } else {
                 ControlFlow::Continue(())
             };
@@ -266,7 +266,7 @@ impl Output {
         Ok(())
     }
 
-    fn show_named(
+    fn add_by_name(
         &mut self,
         snapshot: &Snapshot,
         caller: &Caller,
@@ -277,7 +277,7 @@ impl Output {
             let entity = id.as_ref().map(|id| snapshot.entity(id)).transpose()?;
             let entity = entity.flatten().unwrap_or_default();
             let id = id.as_ref().map_or("", EntityId::key);
-            if self.show(snapshot, &name, id, &entity).is_break() {
+            if self.add_card(snapshot, &name, id, &entity).is_break() {
                 return Ok(());
             }
         }
@@ -285,25 +285,26 @@ impl Output {
         Ok(())
     }
 
-    fn show_changed(
+    fn add_changed(
         &mut self,
         snapshot: &Snapshot,
         caller: &Caller,
         changes: &mut Changes,
     ) -> Result<(), ServiceError> {
         let budget = DeltaBudget {
-            entities: changes.left.min(MAX_READ_AT_ONCE),
+            entities: changes.remaining.min(MAX_READ_AT_ONCE),
             bytes: MAX_BYTES_AT_ONCE,
         };
-        let takes = |id: &EntityId| id.collection() == Collection::Contacts && caller.may_see(id);
+        let includes =
+            |id: &EntityId| id.collection() == Collection::Contacts && caller.may_see(id);
         let (position, since) = (changes.position, changes.since);
         let page = changes
             .positions
-            .read(snapshot, position, since, budget, &takes)?;
-        changes.left -= page.entities.len().min(changes.left);
-        // A page is limited already, so all of it goes into one piece.
+            .read(snapshot, position, since, budget, &includes)?;
+        changes.remaining -= page.entities.len().min(changes.remaining);
+        // A page is limited already, so all of it goes into one chunk.
         for (id, entity) in &page.entities {
-            let _flow = self.show(snapshot, &card_name(id.key(), entity), id.key(), entity);
+            let _flow = self.add_card(snapshot, &card_name(id.key(), entity), id.key(), entity);
             let groups = touched_groups(entity).map(str::to_owned);
             changes.groups.extend(groups);
             if group_of_card(entity).is_some() {
@@ -311,7 +312,7 @@ impl Output {
             }
         }
         let has_more = page.has_more();
-        if !has_more || changes.left == 0 {
+        if !has_more || changes.remaining == 0 {
             for group in std::mem::take(&mut changes.groups) {
                 for card in group_cards(snapshot, &group)? {
                     let id = contact_id(card)?;
@@ -320,7 +321,7 @@ impl Output {
                         && changes.reported.insert(id.key().to_owned())
                     {
                         let name = card_name(id.key(), &entity);
-                        let _flow = self.show(snapshot, &name, id.key(), &entity);
+                        let _flow = self.add_card(snapshot, &name, id.key(), &entity);
                     }
                 }
             }
@@ -335,14 +336,14 @@ impl Iterator for Cards {
     type Item = Result<Vec<u8>, ServiceError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while !self.output.has_ended && self.output.piece.len() < PIECE_BYTES {
+        while !self.output.has_ended && self.output.chunk.len() < CHUNK_BYTES {
             if let Err(error) = self.read_some() {
                 self.output.has_ended = true;
                 return Some(Err(error));
             }
         }
-        let piece = std::mem::take(&mut self.output.piece);
-        (!piece.is_empty()).then_some(Ok(piece))
+        let chunk = std::mem::take(&mut self.output.chunk);
+        (!chunk.is_empty()).then_some(Ok(chunk))
     }
 }
 
@@ -362,9 +363,9 @@ impl Service {
                     prefix,
                     after: None,
                 },
-                None => Source::Named(Vec::new().into_iter()),
+                None => Source::ByName(Vec::new().into_iter()),
             },
-            CardsRequest::Named(names) => Source::Named(names.into_iter()),
+            CardsRequest::ByName(names) => Source::ByName(names.into_iter()),
             CardsRequest::Changed { since, limit } => {
                 if let Some(since) = &since {
                     self.wait_for_position(caller, since).await?;
@@ -374,7 +375,7 @@ impl Service {
                     positions: Arc::clone(self.checkpoints.positions()),
                     position,
                     since,
-                    left: limit.unwrap_or(usize::MAX),
+                    remaining: limit.unwrap_or(usize::MAX),
                     groups: BTreeSet::new(),
                     reported: BTreeSet::new(),
                 })
@@ -387,7 +388,7 @@ impl Service {
             output: Output {
                 caller: caller.clone(),
                 render,
-                piece: Vec::new(),
+                chunk: Vec::new(),
                 has_ended: false,
                 failure: None,
             },

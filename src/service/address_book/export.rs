@@ -66,7 +66,7 @@ impl Service {
 }
 
 impl Export {
-    fn takes(&self, entity: &Entity) -> bool {
+    fn includes(&self, entity: &Entity) -> bool {
         let is_search = !self.query.readings().is_empty();
         if !is_search && self.group.is_none() {
             return entity.is_visible();
@@ -98,7 +98,7 @@ impl Export {
         };
         let mut scanned = 0;
         self.store.snapshot().list(&listing, &mut |id, entity| {
-            if self.takes(&entity) {
+            if self.includes(&entity) {
                 self.write(&id, &entity);
             }
             scanned += 1;

@@ -43,7 +43,7 @@ impl Service {
         let stored_members = group_members(&*snapshot, &current_name)?;
         let now = group_tag(&entity, &stored_members);
         if !self.merges_cards {
-            let current = before.is_some().then(|| Tag::named(now.to_text()));
+            let current = before.is_some().then(|| Tag::new(now.to_text()));
             preconditions.check_write(|| Ok(current))?;
         }
         let (mut sent, mut awaited) = (BTreeSet::new(), Vec::new());
@@ -100,7 +100,7 @@ impl Service {
         caller.check_all(Collection::Contacts, "")?;
         let group = group_of_card(entity).unwrap_or_default();
         let stored_members = group_members(&*self.store.snapshot(), &group)?;
-        let tag = Tag::named(group_tag(entity, &stored_members).to_text());
+        let tag = Tag::new(group_tag(entity, &stored_members).to_text());
         preconditions.check_write(|| Ok(Some(tag)))?;
         let leaving = stored_members
             .into_iter()

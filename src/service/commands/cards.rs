@@ -108,6 +108,6 @@ pub(crate) fn sent_tag(preconditions: &Preconditions) -> Option<CardTag> {
 
 /// Returns the tag of the card that `entity` shows, if it shows one.
 pub(super) fn card_tag(entity: &Entity) -> Option<Tag> {
-    let tag = || Tag::named(CardTag::from_entity(entity).to_text());
+    let tag = || Tag::new(CardTag::from_entity(entity).to_text());
     entity.is_visible().then(tag)
 }

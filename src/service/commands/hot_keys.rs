@@ -19,7 +19,7 @@ use crate::{Preconditions, ServiceError};
 /// A longer value is written at once, so that it counts for the size of its commit.
 const MAX_VALUE_BYTES: usize = 4 * 1_024;
 
-/// The greatest number of keys. Their writes may count for the limits of another request, so they
+/// The maximum number of keys. Their writes may count for the limits of another request, so they
 /// must be few.
 const MAX_KEYS: usize = 64;
 

@@ -2,12 +2,12 @@
 //! several keys.
 //!
 //! A [`KeysCommand`] takes effect as a whole. Its operations run in order, and nothing comes
-//! between them. Those that only read also run on a [`Reader`], without a write. `found` looks for
+//! between them. Those that only read also run on a [`Reader`], without a write. `entities` looks for
 //! a key in all collections, `operation` changes it, and `query` reads it.
 //! `docs/decisions/one-key-space.md` has the rules.
 
-mod found;
 mod listing;
+mod lookup;
 mod operation;
 mod query;
 
@@ -22,7 +22,7 @@ use grapevine_model::{
 };
 
 use self::{
-    found::{KeyEntities, LookupScope, SnapshotSource},
+    lookup::{KeyEntities, LookupScope, SnapshotSource},
     operation::encode,
 };
 use super::{Reply, Writer};
@@ -128,7 +128,7 @@ pub enum KeyReply {
     /// Nothing was added, because the value is no number or the result would be too large.
     NotAdded(AddError),
     /// The time that is left, in milliseconds; `None` if the key never expires.
-    Left(Option<u64>),
+    Ttl(Option<u64>),
     /// A type.
     Type(KeyType),
 }
@@ -329,7 +329,7 @@ impl KeyReply {
             | Self::AreMembers(_)
             | Self::WrongType
             | Self::NotAdded(_)
-            | Self::Left(_)
+            | Self::Ttl(_)
             | Self::Type(_) => 0,
         }
     }
@@ -352,8 +352,8 @@ impl Reader {
         collect(operations.iter().map(|(id, operation)| match operation {
             KeyOperation::Read(query) => {
                 source.check()?;
-                let found = KeyEntities::find(id, &mut source, LookupScope::Visible)?;
-                query.evaluate(&found, &mut source)
+                let entities = KeyEntities::find(id, &mut source, LookupScope::Visible)?;
+                query.evaluate(&entities, &mut source)
             }
             _ => Err(ServiceError::internal("a read must change nothing")),
         }))

@@ -133,12 +133,12 @@ pub(super) fn delete(
 pub fn value_tag(value: &KeyValue<'_>) -> Tag {
     match value.counted {
         0 => stored_tag(value.dot),
-        counted => Tag::named(format!("{}{counted:+}", stored_tag(value.dot).text())),
+        counted => Tag::new(format!("{}{counted:+}", stored_tag(value.dot).text())),
     }
 }
 
 /// Returns the tag of the value that the write `dot` stored.
 fn stored_tag(dot: Dot) -> Tag {
     let replica = Uuid::from_bytes(*dot.replica.as_bytes()).simple();
-    Tag::named(format!("{replica}-{}", dot.seq.get()))
+    Tag::new(format!("{replica}-{}", dot.seq.get()))
 }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::ServiceError;
 
-/// The greatest number of requests in a commit, and in the queue. Further clients wait.
+/// The maximum number of requests in a commit, and in the queue. Further clients wait.
 const MAX_REQUESTS: usize = 1_024;
 /// A commit takes no more requests once it has read and written about this many bytes, or has run
 /// this many writes.

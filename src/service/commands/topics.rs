@@ -194,7 +194,7 @@ fn delete(
 /// Returns the tag of a message. It never changes.
 #[must_use]
 pub fn message_tag(message: &Message) -> Tag {
-    Tag::named(message.id.clone())
+    Tag::new(message.id.clone())
 }
 
 fn message_id(id: &EntityId) -> Result<(Topic, MessageId), ServiceError> {

@@ -46,9 +46,9 @@ impl Service {
         let positions = Arc::clone(self.checkpoints.positions());
         let (caller, now_ms) = (caller.clone(), self.clock.unix_ms());
         long_read(move || {
-            let matches_filter = filter.takes(&caller);
-            let takes = |id: &EntityId| is_listed(id.collection()) && matches_filter(id);
-            let page = positions.read(&snapshot, position, since, budget, &takes)?;
+            let matches_filter = filter.predicate(&caller);
+            let includes = |id: &EntityId| is_listed(id.collection()) && matches_filter(id);
+            let page = positions.read(&snapshot, position, since, budget, &includes)?;
             let items = page.entities.iter();
             let items =
                 items.filter_map(|(id, entity)| change(id, entity, now_ms, MAX_VALUE_BYTES));

@@ -10,7 +10,7 @@ use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Collection, Cut, EntityId, Horizon, Moment,
     Origin, PartitionId, StoredWrites,
 };
-use grapevine_store::{Range, Rows, State, StoreError, list_within, read_entity};
+use grapevine_store::{Range, Rows, State, StoreError, list_range, read_entity};
 
 /// Returns what an incarnation held at a moment, or a little earlier. `None` if deletions since
 /// then may have been garbage-collected.
@@ -194,7 +194,7 @@ fn stored_ids<R: Rows + ?Sized>(
         to,
     };
     let mut ids = Vec::new();
-    list_within(rows, &range, &mut |id, row| {
+    list_range(rows, &range, &mut |id, row| {
         if !row.is_hidden() {
             ids.push(id);
         }

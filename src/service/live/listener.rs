@@ -10,7 +10,7 @@ use std::{collections::VecDeque, mem, ops::ControlFlow, sync::Arc};
 
 use grapevine_crdt::{Timestamp, VersionVector};
 use grapevine_model::{Collection, EntityId, MessageId, Position, Role, Since, Topic};
-use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_within};
+use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_range};
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::{
@@ -58,7 +58,7 @@ enum Backlog {
 
 /// The subject of a listener.
 enum Subject {
-    Everything(Filter),
+    AllChanges(Filter),
     Messages(Topic),
 }
 
@@ -74,7 +74,7 @@ struct SendCursor {
 impl SendCursor {
     fn at(snapshot: &Snapshot, subject: &Subject, service: &Service) -> Self {
         let vector = match subject {
-            Subject::Everything(_) => VersionVector::default(),
+            Subject::AllChanges(_) => VersionVector::default(),
             Subject::Messages(topic) => snapshot
                 .state()
                 .partition(topic.settings_id().partition())
@@ -123,7 +123,7 @@ impl Service {
         let permit = self.feed.try_acquire(&caller)?;
         let events = self.feed.watch(&self);
         let (sent, _) = self.checkpoints.now().await?;
-        let subject = Subject::Everything(filter);
+        let subject = Subject::AllChanges(filter);
         let mut listener = Listener {
             sent: SendCursor::at(&sent, &subject, &self),
             subject,
@@ -255,15 +255,15 @@ impl Listener {
 
     /// Returns the changes that the listener asked for and may see.
     fn filtered(&self, changes: Arc<Changes>) -> Option<Arc<Changes>> {
-        let takes = match &self.subject {
-            Subject::Everything(filter) => filter.takes(&self.caller),
+        let includes = match &self.subject {
+            Subject::AllChanges(filter) => filter.predicate(&self.caller),
             Subject::Messages(_) => return Some(changes),
         };
-        let takes = |item: &ChangeItem| item.group > self.sent.group && takes(&item.id);
-        if changes.items.iter().all(takes) {
+        let includes = |item: &ChangeItem| item.group > self.sent.group && includes(&item.id);
+        if changes.items.iter().all(includes) {
             return Some(changes);
         }
-        let items = changes.items.iter().filter(|item| takes(item));
+        let items = changes.items.iter().filter(|item| includes(item));
         let items: Vec<ChangeItem> = items.cloned().collect();
         (!items.is_empty()).then(|| Arc::new(Changes::new(items, None)))
     }
@@ -272,7 +272,7 @@ impl Listener {
     async fn read_again(&mut self) -> Result<(), ServiceError> {
         let now = self.service.store.snapshot();
         self.missed = match &self.subject {
-            Subject::Everything(_) => {
+            Subject::AllChanges(_) => {
                 let position = self.sent.position.ok_or(PositionError::Gone)?;
                 Backlog::Changes(Since::Position(position))
             }
@@ -314,15 +314,15 @@ impl Listener {
         let (snapshot, position) = self.service.checkpoints.now().await?;
         let positions = Arc::clone(self.service.checkpoints.positions());
         let filter = match &self.subject {
-            Subject::Everything(filter) => filter.clone(),
+            Subject::AllChanges(filter) => filter.clone(),
             Subject::Messages(_) => Filter::default(),
         };
         let (read, caller) = (snapshot.clone(), self.caller.clone());
         let now_ms = self.service.clock.unix_ms();
         let (items, since) = long_read(move || {
-            let matches_filter = filter.takes(&caller);
-            let takes = |id: &EntityId| id.collection().is_of_users() && matches_filter(id);
-            let page = positions.read(&read, position, Some(since), PAGE, &takes)?;
+            let matches_filter = filter.predicate(&caller);
+            let includes = |id: &EntityId| id.collection().is_of_users() && matches_filter(id);
+            let page = positions.read(&read, position, Some(since), PAGE, &includes)?;
             let ids = page.entities.iter().map(|(id, _)| id);
             let items = ids.filter_map(|id| change_item(&read, id, now_ms));
             Ok((items.collect(), page.since))
@@ -386,7 +386,7 @@ impl Listener {
             };
             let (mut items, mut bytes, mut scanned) = (Vec::new(), 0, 0);
             let (mut next, mut failed) = (None, Ok(()));
-            list_within(&*snapshot, &range, &mut |id, row| {
+            list_range(&*snapshot, &range, &mut |id, row| {
                 match row.read() {
                     Ok(entity) if entity.delta(&seen).is_empty() => {}
                     Ok(_) => {
@@ -431,7 +431,7 @@ impl Filter {
     }
 
     /// Returns a function that says whether `caller` asked for an entity and may see it.
-    pub(crate) fn takes(&self, caller: &Caller) -> impl Fn(&EntityId) -> bool {
+    pub(crate) fn predicate(&self, caller: &Caller) -> impl Fn(&EntityId) -> bool {
         move |id| {
             self.collection
                 .is_none_or(|collection| collection == id.collection())

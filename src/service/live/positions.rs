@@ -192,7 +192,7 @@ impl Positions {
         Ok(horizon)
     }
 
-    /// Returns the next page of changes after `begins`, with the entities that `takes` accepts.
+    /// Returns the next page of changes after `begins`, with the entities that `includes` accepts.
     /// `position` is the position of `snapshot`. Blocks while it reads.
     pub fn read(
         &self,
@@ -200,11 +200,11 @@ impl Positions {
         position: Position,
         begins: Option<Since>,
         budget: DeltaBudget,
-        takes: &dyn Fn(&EntityId) -> bool,
+        includes: &dyn Fn(&EntityId) -> bool,
     ) -> Result<ChangesRead, PositionError> {
         let cut = |moment| self.cut(snapshot, moment);
         let here = (snapshot.state(), position);
-        read_since(snapshot, here, begins, budget, takes, &cut)
+        read_since(snapshot, here, begins, budget, includes, &cut)
     }
 
     fn remembered(&self, moment: Moment) -> Option<State> {

@@ -48,7 +48,7 @@ impl ChangesRead {
     }
 }
 
-/// Reads the next page of changes after `begins`, with the entities that `takes` accepts. `state`
+/// Reads the next page of changes after `begins`, with the entities that `includes` accepts. `state`
 /// is the state of `rows`, and `position` the position of a client that has read all of them. `cut`
 /// returns what was held at a moment.
 pub fn read_since<R: Rows + ?Sized>(
@@ -56,7 +56,7 @@ pub fn read_since<R: Rows + ?Sized>(
     (state, position): (&State, Position),
     begins: Option<Since>,
     budget: DeltaBudget,
-    takes: &dyn Fn(&EntityId) -> bool,
+    includes: &dyn Fn(&EntityId) -> bool,
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
     let reading = match begins {
@@ -84,7 +84,7 @@ pub fn read_since<R: Rows + ?Sized>(
         after: reading.after.and_then(|after| after.dot(replicas)),
         has_same_base: reading.base_hash == Some(base_hash(base, reading.partition)),
     };
-    let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, takes)?;
+    let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, includes)?;
     let since = match next {
         None if reading.upto == position.moment => Since::Position(position),
         None => Since::Completed {

@@ -3,7 +3,7 @@
 
 use std::{mem, ops::ControlFlow};
 
-use grapevine_api::{DuplicateReason as Reason, Duplicates, Named};
+use grapevine_api::{ContactName, DuplicateReason as Reason, Duplicates};
 use grapevine_contacts::{Contact, IndexList, read_contact};
 use grapevine_store::{Rows, StoreError};
 use serde::{Deserialize, Serialize};
@@ -126,7 +126,7 @@ fn read_group(
             .contacts
             .extend(contact.and_then(|FoundContact { id, entity, .. }| {
                 let Contact { id, name, .. } = read_contact(id.key(), &entity)?;
-                Some(Named { id, name })
+                Some(ContactName { id, name })
             }));
         Ok::<_, StoreError>(ControlFlow::Continue(()))
     })?;

@@ -229,7 +229,7 @@ proptest! {
         let mut book = Book::default();
         book.write_all(&steps);
         for group in [None, Some(WORDS[group])] {
-            let order = ContactOrder { by, locale: SortLocale::named(locale).expect("the locale is supported") };
+            let order = ContactOrder { by, locale: SortLocale::from_name(locale).expect("the locale is supported") };
             let mut expected: Vec<(Vec<u8>, String)> = book.all().into_iter()
                 .filter(|(_, terms)| group.is_none_or(|group| terms.groups.contains(group)))
                 .map(|(id, _)| (book.sort_key(order, &id), id))

@@ -46,7 +46,7 @@ impl Flusher {
         let thread = thread::Builder::new()
             .name("store-flusher".to_owned())
             .spawn(move || {
-                let _watch = PanicWatch {
+                let _guard = PanicGuard {
                     publication: &shared,
                     alarm: &alarm,
                 };
@@ -77,12 +77,12 @@ impl Drop for Flusher {
 }
 
 /// Reports a panic of the flusher to the writer, which would otherwise wait for space for ever.
-struct PanicWatch<'a> {
+struct PanicGuard<'a> {
     publication: &'a Publication,
     alarm: &'a Alarm,
 }
 
-impl Drop for PanicWatch<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if thread::panicking() {
             self.publication

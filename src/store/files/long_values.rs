@@ -15,7 +15,7 @@ type Key = &'static [u8];
 pub(super) const LONG_VALUES: TableDefinition<'static, Key, Key> =
     TableDefinition::new("long_values_v1");
 
-/// The greatest length of a value that a pack holds.
+/// The maximum length of a value that a pack holds.
 pub(super) const MAX_SHORT_BYTES: usize = 3 * 1_024;
 
 /// Returns the key of a piece: the number of the table, the key of the row, and the number of the

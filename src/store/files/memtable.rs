@@ -29,7 +29,7 @@ use crate::{RowChange, StoreError, Table, options::BatchLimits, rows::Order};
 /// The memory that a row takes besides its key and its value.
 const ENTRY_BYTES: usize = 64;
 
-/// The greatest number of rows that a scan copies at once. It begins with one.
+/// The maximum number of rows that a scan copies at once. It begins with one.
 const MAX_SCAN_PAGE_ROWS: usize = 64;
 
 const NOT_POISONED: &str = "no thread panics while it holds the lock";

@@ -19,7 +19,7 @@ use redb::{AccessGuard, ReadableTable, StorageError};
 use super::long_values::{LongValues, MAX_SHORT_BYTES};
 use crate::rows::between;
 
-/// The greatest length of a pack and its key, unless a single row is longer. It fills a page of
+/// The maximum length of a pack and its key, unless a single row is longer. It fills a page of
 /// redb, which needs 12 bytes for itself.
 pub(super) const MAX_PACK_BYTES: usize = 4_096 - 12;
 

@@ -34,7 +34,7 @@ const EARLIER_WALS: [&str; 2] = ["wal.redb", "journal.redb"];
 const ROWS_ON_A_FULL_DISK: usize = 2_048;
 const BYTES_ON_A_FULL_DISK: usize = 2 * 1024 * 1024;
 
-/// The greatest size of the memtable at a crash, in percent of a batch: one batch is being written,
+/// The maximum size of the memtable at a crash, in percent of a batch: one batch is being written,
 /// and the next one waits.
 const FULLEST_PERCENT: usize = 200;
 

@@ -17,13 +17,13 @@ use serde::de::DeserializeOwned;
 use super::WriteBatch;
 use crate::{Rows, StoreError, Table, layout};
 
-/// The greatest number of expired versions that each new version deletes.
+/// The maximum number of expired versions that each new version deletes.
 const MAX_SWEPT_VERSIONS: usize = 2;
 
 /// The limits of the history of entities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryLimits {
-    /// The greatest number of versions of an entity; 0 turns the history off.
+    /// The maximum number of versions of an entity; 0 turns the history off.
     pub versions: usize,
     /// How long a version is kept, in milliseconds.
     pub age_ms: u64,

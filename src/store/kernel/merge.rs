@@ -11,11 +11,11 @@ use crate::{
     layout::{self, StoredEntity},
 };
 
-/// The greatest size of an entity's row that a local write may create, in bytes. An entity is never
+/// The maximum size of an entity's row that a local write may create, in bytes. An entity is never
 /// split, and it must fit into a frame between peers together with the vector of its partition.
 pub(crate) const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
 
-/// The greatest size of an entity's row that cells of a peer may create, in bytes. Eight nodes can
+/// The maximum size of an entity's row that cells of a peer may create, in bytes. Eight nodes can
 /// edit an entity at the same time, each up to the limit for a write, and the edits still merge.
 /// The result fits into a frame between peers, so every merged entity can be sent.
 pub const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;

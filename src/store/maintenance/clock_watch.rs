@@ -13,7 +13,7 @@
 /// smaller change is an adjustment.
 pub const CLOCK_LEAP_MS: u64 = 5_000;
 
-/// The greatest number of jumps that count within [`LEAPS_COUNTED_FOR_MS`]. Further jumps are
+/// The maximum number of jumps that count within [`LEAPS_COUNTED_FOR_MS`]. Further jumps are
 /// ignored, because a clock that jumps so often does not show that the machine was restored.
 pub(crate) const MAX_LEAPS: u32 = 60;
 

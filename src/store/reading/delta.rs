@@ -23,9 +23,9 @@ use crate::{
 /// The limits of one page. An entity is never split, so a page may exceed them by one entity.
 #[derive(Clone, Copy, Debug)]
 pub struct DeltaBudget {
-    /// The greatest number of entities.
+    /// The maximum number of entities.
     pub entities: usize,
-    /// The greatest number of bytes of stored rows.
+    /// The maximum number of bytes of stored rows.
     pub bytes: usize,
 }
 

@@ -42,7 +42,7 @@ pub struct Range<'a> {
 
 /// Calls `visit` for each stored entity in `range`, hidden ones too, in the order of their keys,
 /// until it breaks.
-pub fn list_within<R: Rows + ?Sized>(
+pub fn list_range<R: Rows + ?Sized>(
     rows: &R,
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
@@ -52,8 +52,8 @@ pub fn list_within<R: Rows + ?Sized>(
     })
 }
 
-/// Like [`list_within`], in descending order.
-pub fn list_within_back(
+/// Like [`list_range`], in descending order.
+pub fn list_range_reversed(
     snapshot: &Snapshot,
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
@@ -102,7 +102,7 @@ pub fn list_groups<R: Rows + ?Sized>(
     after: Option<&str>,
     visit: &mut dyn FnMut(&str, PartitionId) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
-    let Partitioning::Groups { separator, .. } = collection.rules().spread else {
+    let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
         return Ok(());
     };
     let end_of_group = |group: &str| format!("{group}{}", after_separator(separator));
@@ -142,14 +142,14 @@ fn after_separator(separator: char) -> char {
 
 /// Returns the number of visible entities in the group of `id`, if the collection counts them.
 pub fn group_size<R: Rows + ?Sized>(rows: &R, id: &EntityId) -> Result<u64, StoreError> {
-    let group = id.collection().rules().spread.group_of(id.key());
+    let group = id.collection().rules().partitioning.group_of(id.key());
     group.map_or(Ok(0), |group| {
-        size_of_group(rows, id.partition(), id.collection(), group)
+        group_size_by_name(rows, id.partition(), id.collection(), group)
     })
 }
 
 /// Like [`group_size`], for the group with the name `group`.
-pub fn size_of_group<R: Rows + ?Sized>(
+pub fn group_size_by_name<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
     collection: Collection,

@@ -7,7 +7,8 @@ use grapevine_model::{EntityId, PartitionId};
 use crate::{Rows, StoreError, Table, layout};
 
 /// Returns the entities of `partition` that have a row in `table`, which is an index such as
-/// [`Table::Garbage`] or [`Table::Conflicts`]: the first `limit` after `after`, in the order of their keys.
+/// [`Table::Garbage`] or [`Table::Conflicts`]: the first `limit` after `after`, in the order of
+/// their keys.
 pub fn indexed<R: Rows + ?Sized>(
     rows: &R,
     table: Table,

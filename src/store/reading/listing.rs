@@ -43,7 +43,7 @@ pub fn list_conflicting<R: Rows + ?Sized>(
     )
 }
 
-/// The greatest size in bytes of a row that is kept in memory while it waits for its turn. A larger
+/// The maximum size in bytes of a row that is kept in memory while it waits for its turn. A larger
 /// row is read again, so that the merge never holds 256 large rows at once.
 const MAX_HEAD_BYTES: usize = 4 * 1_024;
 
@@ -80,7 +80,7 @@ fn list_rows<R: Rows + ?Sized>(
     visit: &mut VisitRow<'_>,
 ) -> Result<(), StoreError> {
     let mut heads = BinaryHeap::new();
-    let partitions = match listing.collection.rules().spread {
+    let partitions = match listing.collection.rules().partitioning {
         Partitioning::OnePartition(partition) => partition.get()..=partition.get(),
         Partitioning::Groups { .. } | Partitioning::Keys => 0..=u8::MAX,
     };

@@ -38,7 +38,7 @@ use crate::{
     stats::Counters,
 };
 
-/// The greatest number of writes in one group.
+/// The maximum number of writes in one group.
 const MAX_GROUP_WRITES: usize = 4_096;
 
 /// A group accepts no more writes once its operations and their rows have about this many bytes.

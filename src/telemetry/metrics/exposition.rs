@@ -17,7 +17,7 @@ pub const METRICS_CONTENT_TYPE: &str = CONTENT_TYPE;
 /// The labels of one series.
 pub type Labels = Vec<(&'static str, String)>;
 
-type Real = Gauge<f64, AtomicU64>;
+type FloatGauge = Gauge<f64, AtomicU64>;
 
 /// The metrics of one scrape. Give the names of counters without `_total`: the encoder adds it.
 #[derive(Debug, Default)]
@@ -59,7 +59,7 @@ impl Exposition {
 
     /// Adds a gauge.
     pub fn gauge(&mut self, name: &'static str, help: &'static str, value: f64) {
-        let gauge = Real::default();
+        let gauge = FloatGauge::default();
         gauge.set(value);
         self.metric(name, help, gauge);
     }
@@ -71,7 +71,7 @@ impl Exposition {
         help: &'static str,
         values: impl IntoIterator<Item = (Labels, f64)>,
     ) {
-        let family = Family::<Labels, Real>::default();
+        let family = Family::<Labels, FloatGauge>::default();
         for (labels, value) in values {
             family.get_or_create(&labels).set(value);
         }
@@ -123,7 +123,7 @@ impl<M: EncodeMetric> EncodeMetric for AlwaysListedMetric<M> {
     clippy::cast_precision_loss,
     reason = "a metric does not need sixteen exact digits"
 )]
-pub fn real(number: impl TryInto<u64>) -> f64 {
+pub fn to_f64(number: impl TryInto<u64>) -> f64 {
     number.try_into().unwrap_or(u64::MAX) as f64
 }
 

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use super::{Exposition, real};
+use super::{Exposition, to_f64};
 
 /// Linux reports times to programs in ticks of 1/100 s, whatever tick rate the kernel itself uses.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -36,7 +36,7 @@ pub fn measure_process(out: &mut Exposition) {
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         let help = "Number of open files and sockets";
-        out.gauge("process_open_fds", help, real(open.count()));
+        out.gauge("process_open_fds", help, to_f64(open.count()));
     }
     let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
     if let Some(max) = max_files(&limits) {

@@ -117,22 +117,22 @@ async fn a_client_that_guesses_tokens_has_to_wait_and_a_good_token_still_works()
 }
 
 /// Returns how many of 40 guesses by the client `forwarded` get a 401.
-async fn answered_guesses(world: &World, forwarded: impl Fn(usize) -> String) -> usize {
-    let mut answered_guesses = 0;
+async fn checked_guesses(world: &World, forwarded: impl Fn(usize) -> String) -> usize {
+    let mut checked_guesses = 0;
     for number in 0..40 {
         let guess = world.request(0, "nonsense", "GET", "/v1/kv");
         let guess = guess.header("x-forwarded-for", forwarded(number));
-        answered_guesses += usize::from(send(guess).await.status().as_u16() == 401);
+        checked_guesses += usize::from(send(guess).await.status().as_u16() == 401);
     }
-    answered_guesses
+    checked_guesses
 }
 
 #[tokio::test]
 async fn a_client_cannot_escape_the_limit_on_guesses_with_a_forged_header() {
     let world = World::with_nodes(1).await;
     world.first().await;
-    let answered_guesses = answered_guesses(&world, |number| format!("203.0.113.{number}")).await;
-    assert!((20..30).contains(&answered_guesses), "{answered_guesses}");
+    let checked_guesses = checked_guesses(&world, |number| format!("203.0.113.{number}")).await;
+    assert!((20..30).contains(&checked_guesses), "{checked_guesses}");
 }
 
 #[tokio::test]
@@ -143,7 +143,7 @@ async fn behind_a_proxy_each_client_has_its_own_limit_on_guesses() {
     .await;
     world.first().await;
     // The address that the client itself wrote into the header does not help it.
-    let guesser = answered_guesses(&world, |number| format!("203.0.113.{number}, 192.0.2.1")).await;
+    let guesser = checked_guesses(&world, |number| format!("203.0.113.{number}, 192.0.2.1")).await;
     assert!((20..30).contains(&guesser), "{guesser}");
     let other = world.request(0, "nonsense", "GET", "/v1/kv");
     let other = send(other.header("x-forwarded-for", "192.0.2.2, 127.0.0.2")).await;

@@ -4,7 +4,7 @@ use grapevine_model::{Collection, EntityId, set::SetKey};
 
 use super::{
     KeyType, at,
-    found::{KeyEntities, LookupScope, SnapshotSource},
+    lookup::{KeyEntities, LookupScope, SnapshotSource},
 };
 use crate::{Page, PageRequest, Reader, ServiceError};
 
@@ -17,14 +17,14 @@ pub const KEY_COLLECTIONS: [Collection; 4] = [
 ];
 
 impl Reader {
-    /// Lists the keys in `collection` that `takes` accepts, each as its bytes. The collection is
+    /// Lists the keys in `collection` that `includes` accepts, each as its bytes. The collection is
     /// one of [`KEY_COLLECTIONS`]. A key that several collections have is listed in the one that it
     /// shows.
     pub async fn key_names(
         self,
         collection: Collection,
         request: PageRequest,
-        takes: impl Fn(&str) -> bool + Send + 'static,
+        includes: impl Fn(&str) -> bool + Send + 'static,
     ) -> Result<Page, ServiceError> {
         let limit = self.caller.limit();
         if limit.is_some_and(|limit| limit.collection != collection) {
@@ -35,7 +35,7 @@ impl Reader {
             let sets = self.sets(request, move |set| {
                 let id = EntityId::new(Collection::Kv, set.key.as_str());
                 let id = id.map_err(|error| ServiceError::key("key", error))?;
-                let is_visible = takes(&set.key) && reader.shows(&id, collection)?;
+                let is_visible = includes(&set.key) && reader.shows(&id, collection)?;
                 let name = if is_visible { set.key.as_bytes() } else { &[] };
                 Ok(name.to_vec())
             });
@@ -45,7 +45,7 @@ impl Reader {
             return Ok(page);
         }
         self.list(collection, request, move |reader, id, entity| {
-            let is_visible = takes(id.key())
+            let is_visible = includes(id.key())
                 && entity.is_visible()
                 && reader.shows(&at(id, Collection::Kv), collection)?;
             Ok(is_visible.then(|| id.key().as_bytes().to_vec()))
@@ -58,15 +58,15 @@ impl Reader {
         self.caller.check(&set.id())?;
         let id = EntityId::new(Collection::Kv, set.text());
         let id = id.map_err(|error| ServiceError::key("key", error))?;
-        let found = self.find(&id)?;
-        let key_type = found.visible().key_type();
+        let entities = self.find(&id)?;
+        let key_type = entities.visible().key_type();
         Ok(key_type.is_none_or(|key_type| key_type == KeyType::Set))
     }
 
     /// Returns true if a key shows what `collection` has.
     fn shows(&self, id: &EntityId, collection: Collection) -> Result<bool, ServiceError> {
-        let found = self.find(id)?;
-        Ok(found.visible().collection() == Some(collection))
+        let entities = self.find(id)?;
+        Ok(entities.visible().collection() == Some(collection))
     }
 
     fn find(&self, id: &EntityId) -> Result<KeyEntities, ServiceError> {

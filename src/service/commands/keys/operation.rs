@@ -9,7 +9,7 @@ use grapevine_model::{
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType, at,
-    found::{KeyEntities, LookupScope, VisibleValue},
+    lookup::{KeyEntities, LookupScope, VisibleValue},
 };
 use crate::{
     ServiceError,
@@ -59,36 +59,36 @@ impl KeyOperation {
             Self::Set { exists: None, .. } | Self::Add(_) => LookupScope::Others,
             _ => LookupScope::All,
         };
-        let found = KeyEntities::find(id, writer, needed)?;
-        let visible = found.visible();
+        let entities = KeyEntities::find(id, writer, needed)?;
+        let visible = entities.visible();
         let key_type = visible.key_type();
         if visible.has_other_type(self.expected_type()) {
             return Ok(KeyReply::WrongType);
         }
         let is_refused = |exists: Option<bool>| exists.is_some_and(|it| it != key_type.is_some());
         match self {
-            Self::Read(query) => query.evaluate(&found, writer),
+            Self::Read(query) => query.evaluate(&entities, writer),
             Self::Set { exists, .. } | Self::Replace { exists, .. } if is_refused(exists) => {
                 Ok(KeyReply::Nothing)
             }
             Self::Set { encoded, .. } => {
-                put(id, encoded, &found, writer)?;
+                put(id, encoded, &entities, writer)?;
                 Ok(KeyReply::Done)
             }
             Self::Replace { bytes, .. } => {
                 let encoded = encode(&bytes, visible.expires_ms())?;
-                put(id, encoded, &found, writer)?;
+                put(id, encoded, &entities, writer)?;
                 Ok(KeyReply::Done)
             }
             Self::Append(more) => {
                 let bytes = [&visible.bytes()[..], &more].concat();
                 let encoded = encode(&bytes, visible.expires_ms())?;
-                put(id, encoded, &found, writer)?;
+                put(id, encoded, &entities, writer)?;
                 Ok(KeyReply::count(bytes.len()))
             }
-            Self::Add(by) => add(id, by, &found, writer),
+            Self::Add(by) => add(id, by, &entities, writer),
             Self::Delete => {
-                found.clear(id, None, writer)?;
+                entities.clear(id, None, writer)?;
                 Ok(key_type.map_or(KeyReply::Nothing, |_| KeyReply::Done))
             }
             Self::Expire {
@@ -101,17 +101,17 @@ impl KeyOperation {
                         matches!(visible, VisibleValue::Value(_) | VisibleValue::Map(_));
                     if is_persist
                         && can_expire
-                        && found.value.fence().or(found.map.fence()).is_none()
+                        && entities.value.fence().or(entities.map.fence()).is_none()
                     {
                         // A part of the key may expire, or another node may set a lifetime now.
-                        expire(id, None, &found, writer)?;
+                        expire(id, None, &entities, writer)?;
                     }
                     return Ok(KeyReply::Nothing);
                 }
-                expire(id, expires_ms, &found, writer)
+                expire(id, expires_ms, &entities, writer)
             }
             Self::ChangeFields(changes) => {
-                let now_ms = found.now_ms();
+                let now_ms = entities.now_ms();
                 let (count, deletes_nothing) = writer.write(&at(id, Collection::Maps), |edit| {
                     let write = write_of(edit, now_ms);
                     let is_changed = |(name, value): &(&String, &Option<_>)| {
@@ -122,13 +122,13 @@ impl KeyOperation {
                     Ok((write.change(&changes), (count, deletes_nothing)))
                 })?;
                 if !deletes_nothing {
-                    found.clear(id, Some(KeyType::Hash), writer)?;
+                    entities.clear(id, Some(KeyType::Hash), writer)?;
                 }
                 Ok(KeyReply::count(count))
             }
             Self::AddToField(name, by) => {
                 map::check_field(&name)?;
-                let now_ms = found.now_ms();
+                let now_ms = entities.now_ms();
                 let reply = writer.write(&at(id, Collection::Maps), |edit| {
                     Ok(match write_of(edit, now_ms).add(&name, by) {
                         Ok((cells, number)) => (cells, KeyReply::Number(number)),
@@ -136,12 +136,12 @@ impl KeyOperation {
                     })
                 })?;
                 if matches!(reply, KeyReply::Number(_)) {
-                    found.clear(id, Some(KeyType::Hash), writer)?;
+                    entities.clear(id, Some(KeyType::Hash), writer)?;
                 }
                 Ok(reply)
             }
             Self::AddMembers(set, members) => {
-                found.clear(id, Some(KeyType::Set), writer)?;
+                entities.clear(id, Some(KeyType::Set), writer)?;
                 sets::change(&set, &members, true, writer).map(KeyReply::count)
             }
             Self::RemoveMembers(set, members) => {
@@ -155,10 +155,10 @@ impl KeyOperation {
 fn put(
     id: &EntityId,
     encoded: EncodedValue,
-    found: &KeyEntities,
+    entities: &KeyEntities,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<()> {
-    found.clear(id, Some(KeyType::String), writer)?;
+    entities.clear(id, Some(KeyType::String), writer)?;
     writer.write(id, |edit| {
         let cells = kv::put(edit.entity, encoded, edit.dot, edit.time);
         Ok((cells, ()))
@@ -169,14 +169,14 @@ fn put(
 fn add(
     id: &EntityId,
     by: i64,
-    found: &KeyEntities,
+    entities: &KeyEntities,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<KeyReply> {
     let only_counters = writer.context.only == Some(Collection::Counters);
-    if only_counters || matches!(found.visible(), VisibleValue::Counter(_)) {
+    if only_counters || matches!(entities.visible(), VisibleValue::Counter(_)) {
         return count(&at(id, Collection::Counters), by, writer);
     }
-    let now_ms = found.now_ms();
+    let now_ms = entities.now_ms();
     let reply = writer.write(id, |edit| {
         Ok(
             match kv::add(edit.entity, by, now_ms, edit.dot, edit.time) {
@@ -186,7 +186,7 @@ fn add(
         )
     })?;
     if matches!(reply, KeyReply::Number(_)) {
-        found.clear(id, Some(KeyType::String), writer)?;
+        entities.clear(id, Some(KeyType::String), writer)?;
     }
     Ok(reply)
 }
@@ -215,11 +215,11 @@ fn count(id: &EntityId, by: i64, writer: &mut Writer<'_, '_, '_, '_>) -> Result<
 fn expire(
     id: &EntityId,
     expires_ms: Option<u64>,
-    found: &KeyEntities,
+    entities: &KeyEntities,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<KeyReply> {
-    let now_ms = found.now_ms();
-    match found.visible() {
+    let now_ms = entities.now_ms();
+    match entities.visible() {
         VisibleValue::Value(_) => writer.write(id, |edit| {
             let map = OrMap::new(edit.entity);
             let cells = map
@@ -238,7 +238,7 @@ fn expire(
         }
         // A counter never expires, so it becomes a number that does.
         visible @ VisibleValue::Counter(_) => {
-            put(id, encode(&visible.bytes(), expires_ms)?, found, writer)?;
+            put(id, encode(&visible.bytes(), expires_ms)?, entities, writer)?;
         }
         VisibleValue::Nothing => return Ok(KeyReply::Nothing),
     }

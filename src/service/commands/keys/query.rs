@@ -6,7 +6,7 @@ use grapevine_store::group_size;
 
 use super::{
     KeyReply, KeyType, check_returned,
-    found::{KeyEntities, Source, VisibleValue},
+    lookup::{KeyEntities, Source, VisibleValue},
 };
 use crate::ServiceError;
 
@@ -27,8 +27,8 @@ pub enum KeyQuery {
     AreMembers(SetKey, Vec<Bytes>),
     /// The number of members: [`KeyReply::Number`].
     MemberCount(SetKey),
-    /// The time that is left to the key: [`KeyReply::Left`].
-    Left,
+    /// The time that is left to the key: [`KeyReply::Ttl`].
+    Ttl,
     /// The type of the value: [`KeyReply::Type`].
     Type,
 }
@@ -40,7 +40,7 @@ impl KeyQuery {
             Self::Value | Self::Length => Some(KeyType::String),
             Self::Values(_) | Self::Fields | Self::FieldCount => Some(KeyType::Hash),
             Self::AreMembers(..) | Self::MemberCount(_) => Some(KeyType::Set),
-            Self::Left | Self::Type => None,
+            Self::Ttl | Self::Type => None,
         }
     }
 
@@ -52,16 +52,16 @@ impl KeyQuery {
             Self::AreMembers(..) | Self::MemberCount(_) => Collection::Sets,
             Self::Value | Self::Length if matches!(only, Collection::Counters) => only,
             Self::Value | Self::Length => Collection::Kv,
-            Self::Left | Self::Type => only,
+            Self::Ttl | Self::Type => only,
         }
     }
 
     pub(super) fn evaluate(
         &self,
-        found: &KeyEntities,
+        entities: &KeyEntities,
         source: &mut impl Source,
     ) -> Result<KeyReply, ServiceError> {
-        let visible = found.visible();
+        let visible = entities.visible();
         let key_type = visible.key_type();
         if visible.has_other_type(self.expected_type()) {
             return Ok(KeyReply::WrongType);
@@ -97,14 +97,14 @@ impl KeyQuery {
                 KeyReply::AreMembers(members.iter().map(is_in).collect::<Result<_, _>>()?)
             }
             Self::MemberCount(set) => KeyReply::count(group_size(source.rows(), &set.id())?),
-            Self::Value | Self::Length | Self::Left | Self::Type if key_type.is_none() => {
+            Self::Value | Self::Length | Self::Ttl | Self::Type if key_type.is_none() => {
                 KeyReply::Nothing
             }
             Self::Value => KeyReply::Value(visible.bytes()),
             Self::Length => KeyReply::count(visible.bytes().len()),
-            Self::Left => {
+            Self::Ttl => {
                 let left = visible.expires_ms();
-                KeyReply::Left(left.map(|at| at.saturating_sub(found.now_ms())))
+                KeyReply::Ttl(left.map(|at| at.saturating_sub(entities.now_ms())))
             }
             Self::Type => key_type.map_or(KeyReply::Nothing, KeyReply::Type),
         })

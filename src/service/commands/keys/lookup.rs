@@ -2,7 +2,7 @@
 
 use grapevine_crdt::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, counter, kv::KeyValue, map::Map, set::SetKey};
-use grapevine_store::{Rows, size_of_group};
+use grapevine_store::{Rows, group_size_by_name};
 
 use super::{KeyType, at};
 use crate::{
@@ -141,7 +141,7 @@ impl KeyEntities {
     ) -> Result<Self, ServiceError> {
         let only = source.only();
         let sees = |collection| only.is_none_or(|only| only == collection);
-        let mut found = Self {
+        let mut entities = Self {
             value: Entity::default(),
             map: Entity::default(),
             set: None,
@@ -149,34 +149,34 @@ impl KeyEntities {
             now_ms: source.now_ms(),
         };
         if sees(Collection::Maps) {
-            found.map = source.entity(&at(id, Collection::Maps))?;
+            entities.map = source.entity(&at(id, Collection::Maps))?;
         }
         if sees(Collection::Counters) && needed != LookupScope::Visible {
-            found.counter = source.entity(&at(id, Collection::Counters))?;
+            entities.counter = source.entity(&at(id, Collection::Counters))?;
         }
         let mut size = 0;
         if sees(Collection::Sets) {
-            size = size_of_group(source.rows(), id.partition(), Collection::Sets, id.key())?;
+            size = group_size_by_name(source.rows(), id.partition(), Collection::Sets, id.key())?;
         }
-        let has_others = size > 0 || !found.map.is_empty() || !found.counter.is_empty();
+        let has_others = size > 0 || !entities.map.is_empty() || !entities.counter.is_empty();
         if sees(Collection::Kv) && (has_others || needed != LookupScope::Others) {
-            found.value = source.entity(id)?;
+            entities.value = source.entity(id)?;
         }
         if size > 0 {
             let key = SetKey::new(id.key())?;
-            let time = match found.visible() {
+            let time = match entities.visible() {
                 VisibleValue::Nothing => Timestamp::ZERO,
                 _ => set_time(source, &key)?,
             };
-            found.set = Some(SetSummary { key, size, time });
+            entities.set = Some(SetSummary { key, size, time });
         }
         if sees(Collection::Counters)
             && needed == LookupScope::Visible
-            && matches!(found.visible(), VisibleValue::Nothing)
+            && matches!(entities.visible(), VisibleValue::Nothing)
         {
-            found.counter = source.entity(&at(id, Collection::Counters))?;
+            entities.counter = source.entity(&at(id, Collection::Counters))?;
         }
-        Ok(found)
+        Ok(entities)
     }
 
     /// Returns the latest of the value, the map and the set. A counter is shown if there is nothing
