@@ -2,17 +2,21 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use grapevine_api::{Change, Contact, ContactBody};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use grapevine_api::{
+    Change, Contact, ContactBody, MapEntry, Message, MessageBody, MessageOrder, Page, SetEntry,
+};
 use grapevine_contacts::{ContactDraft, contact_key};
 use grapevine_model::{
-    Collection, Direction, EntityId,
-    set::{SetKey, member_of_json},
+    Collection, Direction, EntityId, Topic,
+    set::{Member, SetKey, member_of_json},
 };
 use grapevine_service::{
-    Caller, ChangeItem, Command, ContactCommand, CounterCommand, Event, Filter, KvCommand,
-    Listener, MapCommand, Preconditions, Reader, Reply, Service, ServiceError, Session, SetCommand,
-    Write,
+    Caller, ChangeItem, Command, ContactCommand, ContactsRequest, CounterCommand, Event, Filter,
+    KvCommand, Listener, MAX_PAGE_LIMIT, MapCommand, PageRequest, Preconditions, Reader, Reply,
+    Service, ServiceError, Session, SetCommand, Write,
 };
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
 use super::NodeCore;
@@ -24,6 +28,9 @@ type Result<T> = core::result::Result<T, ServiceError>;
 ///
 /// A write returns when it is durable on this node. The limits and errors are those of the HTTP
 /// API.
+///
+/// A list comes in pages of at most 1,000 items. Pass `None` as `cursor` for the first page, and
+/// its `next` for the page after it.
 #[derive(Clone)]
 pub struct Handle {
     service: Arc<Service>,
@@ -45,6 +52,27 @@ impl Handle {
     /// Returns the contact `id`, if it exists.
     pub async fn contact(&self, id: &str) -> Result<Option<Contact>> {
         optional(self.reader().await?.contact(&contact_id(id)?))
+    }
+
+    /// Lists the contacts that `search` finds, the best matches first. If it is empty, lists all
+    /// contacts by name.
+    pub async fn contacts(&self, search: &str, cursor: Option<String>) -> Result<Page<Contact>> {
+        let after = cursor.map(|text| URL_SAFE_NO_PAD.decode(text)).transpose();
+        let request = ContactsRequest {
+            search: search.to_owned(),
+            after: after.map_err(|_| ServiceError::foreign_cursor())?,
+            limit: MAX_PAGE_LIMIT,
+            ..ContactsRequest::default()
+        };
+        let session = Session::default();
+        let page = self
+            .service
+            .contacts(&self.caller, &session, request, encode)
+            .await?;
+        decode(grapevine_service::Page {
+            items: page.items,
+            next: page.next.map(|next| URL_SAFE_NO_PAD.encode(next)),
+        })
     }
 
     /// Creates or replaces the contact `id`, and returns it as it is stored.
@@ -70,6 +98,20 @@ impl Handle {
             .await?
             .counter(&id(Collection::Counters, name)?)?
             .value)
+    }
+
+    /// Lists the names and values of the counters whose names begin with `prefix`.
+    pub async fn counters(
+        &self,
+        prefix: &str,
+        cursor: Option<String>,
+    ) -> Result<Page<(String, i128)>> {
+        let (reader, request) = (self.reader().await?, page_request(prefix, cursor));
+        decode(
+            reader
+                .counters(request, |it| encode(&(&it.name, it.value)))
+                .await?,
+        )
     }
 
     /// Adds `by`, which may be negative, to a counter. Returns its new value on this node.
@@ -100,6 +142,12 @@ impl Handle {
             })
     }
 
+    /// Lists the keys of the key-values that begin with `prefix`.
+    pub async fn keys(&self, prefix: &str, cursor: Option<String>) -> Result<Page<String>> {
+        let (reader, request) = (self.reader().await?, page_request(prefix, cursor));
+        decode(reader.values(request, |key, _| encode(&key)).await?)
+    }
+
     /// Stores a key-value. With `ttl_s`, it expires after so many seconds.
     pub async fn put(
         &self,
@@ -128,6 +176,12 @@ impl Handle {
         )
     }
 
+    /// Lists the maps whose keys begin with `prefix`.
+    pub async fn maps(&self, prefix: &str, cursor: Option<String>) -> Result<Page<MapEntry>> {
+        let (reader, request) = (self.reader().await?, page_request(prefix, cursor));
+        decode(reader.maps(request, encode).await?)
+    }
+
     /// Changes or creates a map by a JSON merge patch (RFC 7396). A null deletes its field.
     pub async fn patch_map(&self, key: &str, patch: Map<String, Value>) -> Result<()> {
         let patch = MapCommand::Patch {
@@ -146,6 +200,23 @@ impl Handle {
                 .await,
         )
         .map(drop)
+    }
+
+    /// Lists the sets whose keys begin with `prefix`.
+    pub async fn sets(&self, prefix: &str, cursor: Option<String>) -> Result<Page<SetEntry>> {
+        let (reader, request) = (self.reader().await?, page_request(prefix, cursor));
+        decode(reader.sets(request, encode).await?)
+    }
+
+    /// Lists the members of the set `key`.
+    pub async fn members(&self, key: &str, cursor: Option<String>) -> Result<Page<Vec<u8>>> {
+        let (reader, request) = (self.reader().await?, page_request("", cursor));
+        let bytes = |member: &Member| Ok(member.bytes.clone().unwrap_or_default());
+        let page = reader.members(SetKey::new(key)?, request, bytes).await?;
+        Ok(Page {
+            items: page.items,
+            next: page.next,
+        })
     }
 
     /// Returns true if the set `key` has this member.
@@ -169,6 +240,30 @@ impl Handle {
         self.write(set.id(), SetCommand::Remove(set, vec![member.into()]))
             .await
             .map(drop)
+    }
+
+    /// Posts a message to a topic, and returns it with its id and time.
+    pub async fn post(&self, topic: &str, message: MessageBody) -> Result<Message> {
+        let post = self
+            .service
+            .post_message(&Topic::new(topic)?, message, None)?;
+        let Reply::Message(message) = self.write(post.id, post.command).await? else {
+            return Err(ServiceError::internal("the reply is not a message"));
+        };
+        Ok(message)
+    }
+
+    /// Lists the messages of a topic, the oldest first. The order is the same on every node.
+    pub async fn messages(&self, topic: &str, cursor: Option<String>) -> Result<Page<Message>> {
+        let (reader, request) = (self.reader().await?, page_request("", cursor));
+        let messages = reader.messages(
+            Topic::new(topic)?,
+            None,
+            MessageOrder::Oldest,
+            request,
+            encode,
+        );
+        decode(messages.await?)
     }
 
     /// Watches all changes from now on, wherever they were written.
@@ -235,6 +330,30 @@ fn id(collection: Collection, key: &str) -> Result<EntityId> {
 
 fn contact_id(contact: &str) -> Result<EntityId> {
     id(Collection::Contacts, &contact_key(contact)?)
+}
+
+fn page_request(prefix: &str, cursor: Option<String>) -> PageRequest {
+    PageRequest {
+        prefix: prefix.to_owned(),
+        after: cursor,
+        limit: MAX_PAGE_LIMIT,
+    }
+}
+
+/// The service limits a page by the size of its items, so it needs them as bytes.
+fn encode<T: Serialize>(item: &T) -> Result<Vec<u8>> {
+    serde_json::to_vec(item).map_err(ServiceError::internal)
+}
+
+fn decode<T: DeserializeOwned>(page: grapevine_service::Page) -> Result<Page<T>> {
+    let items = page
+        .items
+        .iter()
+        .map(|item| serde_json::from_slice(item).map_err(ServiceError::internal));
+    Ok(Page {
+        items: items.collect::<Result<_>>()?,
+        next: page.next,
+    })
 }
 
 fn optional<T>(result: Result<T>) -> Result<Option<T>> {

@@ -1,6 +1,9 @@
 //! A node inside a program is a full member of its cluster.
 
-use grapevine::{EmbeddedNode, NodeError, api::ContactBody};
+use grapevine::{
+    EmbeddedNode, NodeError,
+    api::{ContactBody, MessageBody},
+};
 use serde_json::{Map, json};
 
 use crate::support::{
@@ -70,6 +73,52 @@ async fn an_embedded_node_shares_its_data_and_needs_no_port_and_no_access_token(
     {}
     assert!(here.increment("visits", 1).await.is_err());
     office.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handle_lists_every_collection_page_by_page() -> anyhow::Result<()> {
+    let site = Site::new();
+    let node = EmbeddedNode::start(site.config("kiosk", &[])).await?;
+    let handle = node.handle();
+    let mut posted = Vec::new();
+    for key in ["a1", "b1"] {
+        handle.increment(key, -2).await?;
+        handle.put(key, "text/plain", b"v", None).await?;
+        handle
+            .patch_map(key, Map::from_iter([("f".into(), json!(1))]))
+            .await?;
+        handle.add_member(key, "bo").await?;
+        let (author, body) = ("ada".to_owned(), key.to_owned());
+        posted.push(handle.post("news", MessageBody { author, body }).await?);
+    }
+    assert_eq!(
+        handle.counters("a", None).await?.items,
+        [("a1".to_owned(), -2)]
+    );
+    assert_eq!(handle.keys("b", None).await?.items, ["b1"]);
+    assert_eq!(handle.keys("", Some("a1".into())).await?.items, ["b1"]);
+    assert_eq!(handle.maps("b", None).await?.items[0].key, "b1");
+    assert_eq!(handle.sets("b", None).await?.items[0].key, "b1");
+    assert_eq!(handle.members("a1", None).await?.items, [b"bo"]);
+    assert_eq!(handle.messages("news", None).await?.items, posted);
+
+    let handle = &handle;
+    let puts = (0..1_001).map(|number| async move {
+        let name = Some(format!("Person {number:04}"));
+        let body = ContactBody {
+            name,
+            ..ContactBody::default()
+        };
+        handle.put_contact(&format!("p{number}"), body).await
+    });
+    let contacts = futures_util::future::try_join_all(puts).await?;
+    let first = handle.contacts("", None).await?;
+    assert_eq!(first.items, contacts[..1_000]);
+    let last = handle.contacts("", first.next).await?;
+    assert_eq!((&*last.items, last.next), (&contacts[1_000..], None));
+    assert_eq!(handle.contacts("0007", None).await?.items[0], contacts[7]);
+    node.shutdown().await;
     Ok(())
 }
 
