@@ -155,6 +155,9 @@ impl IntoResponse for Problem {
 }
 
 impl From<ServiceError> for Problem {
+    // The lint asks for an arm when the service gets a new variant.
+    #[deny(clippy::wildcard_enum_match_arm)]
+    #[allow(clippy::match_same_arms, reason = "see above")]
     fn from(error: ServiceError) -> Self {
         let detail = error.to_string();
         match error {
@@ -201,6 +204,7 @@ impl From<ServiceError> for Problem {
                 problem.with("value", value)
             }
             ServiceError::Internal(_) => Self::internal(&detail),
+            _ => Self::internal(&detail),
         }
     }
 }

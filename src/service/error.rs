@@ -20,6 +20,7 @@ pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Why an operation failed. Unless a variant says otherwise, nothing was changed.
 #[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ServiceError {
     /// A part of the request cannot be read, such as a cursor or a key.
     #[error("{detail}")]
