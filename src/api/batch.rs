@@ -10,7 +10,8 @@ use super::MessageBody;
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BatchBody {
-    /// The writes. A write that is not valid does not stop the others.
+    /// The writes. If one does not match the schema, the whole batch is refused. A write that fails
+    /// for another reason does not stop the others.
     #[schema(value_type = Vec<WriteBody>, min_items = 1, max_items = 1000)]
     pub writes: Vec<Value>,
 }

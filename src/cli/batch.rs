@@ -20,7 +20,8 @@ use super::{
 ///
 /// The file holds JSON: one write after another, a list of writes, or {"writes": [...]}.
 /// docs/api.md describes a write. Each write succeeds or fails on its own. Exit code 1 means that
-/// some failed; the output names them.
+/// some failed; the output names them. A write with an unknown field or a wrong type stops the
+/// command before its batch.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  grapevine batch writes.json\n  \
         echo '{\"collection\": \"counters\", \"op\": \"increment\", \"key\": \"visits\"}' | grapevine batch -")]
@@ -41,7 +42,10 @@ impl Batch {
         let bar = progress::items("writing", writes.len() as u64);
         let (mut done, mut failed) = (0_u64, 0_u64);
         for chunk in writes.chunks(MAX_BATCH) {
-            let results = client.batch(chunk).await?;
+            let results = client.batch(chunk).await.with_context(|| {
+                let first = done + failed;
+                format!("the batch that begins with write {first} failed; no later one was sent")
+            })?;
             for result in results {
                 let index = done + failed;
                 if result.is_done() {

@@ -1,14 +1,15 @@
 //! `/v1/batch`: many writes in one request and one durable commit, with a result for each.
 //!
 //! The successful writes become durable together. They run in order, and each sees the writes
-//! before it. A failed write changes nothing and does not stop the others.
+//! before it. A failed write changes nothing and does not stop the others. But a write that
+//! does not match the schema refuses the whole request, as any other invalid body does.
 
 use axum::http::StatusCode;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult};
+use grapevine_api::{BatchBody, BatchResults, InvalidField, MessageBody, WriteBody, WriteResult};
 use grapevine_contacts::ContactDraft;
 use grapevine_model::{
-    Collection, Direction, EntityId, Topic, kv::DEFAULT_CONTENT_TYPE, set::SetKey,
+    Collection, Direction, EntityId, MessageDraft, Topic, kv::DEFAULT_CONTENT_TYPE, set::SetKey,
 };
 use grapevine_service::{
     Command, ContactCommand, CounterCommand, KvCommand, MapCommand, Preconditions, Reply,
@@ -37,6 +38,8 @@ use super::{
 
 /// The maximum number of writes in a batch.
 pub(crate) const MAX_WRITES_PER_BATCH: usize = 1_000;
+/// The field by which [`InvalidField`] names a whole JSON text.
+const WHOLE_WRITE: &str = "body";
 
 /// Run many writes in one durable commit
 ///
@@ -78,6 +81,16 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         return Err(Problem::invalid("writes", detail));
     }
     let writes = writes.into_iter().enumerate().map(|(index, write)| {
+        check_schema(write).map_err(|InvalidField { field, detail }| {
+            let field = match &*field {
+                WHOLE_WRITE => format!("writes[{index}]"),
+                field => format!("writes[{index}].{field}"),
+            };
+            InvalidField { field, detail }
+        })
+    });
+    let writes: Vec<WriteBody> = writes.collect::<Result<_, _>>()?;
+    let writes = writes.into_iter().enumerate().map(|(index, write)| {
         let key = key.as_ref().map(|key| format!("{key}#{index}"));
         let mut write = read_write(&request.state, write, key.as_deref())?;
         write.preconditions.lease.clone_from(&lease);
@@ -92,13 +105,41 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     Ok(with_token(response, &token))
 }
 
-/// Reads one write. `key` is its idempotency key.
-fn read_write(state: &HttpState, write: Value, key: Option<&str>) -> Result<Write, ServiceError> {
-    if !write.is_object() {
-        let detail = "each write must be a JSON object";
-        return Err(ServiceError::invalid("writes", detail));
+/// Checks one write against the schema of [`WriteBody`], which is stricter than serde.
+fn check_schema(write: Value) -> Result<WriteBody, InvalidField> {
+    let Some(fields) = write.as_object() else {
+        return Err(InvalidField::new(WHOLE_WRITE, "must be an object"));
+    };
+    for (name, value) in fields {
+        let detail = match name.as_str() {
+            "contact" | "patch" | "fields" | "message" if !value.is_object() => "must be an object",
+            "collection"
+                if value
+                    .as_str()
+                    .and_then(Collection::from_user_name)
+                    .is_none() =>
+            {
+                &format!("must be one of: {}", Collection::names_of_users())
+            }
+            name if name != "ttl" && value.is_null() => "must not be null; remove it",
+            _ => continue,
+        };
+        return Err(InvalidField::new(name, detail));
     }
-    let mut body: WriteBody = read(write)?;
+    let body: WriteBody = serde_path_to_error::deserialize(write)?;
+    if let Some(MessageBody { author, body }) = body.message.clone() {
+        let invalid = |error| InvalidField::new("message", format!("is not valid: {error}"));
+        MessageDraft::new(author, body).map_err(invalid)?;
+    }
+    Ok(body)
+}
+
+/// Reads one write. `key` is its idempotency key.
+fn read_write(
+    state: &HttpState,
+    mut body: WriteBody,
+    key: Option<&str>,
+) -> Result<Write, ServiceError> {
     let (collection, op) = (
         std::mem::take(&mut body.collection),
         std::mem::take(&mut body.op),

@@ -131,13 +131,41 @@ async fn a_counter_remembers_one_key_of_each_batch() {
 }
 
 #[tokio::test]
+async fn a_write_that_does_not_match_the_schema_refuses_the_whole_batch() {
+    let server = TestServer::start().await;
+    let good = json!({"collection": "kv", "op": "put", "key": "good", "text": "x"});
+    let with = |name: &str, value: Value| {
+        let mut write = good.clone();
+        write[name] = value;
+        write
+    };
+    for (write, field) in [
+        (json!(7), ""),
+        (json!({"op": "put"}), ".collection"),
+        (json!({"collection": "kv"}), ".op"),
+        (with("collection", json!("member_list")), ".collection"),
+        (with("x", json!(1)), ".x"),
+        (with("key", json!(7)), ".key"),
+        (with("key", Value::Null), ".key"),
+        (with("by", json!(0)), ".by"),
+        (with("patch", json!([])), ".patch"),
+        (with("message", json!({"author": "a"})), ".message.body"),
+        (
+            with("message", json!({"author": "", "body": "b"})),
+            ".message",
+        ),
+    ] {
+        let body = json!({"writes": [good, write]});
+        let refused = server.json("POST", "/v1/batch", &body).await;
+        expect_problem(refused, 422, Some(&format!("writes[1]{field}"))).await;
+    }
+    expect_problem(server.get("/v1/kv/good").await, 404, None).await;
+}
+
+#[tokio::test]
 async fn invalid_writes_are_named_and_do_not_stop_the_others() {
     let server = TestServer::start().await;
     let bad = [
-        (json!(7), "writes"),
-        (json!({"op": "put"}), "collection"),
-        (json!({"collection": "kv"}), "op"),
-        (json!({"collection": "member_list", "op": "put"}), "op"),
         (json!({"collection": "kv", "op": "burn", "key": "a"}), "op"),
         (json!({"collection": "kv", "op": "put", "key": "a"}), "text"),
         (
@@ -153,16 +181,8 @@ async fn invalid_writes_are_named_and_do_not_stop_the_others() {
             "ttl",
         ),
         (
-            json!({"collection": "kv", "op": "put", "key": "a", "text": "x", "x": 1}),
-            "x",
-        ),
-        (
             json!({"collection": "kv", "op": "put", "key": "a", "text": "x", "if_match": "x"}),
             "if-match",
-        ),
-        (
-            json!({"collection": "counters", "op": "increment", "key": "a", "by": 0}),
-            "by",
         ),
         (
             json!({"collection": "contacts", "op": "create", "contact": {}}),
@@ -175,10 +195,6 @@ async fn invalid_writes_are_named_and_do_not_stop_the_others() {
         (
             json!({"collection": "topics", "op": "post", "key": "a/b", "message": {"author": "a", "body": "b"}}),
             "topic",
-        ),
-        (
-            json!({"collection": "topics", "op": "post", "key": "a", "message": {"author": "a"}}),
-            "message.body",
         ),
     ];
     let mut writes: Vec<Value> = bad.iter().map(|(write, _)| write.clone()).collect();
@@ -272,7 +288,7 @@ async fn the_response_to_small_offline_edits_has_a_bounded_size() {
 }
 
 #[tokio::test]
-async fn a_batch_that_reads_too_much_is_cut_off() {
+async fn a_batch_that_reads_too_much_is_stopped() {
     let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 9 << 20).await;
     let large = server
         .request("PUT", "/v1/kv/large")
