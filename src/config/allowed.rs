@@ -17,7 +17,7 @@ use tracing_subscriber::EnvFilter;
 use super::{ConfigError, Origin, error::redact};
 
 /// The most characters of the name of a node or a cluster.
-pub const MAX_NAME_CHARS: usize = 63;
+pub(crate) const MAX_NAME_CHARS: usize = 63;
 
 /// The most values of a setting that is a list.
 pub const MAX_LIST_VALUES: usize = 64;
@@ -175,7 +175,7 @@ pub(super) fn log_level() -> CheckedParser<String> {
 /// Reads a log filter in which every part names a level. Otherwise a single word that is not a
 /// level would be read as a module, and nothing would be logged.
 #[must_use]
-pub fn log_filter(text: &str) -> Option<EnvFilter> {
+pub(crate) fn log_filter(text: &str) -> Option<EnvFilter> {
     let level = |part: &str| {
         let word = part.rsplit('=').next().unwrap_or_default().trim();
         ["off", "error", "warn", "info", "debug", "trace"]

@@ -22,7 +22,8 @@ mod node_config;
 #[cfg(feature = "clap")]
 mod setting;
 
-pub use allowed::{MAX_LIST_VALUES, MAX_NAME_CHARS, log_filter};
+pub use allowed::MAX_LIST_VALUES;
+pub(crate) use allowed::log_filter;
 pub use error::{ConfigError, Origin};
 #[cfg(feature = "clap")]
 pub use layers::Layers;

@@ -94,7 +94,7 @@ impl Setting {
 
     /// The description, in one sentence.
     #[must_use]
-    pub fn about(&self) -> String {
+    pub(crate) fn about(&self) -> String {
         let about = self.0.get_help().map(ToString::to_string);
         about.unwrap_or_default()
     }

@@ -33,31 +33,31 @@ pub struct ContactDraft {
     /// The full name; not blank.
     pub name: String,
     /// The parts of the name.
-    pub name_parts: Option<NameParts>,
+    pub(crate) name_parts: Option<NameParts>,
     /// The nickname.
-    pub nickname: Option<String>,
+    pub(crate) nickname: Option<String>,
     /// The organization that the person works for.
-    pub organization: Option<String>,
+    pub(crate) organization: Option<String>,
     /// Job title.
     pub title: Option<String>,
     /// `YYYY-MM-DD` or `--MM-DD`.
-    pub birthday: Option<String>,
+    pub(crate) birthday: Option<String>,
     /// A postal address as one text.
     pub address: Option<String>,
     /// Free text.
-    pub note: Option<String>,
+    pub(crate) note: Option<String>,
     /// Phone numbers, in order.
-    pub phones: Vec<ElementDraft>,
+    pub(crate) phones: Vec<ElementDraft>,
     /// E-mail addresses, in order.
-    pub emails: Vec<ElementDraft>,
+    pub(crate) emails: Vec<ElementDraft>,
     /// Web addresses, in order.
-    pub urls: Vec<ElementDraft>,
+    pub(crate) urls: Vec<ElementDraft>,
     /// Postal addresses, in order.
-    pub addresses: Vec<ElementDraft>,
+    pub(crate) addresses: Vec<ElementDraft>,
     /// The names of the groups.
     pub groups: BTreeSet<String>,
     /// Whether to delete the photo. If false, the photo stays.
-    pub removes_photo: bool,
+    pub(crate) removes_photo: bool,
 }
 
 impl ContactDraft {

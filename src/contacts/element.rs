@@ -21,7 +21,7 @@ const ID_BYTES: usize = 6;
 
 /// The list that an element belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Phone numbers.
     Phone,
     /// E-mail addresses.
@@ -34,7 +34,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in the order in which a contact shows their lists.
-    pub const ALL: [Self; 4] = [Self::Phone, Self::Email, Self::Url, Self::Address];
+    pub(crate) const ALL: [Self; 4] = [Self::Phone, Self::Email, Self::Url, Self::Address];
 
     /// Splits the name of an attribute into kind and id; `None` if it is not an element.
     pub(super) fn from_attribute(name: &str) -> Option<(Self, &str)> {
@@ -55,13 +55,13 @@ impl Kind {
 
     /// The field of the contact that holds the list.
     #[must_use]
-    pub fn list(self) -> &'static str {
+    pub(crate) fn list(self) -> &'static str {
         self.prefix().trim_end_matches('/')
     }
 
     /// The fields of an element that hold its content.
     #[must_use]
-    pub const fn fields(self) -> &'static [&'static str] {
+    pub(crate) const fn fields(self) -> &'static [&'static str] {
         match self {
             Self::Phone => &["number"],
             Self::Email => &["address"],
@@ -113,17 +113,17 @@ pub(super) struct Element {
 /// A wanted element. Without an id, it gets the id of an existing element with the same content, or
 /// a new one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ElementDraft {
+pub(crate) struct ElementDraft {
     /// The id, if the client gave one.
     pub id: Option<String>,
     /// What the number or address is for, such as `work`.
-    pub label: Option<String>,
+    pub(crate) label: Option<String>,
     /// The number, the e-mail address, the web address, or the parts of the postal address as one
     /// text.
-    pub content: String,
+    pub(crate) content: String,
     /// The number in international form (E.164), if it is known. Otherwise the node that writes the
     /// element reads it.
-    pub e164: Option<String>,
+    pub(crate) e164: Option<String>,
 }
 
 impl Element {

@@ -34,7 +34,7 @@ impl ContactVersion {
     /// Returns the change from `before` to `after`; `None` if the user sees no difference, or if
     /// `before` is empty, because a new contact replaces nothing.
     #[must_use]
-    pub fn between(before: &Entity, after: &Entity) -> Option<Self> {
+    pub(crate) fn between(before: &Entity, after: &Entity) -> Option<Self> {
         if before.is_empty() {
             return None;
         }

@@ -25,7 +25,7 @@ use super::{
 use crate::name_parts::NamePartsExt as _;
 
 /// Names are sorted by this many bytes of their folded form, then by id.
-pub const MAX_SORT_BYTES: usize = 128;
+pub(crate) const MAX_SORT_BYTES: usize = 128;
 /// The index keeps this many bytes of a folded word.
 pub(crate) const MAX_WORD_BYTES: usize = 64;
 /// Maximum number of words of one contact in the index, apart from those of its name.
@@ -61,7 +61,7 @@ pub enum IndexList {
 impl IndexList {
     /// The first byte of its rows.
     #[must_use]
-    pub const fn tag(self) -> u8 {
+    pub(crate) const fn tag(self) -> u8 {
         self as u8
     }
 
@@ -146,7 +146,7 @@ impl<'a> IndexRow<'a> {
 /// The search terms of a contact.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContactTerms {
-    /// The folded name, cut to [`MAX_SORT_BYTES`].
+    /// The folded name, cut to `MAX_SORT_BYTES`.
     pub name: String,
     /// The words of `name`.
     pub name_words: BTreeSet<String>,
@@ -159,7 +159,7 @@ pub struct ContactTerms {
     /// The e-mail addresses, folded.
     pub emails: BTreeSet<String>,
     /// The ids of the contacts that were merged into it.
-    pub merged: BTreeSet<String>,
+    pub(crate) merged: BTreeSet<String>,
 }
 
 impl ContactTerms {

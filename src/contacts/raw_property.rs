@@ -24,7 +24,7 @@ pub(crate) const MAX_RAW_PROPERTIES: usize = 500;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RawProperty {
     /// The position in the card.
-    pub order: u32,
+    pub(crate) order: u32,
     /// The name in upper case, without its group.
     pub property: String,
     /// The version of the card. It decides how to read the line.
@@ -40,7 +40,7 @@ impl RawProperty {
     /// Returns the raw properties of `entity` with the names of their attributes, in the order of
     /// the card.
     #[must_use]
-    pub fn read_all(entity: &Entity) -> Vec<(String, Self)> {
+    pub(crate) fn read_all(entity: &Entity) -> Vec<(String, Self)> {
         let mut raw: Vec<(String, Self)> = LwwMap::new(entity)
             .iter()
             .filter(|(name, _)| name.starts_with(RAW_PREFIX))

@@ -7,18 +7,18 @@ pub(super) use grapevine_api::InvalidField;
 /// Maximum number of characters of an id that a client chooses.
 pub(crate) const MAX_CONTACT_ID_CHARS: usize = 128;
 /// Maximum number of characters of a name.
-pub const MAX_NAME_CHARS: usize = 256;
+pub(crate) const MAX_NAME_CHARS: usize = 256;
 /// Maximum number of characters of an organization or a title.
 pub(crate) const MAX_LINE_CHARS: usize = 256;
 /// Maximum number of characters of an address.
-pub const MAX_ADDRESS_CHARS: usize = 1_024;
+pub(crate) const MAX_ADDRESS_CHARS: usize = 1_024;
 /// Maximum number of characters of one part of a postal address.
 pub(crate) const MAX_ADDRESS_PART_CHARS: usize = 512;
 /// Maximum number of characters of a note.
 pub(crate) const MAX_NOTE_CHARS: usize = 65_536;
 /// Maximum number of phones, e-mail, web and postal addresses and groups of a contact, for each
 /// kind.
-pub const MAX_ELEMENTS: usize = 100;
+pub(crate) const MAX_ELEMENTS: usize = 100;
 /// Maximum number of characters of a phone number.
 pub(crate) const MAX_NUMBER_CHARS: usize = 128;
 /// Maximum number of characters of an e-mail address.

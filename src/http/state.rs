@@ -65,7 +65,7 @@ pub struct HttpState {
     /// Everything that clients can ask for.
     pub(super) service: Arc<Service>,
     /// The limits.
-    pub limits: HttpLimits,
+    pub(crate) limits: HttpLimits,
     /// The directory for request bodies that are written to files.
     pub(super) spool: PathBuf,
     /// The web pages that may use the API.

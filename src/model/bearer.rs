@@ -57,7 +57,7 @@ impl Bearer {
 
     /// Returns the hash of the secret, which is all that is stored of it.
     #[must_use]
-    pub fn hash(&self) -> [u8; 32] {
+    pub(crate) fn hash(&self) -> [u8; 32] {
         *blake3::keyed_hash(KEY, &self.secret).as_bytes()
     }
 

@@ -133,7 +133,7 @@ pub struct CollectionRules {
     /// The name that users see. The partitions of the entities follow from it, too.
     pub name: &'static str,
     /// Whether users write to the collection. The system writes to the others.
-    pub is_of_users: bool,
+    pub(crate) is_of_users: bool,
     /// Which entities share a partition.
     pub partitioning: Partitioning,
     /// Whether several writes together determine what an entity shows.
@@ -149,7 +149,7 @@ impl CollectionRules {
     /// Returns the rules of a plain collection of users: each entity has one value, and deletions
     /// are remembered.
     #[must_use]
-    pub const fn user(name: &'static str) -> Self {
+    pub(crate) const fn user(name: &'static str) -> Self {
         Self {
             name,
             is_of_users: true,
@@ -166,7 +166,7 @@ impl CollectionRules {
     /// a new incarnation on the member list before it sees the removal of the old one. One check of
     /// the partition of tokens also shows whether any token has changed.
     #[must_use]
-    pub const fn system(name: &'static str, partition: PartitionId) -> Self {
+    pub(crate) const fn system(name: &'static str, partition: PartitionId) -> Self {
         Self {
             is_of_users: false,
             partitioning: Partitioning::OnePartition(partition),

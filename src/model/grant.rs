@@ -18,7 +18,7 @@ use super::{
 use crate::PartitionId;
 
 /// The maximum length of the name of a grant, in characters.
-pub const MAX_GRANT_NAME_CHARS: usize = 128;
+pub(crate) const MAX_GRANT_NAME_CHARS: usize = 128;
 
 /// The rules of the collection of access tokens.
 pub(super) const RULES: CollectionRules = CollectionRules::system("tokens", PartitionId::tokens());
@@ -183,7 +183,7 @@ pub enum InvalidGrant {
 /// The settings of a new grant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrantDraft {
-    /// The name, of up to [`MAX_GRANT_NAME_CHARS`] characters.
+    /// The name, of up to `MAX_GRANT_NAME_CHARS` characters.
     pub name: String,
     /// The role.
     pub role: Role,

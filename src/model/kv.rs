@@ -29,7 +29,7 @@ pub(super) const HOOKS: Hooks = Hooks {
 /// The maximum length of a value, in bytes.
 pub const MAX_VALUE_BYTES: usize = 8 * 1_024 * 1_024;
 /// The maximum length of a content type, in bytes.
-pub const MAX_CONTENT_TYPE_BYTES: usize = 255;
+pub(crate) const MAX_CONTENT_TYPE_BYTES: usize = 255;
 /// The content type of a value that was written without one.
 pub const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";
 
@@ -44,7 +44,7 @@ pub enum InvalidValue {
     /// The value has more than [`MAX_VALUE_BYTES`].
     #[error("the value must have at most {MAX_VALUE_BYTES} bytes")]
     TooLarge,
-    /// The content type is empty, has more than [`MAX_CONTENT_TYPE_BYTES`], or has other characters
+    /// The content type is empty, has more than `MAX_CONTENT_TYPE_BYTES`, or has other characters
     /// than visible ASCII and spaces.
     #[error("the content type must have 1 to {MAX_CONTENT_TYPE_BYTES} visible ASCII characters")]
     ContentType,

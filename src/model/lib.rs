@@ -35,10 +35,7 @@ pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Pa
 pub use counter::{CountKey, Counter, Direction, Tally};
 pub use expiry_index::ExpiryRow;
 pub use garbage_kind::GarbageKind;
-pub use grant::{
-    Grant, GrantDraft, InvalidGrant, Limit, MAX_GRANT_NAME_CHARS, Role, closed_id, closing,
-    is_closed,
-};
+pub use grant::{Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed};
 pub use grant_id::GrantId;
 pub use grapevine_api::session::token_text::InvalidToken;
 pub use grapevine_api::session::{
@@ -47,9 +44,7 @@ pub use grapevine_api::session::{
 pub use grapevine_crdt::Origin;
 pub use instant::{read_instant, rfc3339};
 pub use kv::kv_json;
-pub use message::{
-    InvalidMessage, MAX_AUTHOR_BYTES, MAX_MESSAGE_BYTES, Message, MessageDraft, PostRecord,
-};
+pub use message::{InvalidMessage, Message, MessageDraft, PostRecord};
 pub use message_id::MessageId;
 pub use offline_edit::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit,
@@ -73,4 +68,4 @@ pub use replication::{
     Root,
 };
 pub use schema::{Hooks, IndexRules, Schema};
-pub use topic::{InvalidTopic, MAX_TOPIC_BYTES, Retention, Topic, TopicEntity, read_topic_key};
+pub use topic::{InvalidTopic, Retention, Topic, TopicEntity, read_topic_key};

@@ -9,9 +9,9 @@ use super::{MessageId, Topic, instant::rfc3339, register::Register};
 pub use grapevine_api::Message;
 
 /// The maximum length of an author's name, in bytes.
-pub const MAX_AUTHOR_BYTES: usize = 256;
+pub(crate) const MAX_AUTHOR_BYTES: usize = 256;
 /// The maximum length of the body of a message, in bytes.
-pub const MAX_MESSAGE_BYTES: usize = 262_144;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 262_144;
 
 const MESSAGE: Register = Register {
     name: "message",
@@ -25,10 +25,10 @@ const REQUEST: Register = Register {
 /// The reason why a message is refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMessage {
-    /// The author is empty, has more than [`MAX_AUTHOR_BYTES`], or has control characters.
+    /// The author is empty, has more than `MAX_AUTHOR_BYTES`, or has control characters.
     #[error("author must have 1 to {MAX_AUTHOR_BYTES} bytes and no control characters")]
     Author,
-    /// The body is empty or has more than [`MAX_MESSAGE_BYTES`].
+    /// The body is empty or has more than `MAX_MESSAGE_BYTES`.
     #[error("body must be a text of 1 to {MAX_MESSAGE_BYTES} bytes")]
     Body,
 }

@@ -44,11 +44,11 @@ pub trait OfflineOperation: fmt::Debug + Send + Sync {
 #[derive(Debug)]
 pub struct ReadOperation {
     /// The operation.
-    pub operation: Arc<dyn OfflineOperation>,
+    pub(crate) operation: Arc<dyn OfflineOperation>,
     /// The key of the entity that it changes.
     pub key: String,
     /// The members of the JSON that belong to this operation.
-    pub members: &'static [&'static str],
+    pub(crate) members: &'static [&'static str],
 }
 
 impl ReadOperation {

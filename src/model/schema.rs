@@ -52,7 +52,7 @@ pub struct Hooks {
 
 impl Hooks {
     /// No index, no history and no offline edits.
-    pub const NONE: Self = Self {
+    pub(crate) const NONE: Self = Self {
         index: None,
         history: None,
         offline: |_op, _edit, _id| Ok(None),

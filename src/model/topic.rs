@@ -26,7 +26,7 @@ pub(super) const RULES: CollectionRules = CollectionRules {
 };
 
 /// The maximum length of the name of a topic, in bytes.
-pub const MAX_TOPIC_BYTES: usize = 128;
+pub(crate) const MAX_TOPIC_BYTES: usize = 128;
 
 const SETTINGS: Register = Register {
     name: "retention",
@@ -42,7 +42,7 @@ const REQUEST_MARK: &str = "~";
 )]
 pub struct InvalidTopic;
 
-/// The name of a topic: 1 to [`MAX_TOPIC_BYTES`] bytes without `/` and control characters.
+/// The name of a topic: 1 to `MAX_TOPIC_BYTES` bytes without `/` and control characters.
 ///
 /// ```
 /// use grapevine_model::Topic;

@@ -93,7 +93,7 @@ impl Decoder {
     }
 
     /// Changes what the client may send from the next argument on.
-    pub const fn limit(&mut self, limits: CommandLimits) {
+    pub(crate) const fn limit(&mut self, limits: CommandLimits) {
         self.limits = limits;
     }
 

@@ -18,5 +18,6 @@ mod value;
 
 pub use keyring::{Keyring, KeyringWriter};
 pub use keys::{Key, SecretKeys};
-pub use secrets::{MAX_SECRETS, SecretFileError, Secrets, warn_if_shared};
+pub(crate) use secrets::MAX_SECRETS;
+pub use secrets::{SecretFileError, Secrets, warn_if_shared};
 pub use value::{Fingerprint, Secret, SecretError};

@@ -12,7 +12,7 @@ use super::{Secret, SecretError, SecretKeys};
 
 /// The maximum number of secrets: the one to send with, and another one that is accepted while the
 /// secret of the cluster is being changed.
-pub const MAX_SECRETS: usize = 2;
+pub(crate) const MAX_SECRETS: usize = 2;
 
 /// Stands for "no secret". A running cluster without a secret uses it to get its first.
 const NONE: &str = "none";
@@ -20,7 +20,7 @@ const NONE: &str = "none";
 /// The maximum size of a file with secrets.
 pub(crate) const MAX_SECRET_FILE_BYTES: u64 = 4_096;
 
-/// The secrets of a node: none, or up to [`MAX_SECRETS`]. The first is used to send; all are
+/// The secrets of a node: none, or up to `MAX_SECRETS`. The first is used to send; all are
 /// accepted. An entry `None` means that peers without a secret are accepted too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Secrets(Vec<Option<Secret>>);

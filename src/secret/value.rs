@@ -104,7 +104,7 @@ impl Secret {
 
     /// Returns the fingerprint, for logs.
     #[must_use]
-    pub fn fingerprint(&self) -> Fingerprint {
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
         let hash = blake3::derive_key(FINGERPRINT_CONTEXT, &*self.0);
         Fingerprint(u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]))
     }

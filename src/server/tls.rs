@@ -131,7 +131,7 @@ impl Tls {
 
     /// Does the TLS handshake, within its time limit. If the client does not speak TLS, returns the
     /// connection unchanged on the right.
-    pub async fn accept(
+    pub(crate) async fn accept(
         &self,
         stream: TcpStream,
     ) -> io::Result<Either<TlsStream<TcpStream>, TcpStream>> {

@@ -114,7 +114,7 @@ impl Caller {
     /// Narrows a list of `collection` to the keys that the token allows. `requested` is the prefix
     /// that the client asks for. Returns the prefix to list, or `None` if the token allows none of
     /// these keys.
-    pub fn narrow(
+    pub(crate) fn narrow(
         &self,
         collection: Collection,
         requested: &str,
@@ -137,7 +137,7 @@ impl Caller {
 
     /// Returns the part of the data that the token is limited to.
     #[must_use]
-    pub fn limit(&self) -> Option<&Limit> {
+    pub(crate) fn limit(&self) -> Option<&Limit> {
         match &self.principal {
             Principal::By(grant) => grant.limit(),
             Principal::Open | Principal::Owner => None,

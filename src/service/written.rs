@@ -53,7 +53,7 @@ pub struct WriteReceipt {
 impl WriteReceipt {
     /// Returns what a node must hold to show `entity` as it is.
     #[must_use]
-    pub fn nothing(id: &EntityId, entity: &Entity) -> Self {
+    pub(crate) fn nothing(id: &EntityId, entity: &Entity) -> Self {
         Self {
             partition: id.partition(),
             own: None,

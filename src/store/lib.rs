@@ -33,13 +33,14 @@ pub(crate) use files::disk::create_directory;
 pub(crate) use files::recovery::STORE_FILES;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{CommitThread, Store, WriteError};
-pub use kernel::{
-    Changes, CommitGroup, Edit, GcStats, HistoryLimits, MAX_MERGED_BYTES, WriteBatch,
-};
+pub(crate) use kernel::MAX_MERGED_BYTES;
+pub use kernel::{Changes, CommitGroup, Edit, GcStats, HistoryLimits, WriteBatch};
 pub use layout::{entity_hash, read_entity};
+pub use maintenance::check::Finding;
+pub(crate) use maintenance::check::check_partition;
 pub(crate) use maintenance::check::check_search;
-pub use maintenance::check::{Finding, ScrubPage, check_partition, scrub};
-pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch, LEAPS_COUNTED_FOR_MS};
+pub use maintenance::check::{ScrubPage, scrub};
+pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch};
 pub use maintenance::offline::{ClockRepair, CompactionStats, compact, repair_clock, verify};
 pub use options::{Identity, StoreOptions};
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
@@ -49,9 +50,10 @@ pub use reading::delta::{DeltaBudget, read_delta};
 pub use reading::groups::{
     EntityRow, Range, group_size, group_size_by_name, list_groups, list_range, list_range_reversed,
 };
-pub use reading::history::read_history;
+pub(crate) use reading::history::read_history;
 pub use reading::index::indexed;
-pub use reading::listing::{Listing, list_conflicting, list_entities};
+pub(crate) use reading::listing::list_conflicting;
+pub use reading::listing::{Listing, list_entities};
 pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
 pub use rows::{MemoryRows, RowChange, Rows, Table, Visit};
 pub use snapshot::Snapshot;

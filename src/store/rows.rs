@@ -42,7 +42,7 @@ pub enum Table {
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Entities,
         Self::Log,
         Self::Garbage,
@@ -185,7 +185,8 @@ impl MemoryRows {
     }
 
     /// Returns every row, in order.
-    pub fn iter(&self) -> impl Iterator<Item = (Table, &Bytes, &Bytes)> {
+    #[cfg(test)]
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Table, &Bytes, &Bytes)> {
         self.0
             .iter()
             .map(|((table, key), value)| (*table, key, value))

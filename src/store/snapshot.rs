@@ -78,7 +78,7 @@ impl Snapshot {
         read_entity(self, id)
     }
 
-    /// Returns the history of an entity, the newest change first; see [`read_history`].
+    /// Returns the history of an entity, the newest change first; see `read_history`.
     pub fn history<V: DeserializeOwned>(
         &self,
         id: &EntityId,

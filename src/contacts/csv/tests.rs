@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    Card, ContactDraft, ElementKind as Kind, RejectedCard, WriteStamp, edits, read_contact,
+    Card, ContactDraft, RejectedCard, WriteStamp, edits, element::Kind, read_contact,
     vcard::edit::import_alone,
 };
 

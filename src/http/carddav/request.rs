@@ -20,15 +20,15 @@ const SUPPORTED: HeaderValue = HeaderValue::from_static("1, 3, access-control, a
 #[derive(Debug)]
 pub(crate) struct Request<'a> {
     /// The method, such as `PROPFIND`.
-    pub method: &'a str,
+    pub(crate) method: &'a str,
     /// The path, as it was sent.
-    pub path: &'a str,
+    pub(crate) path: &'a str,
     /// The headers.
-    pub headers: &'a HeaderMap,
+    pub(crate) headers: &'a HeaderMap,
     /// The preconditions among the headers.
-    pub preconditions: Preconditions,
+    pub(crate) preconditions: Preconditions,
     /// The body.
-    pub body: &'a [u8],
+    pub(crate) body: &'a [u8],
 }
 
 /// Returns true if a request with this method only reads.

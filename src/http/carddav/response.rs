@@ -9,11 +9,11 @@ use super::{multistatus::NAMESPACES, xml::escaped};
 #[derive(Debug)]
 pub(crate) struct DavResponse {
     /// The status.
-    pub status: StatusCode,
+    pub(crate) status: StatusCode,
     /// The headers, without those that describe the body.
-    pub headers: HeaderMap,
+    pub(crate) headers: HeaderMap,
     /// The body.
-    pub content: Content,
+    pub(crate) content: Content,
 }
 
 /// The body of a response.

@@ -61,7 +61,7 @@ impl Cut {
     }
 
     /// Raises the cut to cover the first `seq` writes of `replica` to a partition.
-    pub fn advance(&mut self, partition: PartitionId, replica: ReplicaId, seq: Seq) {
+    pub(crate) fn advance(&mut self, partition: PartitionId, replica: ReplicaId, seq: Seq) {
         self.0[partition.index()].advance(replica, seq);
     }
 

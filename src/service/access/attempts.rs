@@ -17,7 +17,7 @@ pub(crate) const ATTEMPTS_BURST: u32 = 20;
 pub(crate) const ATTEMPT_PERIOD: Duration = Duration::from_secs(3);
 /// The maximum number of remembered addresses. Beyond it, the address that failed longest ago is
 /// forgotten.
-pub const MAX_ADDRESSES: usize = 4_096;
+pub(crate) const MAX_ADDRESSES: usize = 4_096;
 
 /// The addresses with failed attempts.
 #[derive(Debug, Default)]

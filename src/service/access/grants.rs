@@ -14,7 +14,7 @@ use rand::{TryRng as _, rngs::SysRng};
 
 /// The maximum number of grants of a cluster, expired ones included. Concurrent requests may
 /// slightly exceed it.
-pub const MAX_GRANTS: usize = 10_000;
+pub(crate) const MAX_GRANTS: usize = 10_000;
 
 /// The advice in [`GrantError::PeersUnguarded`].
 const SECRET_HELP: &str = "make a cluster secret with `grapevine secret new --out secret`, and start every node with \
@@ -39,7 +39,7 @@ pub enum GrantError {
     /// there are.
     #[error("tokens protect nothing while peers can join without a cluster secret: {SECRET_HELP}")]
     PeersUnguarded,
-    /// There are already [`MAX_GRANTS`] grants.
+    /// There are already `MAX_GRANTS` grants.
     #[error("there are already {MAX_GRANTS} tokens; revoke some first, such as expired ones")]
     TooMany,
     /// The operating system returned no random numbers.
@@ -140,7 +140,7 @@ impl Grants {
     }
 
     /// Returns all grants, in the order of their ids. Blocks while it reads.
-    pub fn list(&self) -> Result<Vec<Grant>, StoreError> {
+    pub(crate) fn list(&self) -> Result<Vec<Grant>, StoreError> {
         let listing = Listing {
             collection: Collection::Tokens,
             prefix: "",
@@ -160,12 +160,12 @@ impl Grants {
     }
 
     /// Returns the grant `id`, or `None` if it does not exist or was revoked.
-    pub fn find(&self, id: GrantId) -> Result<Option<Grant>, StoreError> {
+    pub(crate) fn find(&self, id: GrantId) -> Result<Option<Grant>, StoreError> {
         find(&self.store.snapshot(), id)
     }
 
     /// Revokes a grant. Returns false if it did not exist.
-    pub async fn revoke(&self, id: GrantId) -> Result<bool, GrantError> {
+    pub(crate) async fn revoke(&self, id: GrantId) -> Result<bool, GrantError> {
         let revoked = self.store.write(id.entity_id(), |edit| {
             let cells = Grant::revoke(edit.entity, edit.dot, edit.time);
             let was_there = !cells.is_empty();

@@ -17,7 +17,6 @@ mod tickets;
 
 #[cfg(test)]
 pub(crate) use attempts::ATTEMPTS_BURST;
-pub use attempts::MAX_ADDRESSES;
-pub use grants::{GrantError, Grants, MAX_GRANTS};
+pub use grants::{GrantError, Grants};
 pub(crate) use guard::Guard;
 pub use guard::{Principal, Refusal};

@@ -165,7 +165,7 @@ impl Checkpoints {
 
     /// Replaces all writes in `token` that this node holds by one moment of this incarnation. A
     /// checkpoint follows soon, which tells other nodes what that moment covers.
-    pub fn shorten(&self, token: &mut SessionToken) {
+    pub(crate) fn shorten(&self, token: &mut SessionToken) {
         let snapshot = self.store.snapshot();
         let Some(position) = self.positions.at(&snapshot) else {
             return;
@@ -188,7 +188,7 @@ impl Checkpoints {
 
     /// The positions that refer to these checkpoints.
     #[must_use]
-    pub const fn positions(&self) -> &Arc<Positions> {
+    pub(crate) const fn positions(&self) -> &Arc<Positions> {
         &self.positions
     }
 
@@ -216,7 +216,7 @@ impl Checkpoints {
     /// How long a position is valid, and how long a repeated offline edit is recognized, in
     /// milliseconds.
     #[must_use]
-    pub const fn good_for_ms(&self) -> u64 {
+    pub(crate) const fn good_for_ms(&self) -> u64 {
         self.tombstone_retention.keeping.good_for_ms
     }
 

@@ -106,7 +106,7 @@ impl Feed {
     }
 
     /// Closes the feed and disconnects all listeners.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.closing.cancel();
     }
 

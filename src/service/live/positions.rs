@@ -179,7 +179,7 @@ impl Positions {
     }
 
     /// Returns what every valid position covers. Deletions beyond it are still remembered.
-    pub fn horizon(&self, snapshot: &Snapshot) -> Result<Arc<Horizon>, StoreError> {
+    pub(crate) fn horizon(&self, snapshot: &Snapshot) -> Result<Arc<Horizon>, StoreError> {
         let steps = snapshot.state().partition(PartitionId::checkpoints()).steps;
         let mut known = self.horizon.lock().expect(NOT_POISONED);
         if let Some((at, horizon)) = &*known

@@ -29,7 +29,7 @@ pub struct Changes {
 impl Changes {
     /// Returns true if the group changes an entity of a collection that users write.
     #[must_use]
-    pub fn is_of_users(&self) -> bool {
+    pub(crate) fn is_of_users(&self) -> bool {
         let mut rows = self.rows.iter();
         rows.any(|((table, key), _)| {
             *table == Table::Entities

@@ -75,7 +75,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
 
     /// Returns the last change of an entity, including the changes of this batch; `None` if it is
     /// too old at `now`.
-    pub fn last_change<V: DeserializeOwned>(
+    pub(crate) fn last_change<V: DeserializeOwned>(
         &self,
         id: &EntityId,
         now: Timestamp,

@@ -18,7 +18,7 @@ pub(crate) const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
 /// The maximum size of an entity's row that cells of a peer may create, in bytes. Eight nodes can
 /// edit an entity at the same time, each up to the limit for a write, and the edits still merge.
 /// The result fits into a frame between peers, so every merged entity can be sent.
-pub const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;
+pub(crate) const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;
 
 /// The reason for a refusal while the disk is nearly full.
 pub(crate) const ONLY_DELETIONS: &str =

@@ -26,6 +26,6 @@ mod write_batch;
 pub use gc::GcStats;
 pub use group::{Changes, CommitGroup, Edit};
 pub use history::HistoryLimits;
-pub use merge::MAX_MERGED_BYTES;
+pub(crate) use merge::MAX_MERGED_BYTES;
 pub(super) use merge::ONLY_DELETIONS;
 pub use write_batch::WriteBatch;

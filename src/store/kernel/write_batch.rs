@@ -123,7 +123,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
 
     /// Returns the number of operations that changed something.
     #[must_use]
-    pub const fn steps(&self) -> usize {
+    pub(crate) const fn steps(&self) -> usize {
         self.ops.len()
     }
 
@@ -137,13 +137,13 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     /// Returns the number of received cells that differ from a stored cell with the same dot. Any
     /// number above 0 is an alarm.
     #[must_use]
-    pub const fn clashes(&self) -> u64 {
+    pub(crate) const fn clashes(&self) -> u64 {
         self.clashes
     }
 
     /// Returns the number of cells that garbage collection deleted.
     #[must_use]
-    pub const fn collected(&self) -> GcStats {
+    pub(crate) const fn collected(&self) -> GcStats {
         self.collected
     }
 
@@ -154,7 +154,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     }
 
     /// Begins a unit: operations of which all stay, or none.
-    pub fn begin_unit(&mut self) {
+    pub(crate) fn begin_unit(&mut self) {
         self.undo.clear();
         self.unit = Some(Unit {
             ops: self.ops.len(),

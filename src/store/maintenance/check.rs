@@ -38,7 +38,7 @@ struct Sums {
 
 /// Checks all rows of one partition against each other and against `state`. Calls `find` for each
 /// error. Returns the number of entities that it read.
-pub fn check_partition<R: Rows + ?Sized>(
+pub(crate) fn check_partition<R: Rows + ?Sized>(
     rows: &R,
     state: &State,
     partition: PartitionId,

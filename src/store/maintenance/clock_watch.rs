@@ -13,12 +13,12 @@
 /// smaller change is an adjustment.
 pub const CLOCK_LEAP_MS: u64 = 5_000;
 
-/// The maximum number of jumps that count within [`LEAPS_COUNTED_FOR_MS`]. Further jumps are
+/// The maximum number of jumps that count within `LEAPS_COUNTED_FOR_MS`. Further jumps are
 /// ignored, because a clock that jumps so often does not show that the machine was restored.
 pub(crate) const MAX_LEAPS: u32 = 60;
 
 /// The period over which jumps are counted: an hour, in milliseconds.
-pub const LEAPS_COUNTED_FOR_MS: u64 = 3_600_000;
+pub(crate) const LEAPS_COUNTED_FOR_MS: u64 = 3_600_000;
 
 /// Compares the time of day with the monotonic clock.
 #[derive(Clone, Debug, Default)]

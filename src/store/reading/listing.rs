@@ -24,7 +24,7 @@ pub struct Listing<'a> {
 /// order of the keys, until it breaks.
 ///
 /// Cost: one seek per partition, and two per entity visited.
-pub fn list_conflicting<R: Rows + ?Sized>(
+pub(crate) fn list_conflicting<R: Rows + ?Sized>(
     rows: &R,
     listing: &Listing<'_>,
     visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
