@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 
 use anyhow::Context as _;
 use clap::Args;
-use grapevine_config::{NodeConfig, logging::Logging};
+use grapevine_config::{LinkKind, NodeConfig, logging::Logging};
 use grapevine_node::Node;
 use grapevine_telemetry::traces::Traces;
 use serde::Serialize;
@@ -99,13 +99,15 @@ fn check_addresses(config: &NodeConfig) -> anyhow::Result<()> {
         }
         .check()?;
     }
-    ListenAddress {
-        address: config.peer,
-        udp: true,
-        what: "peers",
-        flag: "--peer",
+    if config.link == LinkKind::Normal {
+        ListenAddress {
+            address: config.peer,
+            udp: true,
+            what: "peers",
+            flag: "--peer",
+        }
+        .check()?;
     }
-    .check()?;
     if !config.is_local() {
         if config.insecure {
             tracing::warn!(

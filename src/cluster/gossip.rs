@@ -1,7 +1,7 @@
 //! Gossip: which nodes are alive, and a few short texts of each node.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
@@ -15,17 +15,14 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::Root;
 use grapevine_secret::Keyring;
 use grapevine_util::clock::WallClock;
-use tokio::{
-    net::UdpSocket,
-    time::{MissedTickBehavior, interval, sleep},
-};
+use tokio::{net::UdpSocket, sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
 use super::{
     TcpFallback,
     sealer::{RandomValues, Sealer},
-    seeds::Seeds,
+    seeds::{Seeds, keep_resolving},
     socket::BoundSocket,
 };
 
@@ -40,6 +37,11 @@ const SAMPLED_INTERVALS: usize = 100;
 
 /// The pause before chitchat is restarted after a failure.
 const RESTARTED_AFTER: Duration = Duration::from_secs(1);
+
+/// The seeds are contacted this often in the first rounds, so that a lost datagram does not delay
+/// joining by a whole interval.
+const QUICK_PERIOD: Duration = Duration::from_millis(200);
+const QUICK_ROUNDS: usize = 5;
 
 /// The low bits of a generation hold the wall clock. The high bits count how often the store was
 /// opened.
@@ -60,10 +62,6 @@ pub struct GossipConfig {
     pub name: String,
     /// How often the store was opened. Each start has a higher generation than the last.
     pub boots: u64,
-    /// The address at which other nodes reach this one, for gossip and for sync.
-    pub advertised: SocketAddr,
-    /// The address at which others reach its HTTP server (`host:port`).
-    pub http: String,
     /// The addresses of seeds (`host:port`).
     pub seeds: Vec<String>,
     /// The time between two rounds of gossip.
@@ -130,12 +128,36 @@ struct Shared {
     published: Mutex<BTreeMap<&'static str, String>>,
     /// The running chitchat instance.
     current: Mutex<Option<Arc<tokio::sync::Mutex<Chitchat>>>>,
+    /// The address at which other nodes reach this one (`host:port`); empty while it has none.
+    advertised: watch::Sender<String>,
+    /// The addresses to which nothing is sent.
+    excluded: watch::Sender<BTreeSet<SocketAddr>>,
 }
 
 impl Gossip {
+    /// Returns gossip that sends and receives nothing.
+    #[must_use]
+    pub fn off(config: GossipConfig, clock: Arc<dyn WallClock>) -> Self {
+        let published = BTreeMap::from([(NAME, config.name.clone())]);
+        let shared = Shared {
+            config,
+            clock,
+            published: Mutex::new(published),
+            current: Mutex::new(None),
+            advertised: watch::Sender::default(),
+            excluded: watch::Sender::default(),
+        };
+        Self {
+            shared: Arc::new(shared),
+            counters: Arc::default(),
+            stopping: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+        }
+    }
+
     /// Starts gossip over `socket`, sealed with the keys of `keyring`. A message that is too large
     /// for a datagram is sent by `tcp_fallback`, or dropped if there is none. Does not wait for
-    /// seeds.
+    /// seeds. Nothing is sent before [`Self::advertise`].
     #[must_use]
     pub fn start(
         config: GossipConfig,
@@ -144,40 +166,64 @@ impl Gossip {
         keyring: Keyring,
         tcp_fallback: Option<TcpFallback>,
     ) -> Self {
-        let counters = Arc::<Mutex<GossipTotals>>::default();
-        let random = RandomValues {
-            process: rand::random(),
-            token_key: rand::random(),
-        };
-        let sealer = Sealer::new(keyring, random);
-        let transport = BoundSocket::new(socket, Arc::clone(&counters), sealer, tcp_fallback);
-        let published = BTreeMap::from([
-            (NAME, config.name.clone()),
-            (HTTP, config.http.clone()),
-            (PEER, config.advertised.to_string()),
-        ]);
-        let (stopping, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let (_numbered, named) = split_seeds(&config.seeds);
-        let seeds = Seeds::resolve(named, &stopping, &tasks);
-        let shared = Arc::new(Shared {
-            config,
-            clock,
-            published: Mutex::new(published),
-            current: Mutex::new(None),
-        });
-        tasks.spawn(supervise(
-            Arc::clone(&shared),
-            transport,
-            Arc::clone(&counters),
-            seeds,
-            stopping.clone(),
-        ));
-        Self {
+        let gossip = Self::off(config, clock);
+        let Self {
             shared,
             counters,
             stopping,
             tasks,
+        } = &gossip;
+        let random = RandomValues {
+            process: rand::random(),
+            token_key: rand::random(),
+        };
+        let transport = BoundSocket::new(
+            socket,
+            Arc::clone(counters),
+            Sealer::new(keyring, random),
+            tcp_fallback,
+            shared.excluded.subscribe(),
+        );
+        let (_numbered, named) = split_seeds(&shared.config.seeds);
+        let seeds = Seeds::resolve(named, stopping, tasks);
+        let (resolved, address) = watch::channel(None);
+        let resolving = resolve_own(shared.advertised.subscribe(), transport.is_ipv4(), resolved);
+        tasks.spawn(stopping.clone().run_until_cancelled_owned(resolving));
+        tasks.spawn(supervise(
+            Arc::clone(shared),
+            transport,
+            Arc::clone(counters),
+            (address, seeds),
+            stopping.clone(),
+        ));
+        gossip
+    }
+
+    /// Publishes the addresses (`host:port`) at which other nodes reach this one. When `peer` stands
+    /// for another IP address than before, gossip begins again under a higher generation.
+    pub async fn advertise(&self, http: &str, peer: &str) {
+        lock(&self.shared.published).extend([(HTTP, http.to_owned()), (PEER, peer.to_owned())]);
+        self.shared.advertised.send_if_modified(|advertised| {
+            let changed = advertised != peer;
+            peer.clone_into(advertised);
+            changed
+        });
+        self.shared.update().await;
+    }
+
+    /// Sends nothing to the nodes with these addresses (`host:port`) from now on. chitchat would
+    /// go on sending to a silent node for minutes, and to a seed for ever.
+    pub async fn exclude(&self, addresses: &BTreeSet<String>) {
+        let numbered = addresses.iter().filter_map(|address| address.parse().ok());
+        let mut excluded: BTreeSet<SocketAddr> = numbered.collect();
+        if let Some(chitchat) = self.shared.current() {
+            for (id, state) in chitchat.lock().await.node_states() {
+                if state.get(PEER).is_some_and(|peer| addresses.contains(peer)) {
+                    excluded.insert(id.gossip_advertise_addr);
+                }
+            }
         }
+        self.shared.excluded.send_replace(excluded);
     }
 
     /// Publishes the replica id and the root digest of this node.
@@ -233,15 +279,15 @@ impl Shared {
         lock(&self.current).clone()
     }
 
-    fn chitchat_config(&self, unix_ms: u64) -> ChitchatConfig {
+    fn chitchat_config(&self, address: SocketAddr, unix_ms: u64) -> ChitchatConfig {
         let config = &self.config;
         let generation = generation(config.boots, unix_ms);
         let (numbered, _named) = split_seeds(&config.seeds);
         ChitchatConfig {
-            chitchat_id: ChitchatId::new(node_id(&config.name), generation, config.advertised),
+            chitchat_id: ChitchatId::new(node_id(&config.name), generation, address),
             cluster_id: config.cluster.clone(),
             gossip_interval: config.interval,
-            listen_addr: config.advertised,
+            listen_addr: address,
             seed_nodes: numbered,
             failure_detector_config: FailureDetectorConfig {
                 phi_threshold: PHI_THRESHOLD,
@@ -256,14 +302,18 @@ impl Shared {
         }
     }
 
-    async fn spawn(&self, transport: &BoundSocket) -> anyhow::Result<ChitchatHandle> {
+    async fn spawn(
+        &self,
+        transport: &BoundSocket,
+        address: SocketAddr,
+    ) -> anyhow::Result<ChitchatHandle> {
         let published = lock(&self.published).clone();
         let published = published
             .into_iter()
             .map(|(key, value)| (key.to_owned(), value))
             .collect();
         let handle = spawn_chitchat(
-            self.chitchat_config(self.clock.unix_ms()),
+            self.chitchat_config(address, self.clock.unix_ms()),
             published,
             transport,
         )
@@ -287,50 +337,81 @@ impl Shared {
     }
 }
 
-/// Restarts chitchat when it fails. A message that makes it panic thus interrupts gossip for one
-/// second only.
+/// Keeps `resolved` at the IP address for which `advertised` stands. chitchat takes no name.
+async fn resolve_own(
+    mut advertised: watch::Receiver<String>,
+    is_ipv4: bool,
+    resolved: watch::Sender<Option<SocketAddr>>,
+) {
+    let choose = |addresses: BTreeSet<SocketAddr>| {
+        resolved.send_if_modified(|chosen| {
+            let before = *chosen;
+            let rank =
+                |address: &SocketAddr| (address.is_ipv4() != is_ipv4, Some(*address) != before);
+            *chosen = addresses.into_iter().min_by_key(rank);
+            *chosen != before
+        });
+    };
+    loop {
+        let name = advertised.borrow_and_update().clone();
+        tokio::select! {
+            () = keep_resolving(&name, &choose), if !name.is_empty() => {}
+            changed = advertised.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Runs chitchat once this node has an address. Restarts it when the address changes, and when it
+/// fails. A message that makes it panic thus interrupts gossip for one second only.
 async fn supervise(
     shared: Arc<Shared>,
     transport: BoundSocket,
     counters: Arc<Mutex<GossipTotals>>,
-    seeds: Seeds,
+    (mut addresses, seeds): (watch::Receiver<Option<SocketAddr>>, Seeds),
     stopping: CancellationToken,
 ) {
-    loop {
-        match shared.spawn(&transport).await {
+    while !stopping.is_cancelled() {
+        let address = addresses
+            .wait_for(Option::is_some)
+            .await
+            .map(|known| *known);
+        let Ok(Some(address)) = address else {
+            return;
+        };
+        match shared.spawn(&transport, address).await {
             Ok(handle) => {
                 let ended = tokio::select! {
                     () = stopping.cancelled() => None,
+                    _ = addresses.changed() => None,
                     ended = handle.termination_watcher() => Some(ended),
                     () = greet(&handle, &seeds, &shared.config) => None,
                 };
                 let Some(ended) = ended else {
                     let _already_over = handle.shutdown().await;
-                    return;
+                    continue;
                 };
                 tracing::error!(?ended, "gossip failed and will be restarted");
             }
             Err(error) => tracing::error!(%error, "cannot start gossip; will try again"),
         }
         lock(&counters).restarts += 1;
-        tokio::select! {
-            () = stopping.cancelled() => return,
-            () = sleep(RESTARTED_AFTER) => {}
-        }
+        stopping.run_until_cancelled(sleep(RESTARTED_AFTER)).await;
     }
 }
 
-/// Gossips with the seeds given by host name that are not known to be alive. chitchat itself
+/// Gossips with the seeds that are not known to be alive. After the quick rounds, chitchat itself
 /// contacts those given by IP address.
 async fn greet(handle: &ChitchatHandle, seeds: &Seeds, config: &GossipConfig) {
-    let mut ticks = interval(config.interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let chitchat = handle.chitchat();
+    let mut quick_rounds = QUICK_ROUNDS;
     loop {
-        ticks.tick().await;
         let mut unreached = seeds.addresses();
-        if unreached.is_empty() {
-            continue;
+        let mut pause = config.interval;
+        if quick_rounds > 0 {
+            quick_rounds -= 1;
+            pause = pause.min(QUICK_PERIOD);
+            let seeds = config.seeds.iter();
+            unreached.extend(seeds.filter_map(|seed| seed.parse::<SocketAddr>().ok()));
         }
         for id in chitchat.lock().await.live_nodes() {
             unreached.remove(&id.gossip_advertise_addr);
@@ -338,6 +419,7 @@ async fn greet(handle: &ChitchatHandle, seeds: &Seeds, config: &GossipConfig) {
         for address in unreached {
             let _ended = handle.gossip(address);
         }
+        sleep(pause).await;
     }
 }
 
@@ -414,12 +496,11 @@ mod tests {
                 .unwrap_or_else(|| address.to_string()),
             name: name.to_owned(),
             boots: 1,
-            advertised: address,
-            http: "127.0.0.1:1".to_owned(),
             seeds,
             interval: Duration::from_millis(50),
         };
         let gossip = Gossip::start(config, Arc::new(SystemClock), socket, Keyring::open(), None);
+        gossip.advertise("127.0.0.1:1", &address.to_string()).await;
         (gossip, address)
     }
 
@@ -508,6 +589,30 @@ mod tests {
             peers.iter().all(|peer| !peer.alive).then_some(())
         })
         .await;
+        bob.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_node_that_advertises_another_address_gets_its_gossip_there() {
+        let (ann, address) = started("ann", Vec::new()).await;
+        let (bob, _) = started("bob", vec![address.to_string()]).await;
+        let elsewhere = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
+        let port = elsewhere.local_addr().expect("the socket is bound").port();
+        eventually("a start", async || bob.shared.current()).await;
+        bob.advertise("", &format!("localhost:{port}")).await;
+        let from_ann = async {
+            while elsewhere
+                .recv_from(&mut [0])
+                .await
+                .ok()
+                .is_none_or(|(_, from)| from != address)
+            {}
+        };
+        tokio::time::timeout(DEADLINE, from_ann)
+            .await
+            .expect("a datagram from Ann");
+        assert_eq!(bob.totals().restarts, 0);
+        ann.shutdown().await;
         bob.shutdown().await;
     }
 

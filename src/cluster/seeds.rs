@@ -1,4 +1,4 @@
-//! Resolves the host names of seeds periodically.
+//! Resolves host names periodically: those of seeds, and that of this node.
 //!
 //! chitchat would resolve them before it starts, and a slow name server would then delay the start
 //! of the node.
@@ -42,9 +42,12 @@ impl Seeds {
         for name in names {
             let (sender, stopping) = (Arc::clone(&sender), stopping.clone());
             tasks.spawn(async move {
-                stopping
-                    .run_until_cancelled(keep_resolving(name, &sender))
-                    .await;
+                let resolving = keep_resolving(&name, |addresses| {
+                    sender.send_modify(|resolved| {
+                        resolved.insert(name.clone(), addresses);
+                    });
+                });
+                stopping.run_until_cancelled(resolving).await;
             });
         }
         Self { resolved }
@@ -56,23 +59,22 @@ impl Seeds {
     }
 }
 
-async fn keep_resolving(name: String, resolved: &watch::Sender<SeedAddresses>) {
+/// Resolves `name` (`host:port`) for ever, and passes each result to `resolved`.
+pub(super) async fn keep_resolving(name: &str, resolved: impl Fn(BTreeSet<SocketAddr>)) {
     let mut failed = false;
     loop {
-        match lookup_host(name.as_str()).await {
+        match lookup_host(name).await {
             Ok(addresses) => {
                 let addresses: BTreeSet<_> = addresses.take(MAX_ADDRESSES).collect();
-                tracing::debug!(seed = name, ?addresses, "resolved a seed");
-                resolved.send_modify(|resolved| {
-                    resolved.insert(name.clone(), addresses);
-                });
+                tracing::debug!(name, ?addresses, "resolved a name");
+                resolved(addresses);
                 failed = false;
                 sleep(RESOLVE_PERIOD).await;
             }
             Err(error) => {
                 // The last addresses stay in use while the name server is unavailable.
                 if !failed {
-                    tracing::warn!(seed = name, %error, "cannot resolve a seed; will try again");
+                    tracing::warn!(name, %error, "cannot resolve a name; will try again");
                 }
                 failed = true;
                 sleep(RETRY_PERIOD).await;

@@ -4,6 +4,7 @@
 //! logs each failure. Warnings about datagrams from strangers are rate-limited.
 
 use std::{
+    collections::BTreeSet,
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -15,7 +16,11 @@ use chitchat::{
     transport::{Socket, Transport},
 };
 use grapevine_util::warnings::Warnings;
-use tokio::{net::UdpSocket, sync::mpsc, time::sleep};
+use tokio::{
+    net::UdpSocket,
+    sync::{mpsc, watch},
+    time::sleep,
+};
 
 use super::{
     Carrier, GossipTotals, TcpFallback, datagram,
@@ -39,6 +44,8 @@ struct SocketState {
     sealer: Mutex<Sealer>,
     carrier: Option<Arc<dyn Carrier>>,
     incoming: tokio::sync::Mutex<Option<mpsc::Receiver<(SocketAddr, Bytes)>>>,
+    /// No message is sent to these addresses.
+    excluded: watch::Receiver<BTreeSet<SocketAddr>>,
     warnings: Warnings,
 }
 
@@ -53,6 +60,7 @@ impl BoundSocket {
         counters: Arc<Mutex<GossipTotals>>,
         sealer: Sealer,
         tcp_fallback: Option<TcpFallback>,
+        excluded: watch::Receiver<BTreeSet<SocketAddr>>,
     ) -> Self {
         let (carrier, incoming) = match tcp_fallback {
             Some(TcpFallback { carrier, incoming }) => (Some(carrier), Some(incoming)),
@@ -64,8 +72,17 @@ impl BoundSocket {
             sealer: Mutex::new(sealer),
             carrier,
             incoming: tokio::sync::Mutex::new(incoming),
+            excluded,
             warnings: Warnings::default(),
         }))
+    }
+
+    /// Returns true if the socket is bound to an IPv4 address.
+    pub(super) fn is_ipv4(&self) -> bool {
+        self.0
+            .socket
+            .local_addr()
+            .is_ok_and(|bound| bound.is_ipv4())
     }
 }
 
@@ -83,6 +100,9 @@ impl Transport for BoundSocket {
 impl Socket for DatagramSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let bound = &self.bound;
+        if bound.excluded.borrow().contains(&to) {
+            return Ok(());
+        }
         let outgoing = bound.sealer().prepare(to, datagram::encode(&message));
         let bytes = match outgoing {
             Outgoing::Now(bytes) | Outgoing::AfterToken(bytes) => bytes,

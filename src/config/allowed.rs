@@ -25,6 +25,9 @@ pub const MAX_LIST_VALUES: usize = 64;
 /// The most characters of the host of a seed, which is also the limit of a DNS name.
 const MAX_HOST_CHARS: usize = 253;
 
+/// The most characters of the host of this node. With its port, peers accept 256.
+const MAX_ADVERTISED_HOST_CHARS: usize = 250;
+
 /// A parser that returns `None` for what is not allowed, and the description of what is.
 #[derive(Clone)]
 pub(super) struct CheckedParser<T> {
@@ -118,6 +121,22 @@ pub(super) fn reachable() -> CheckedParser<SocketAddr> {
         |text| {
             let address: SocketAddr = text.parse().ok()?;
             (!address.ip().is_unspecified()).then_some(address)
+        },
+    )
+}
+
+/// An address that others can reach, whose host may be a DNS name.
+pub(super) fn reachable_host() -> CheckedParser<String> {
+    allowed(
+        "a DNS name or an IP address other than 0.0.0.0 and [::], and a port from 0 to 65535, such as ann.example:7901 (port 0: the port on which the node listens)",
+        |text| {
+            if let Ok(address) = text.parse::<SocketAddr>() {
+                return (!address.ip().is_unspecified()).then(|| address.to_string());
+            }
+            let (host, port) = text.rsplit_once(':')?;
+            let fits = host.len() <= MAX_ADVERTISED_HOST_CHARS;
+            let port: u16 = port.parse().ok()?;
+            (fits && is_dns_name(host)).then(|| format!("{host}:{port}"))
         },
     )
 }

@@ -13,7 +13,10 @@ use serde::{Serialize, Serializer};
 
 use super::{
     ConfigError,
-    allowed::{address, locale, name, network, number, origin, path, reachable, region, seed},
+    allowed::{
+        address, locale, name, network, number, origin, path, reachable, reachable_host, region,
+        seed,
+    },
 };
 
 /// The changes that are logged under the target `audit`.
@@ -119,8 +122,8 @@ settings! {
     ///
     /// Default: the address of `peer`; for 0.0.0.0, the address from which the node reaches its
     /// first seed
-    #[arg(long, help_heading = "Node", value_name = "ADDR")]
-    advertise_peer: Option<SocketAddr>, allow reachable();
+    #[arg(long, help_heading = "Node", value_name = "HOST:PORT")]
+    advertise_peer: Option<String>, allow reachable_host();
     /// Peer addresses of nodes to join through; repeat the flag, or separate them with commas
     #[arg(long = "seed", help_heading = "Node", value_name = "HOST:PORT")]
     seeds: Vec<String>, allow seed();

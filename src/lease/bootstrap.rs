@@ -104,6 +104,16 @@ impl Leasing {
         for name in chosen {
             let mut found = members.iter().filter(|member| member.name == *name);
             let Some(member) = found.next() else {
+                if self
+                    .listed()
+                    .await
+                    .iter()
+                    .any(|member| member.name == *name)
+                {
+                    return Err(refused(format!(
+                        "{name:?} has a metered link and cannot vote, because voters need direct links to each other; name another member"
+                    )));
+                }
                 return Err(refused(format!(
                     "there is no member with the name {name:?}"
                 )));

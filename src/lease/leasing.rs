@@ -10,7 +10,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use grapevine_cluster::{MemberList, transport::Link};
+use grapevine_cluster::{Member, MemberList, transport::Link};
 use grapevine_telemetry::metrics::{Exposition, real};
 use grapevine_util::clock::WallClock;
 use tokio::{
@@ -52,6 +52,8 @@ pub struct LeaseOptions {
     pub store: Uuid,
     /// The address at which others reach it for sync (`host:port`).
     pub peer: String,
+    /// True if this node pays for every byte. It cannot vote, and closes unused connections.
+    pub metered: bool,
     /// The members of the cluster.
     pub members: MemberList,
     /// Opens connections.
@@ -107,7 +109,7 @@ impl Leasing {
                 peer: options.peer,
             },
             path: options.file,
-            peers: Peers::new(options.dialer, options.members.clone()),
+            peers: Peers::new(options.dialer, options.members.clone(), options.metered),
             members: options.members,
             clock: options.clock,
             totals: Arc::default(),
@@ -119,7 +121,8 @@ impl Leasing {
             stopping: CancellationToken::new(),
             tasks: TaskTracker::new(),
         }));
-        if leasing.0.path.exists() {
+        // A voter that has become metered counts as down.
+        if leasing.0.path.exists() && !options.metered {
             let _one = leasing.0.agreeing.lock().await;
             leasing.open().await?;
             leasing.vote().await?;
@@ -381,14 +384,20 @@ impl Leasing {
         self.known()
     }
 
-    /// Returns the members of the cluster, this node included.
-    pub(super) async fn members(&self) -> Vec<Voter> {
+    /// Reads the entries of the member list.
+    pub(super) async fn listed(&self) -> Vec<Member> {
         let members = self.0.members.clone();
         let listed = spawn_blocking(move || members.members()).await;
         let listed = listed.ok().and_then(Result::ok).unwrap_or_default();
+        listed.into_iter().map(|(_, member)| member).collect()
+    }
+
+    /// Returns the members of the cluster that are not metered, this node included.
+    pub(super) async fn members(&self) -> Vec<Voter> {
+        let listed = self.listed().await.into_iter();
         // A later incarnation of a store replaces an earlier one.
         let mut members: BTreeMap<Uuid, Voter> = BTreeMap::new();
-        for (_, member) in listed {
+        for member in listed.filter(|member| !member.metered) {
             let voter = Voter {
                 name: member.name,
                 store: member.store_id,
@@ -396,7 +405,9 @@ impl Leasing {
             };
             members.insert(voter.store, voter);
         }
-        members.insert(self.0.ours.store, self.0.ours.clone());
+        if !self.0.peers.is_metered() {
+            members.insert(self.0.ours.store, self.0.ours.clone());
+        }
         members.into_values().collect()
     }
 

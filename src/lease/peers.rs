@@ -38,6 +38,9 @@ pub trait Dialer: Send + Sync + 'static {
     async fn dial(&self, address: &str) -> Result<(PeerInfo, Link), String>;
 }
 
+/// The time after which a metered node closes an unused connection. It can take twice as long.
+const UNUSED_AFTER: Duration = Duration::from_secs(2);
+
 /// The other node did not answer.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
@@ -56,6 +59,8 @@ pub(super) struct Peers(Arc<Inner>);
 struct Inner {
     dialer: Arc<dyn Dialer>,
     members: MemberList,
+    /// True if this node pays for every byte, also for the keep-alives of an unused connection.
+    metered: bool,
     /// The connections, by the id of the store of the other node.
     connections: Mutex<BTreeMap<Uuid, DialState>>,
 }
@@ -72,12 +77,17 @@ struct PeerConnection {
 }
 
 impl Peers {
-    pub(super) fn new(dialer: Arc<dyn Dialer>, members: MemberList) -> Self {
+    pub(super) fn new(dialer: Arc<dyn Dialer>, members: MemberList, metered: bool) -> Self {
         Self(Arc::new(Inner {
             dialer,
             members,
+            metered,
             connections: Mutex::default(),
         }))
+    }
+
+    pub(super) fn is_metered(&self) -> bool {
+        self.0.metered
     }
 
     /// Asks `node`, and waits for the response at most for `within`.
@@ -126,7 +136,7 @@ impl Peers {
     }
 
     async fn dial(&self, node: &Voter) -> Result<Arc<PeerConnection>, CallError> {
-        let address = self.address(node);
+        let address = self.address(node)?;
         let (info, opened) = self.0.dialer.dial(&address).await.map_err(CallError)?;
         if info.store != node.store {
             opened.sender.break_off();
@@ -141,15 +151,22 @@ impl Peers {
             next: AtomicU64::new(0),
         });
         tokio::spawn(read_responses(connection.clone(), opened.receiver));
+        if self.0.metered {
+            tokio::spawn(close_when_unused(connection.clone()));
+        }
         Ok(connection)
     }
 
     /// Returns the address at which a node listens now. It may have moved since it became a voter.
-    fn address(&self, node: &Voter) -> String {
+    fn address(&self, node: &Voter) -> Result<String, CallError> {
         let members = self.0.members.members().unwrap_or_default();
         let mut newest_first = members.into_iter().rev();
         let member = newest_first.find(|(_, member)| member.store_id == node.store);
-        member.map_or_else(|| node.peer.clone(), |(_, member)| member.peer)
+        match member {
+            Some((_, member)) if member.metered => Err(CallError("its link is metered".to_owned())),
+            Some((_, member)) => Ok(member.peer),
+            None => Ok(node.peer.clone()),
+        }
     }
 }
 
@@ -195,6 +212,24 @@ impl Drop for PendingCall<'_> {
         drop(waiting);
         if pending.is_some() {
             let _ended = send(&self.connection.sender, &Envelope::Cancel(self.number));
+        }
+    }
+}
+
+/// Ends a connection on which no call has begun or waited for [`UNUSED_AFTER`].
+async fn close_when_unused(connection: Arc<PeerConnection>) {
+    let mut calls = 0;
+    while timeout(UNUSED_AFTER, connection.sender.ended())
+        .await
+        .is_err()
+    {
+        let before = std::mem::replace(&mut calls, connection.next.load(Ordering::Relaxed));
+        let mut waiting = lock(&connection.waiting);
+        if waiting
+            .take_if(|waiting| waiting.is_empty() && calls == before)
+            .is_some()
+        {
+            connection.sender.break_off();
         }
     }
 }

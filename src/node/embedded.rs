@@ -17,13 +17,7 @@ impl EmbeddedNode {
     pub async fn start(config: NodeConfig) -> Result<Self, NodeError> {
         config.validate()?;
         let addresses = PeerAddresses::bind(&config).await?;
-        let core = NodeCore::start(
-            &config,
-            addresses,
-            String::new(),
-            None,
-            Arc::new(SystemClock),
-        );
+        let core = NodeCore::start(&config, addresses, None, None, Arc::new(SystemClock));
         core.await.map(Self)
     }
 

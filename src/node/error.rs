@@ -38,12 +38,6 @@ pub enum NodeError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The node listens on every address of the machine, and cannot find out which one other nodes
-    /// can reach.
-    #[error(
-        "{0} means every address of this machine, and the node cannot find out which one other nodes can reach; name it with the setting `advertise_peer`"
-    )]
-    NoAddress(SocketAddr),
     /// Another process has the data directory open.
     #[error(
         "{} is in use by another process; stop it, or choose another directory with the setting `data`",

@@ -40,6 +40,7 @@ pub(super) async fn start(
         name: local.name.clone(),
         store: store.identity().store_id,
         peer: local.peer.clone(),
+        metered: local.metered,
         members: MemberList::new(store.clone()),
         dialer: Arc::new(OverDriver(driver.clone())),
         incoming: driver.lease_links().unwrap_or_else(none),

@@ -18,6 +18,7 @@
 
 mod absence;
 mod addresses;
+mod advertiser;
 mod catching_up;
 mod census;
 mod checkpoints;

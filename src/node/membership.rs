@@ -25,15 +25,21 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{absence::Absence, leaving::LeaveState};
+use super::{
+    absence::Absence,
+    advertiser::{AdvertisedAddresses, Advertiser},
+    leaving::LeaveState,
+};
+
+/// The time between two rounds. A round sends nothing.
+const ROUND_PERIOD: Duration = Duration::from_millis(200);
 
 /// The least time between two reads of the member list. It is read when the root digest has
 /// changed.
 const MEMBER_LIST_READ_PERIOD: Duration = Duration::from_millis(500);
 
-/// After how many gossip intervals of silence this node replaces a member with its own name and
-/// address.
-pub(super) const REPLACED_AFTER_ROUNDS: u32 = 25;
+/// How long a member with this node's name and address may be silent before this node replaces it.
+const REPLACED_AFTER: Duration = Duration::from_secs(5);
 
 /// Maximum number of bytes of a peer's address.
 const MAX_ADDRESS_BYTES: usize = 256;
@@ -50,7 +56,7 @@ pub(super) struct KnownMembers {
     pub(super) read: bool,
 }
 
-/// The loop that runs at every gossip interval.
+/// The loop that maintains the membership.
 pub(super) struct Membership {
     pub(super) ourselves: Member,
     pub(super) replica: ReplicaId,
@@ -62,9 +68,7 @@ pub(super) struct Membership {
     pub(super) known: watch::Sender<Arc<KnownMembers>>,
     /// How long a member may be silent before it is evicted.
     pub(super) max_offline: Duration,
-    /// How long a member with this node's name and address may be silent before this node replaces
-    /// it.
-    pub(super) replaced_after: Duration,
+    pub(super) advertiser: Advertiser,
     pub(super) absence: Absence,
     /// The incarnations of other nodes with this node's name that were reported last.
     pub(super) namesakes: BTreeSet<ReplicaId>,
@@ -80,9 +84,9 @@ struct LastRead {
 
 impl Membership {
     /// Runs until `stopping` is cancelled.
-    pub(super) async fn run(mut self, period: Duration, stopping: CancellationToken) {
+    pub(super) async fn run(mut self, stopping: CancellationToken) {
         let started = Instant::now();
-        let mut ticks = interval(period);
+        let mut ticks = interval(ROUND_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_read = None;
         loop {
@@ -91,7 +95,7 @@ impl Membership {
                 _ = ticks.tick() => {}
             }
             if let Err(error) = self.round(&mut last_read, started.elapsed()).await {
-                // On a full disk, this fails at every interval.
+                // On a full disk, this fails in every round.
                 let warning = "cannot update the member list";
                 if let Some(repeated) = self.warnings.due(warning) {
                     tracing::warn!(%error, repeated, "{warning}");
@@ -135,7 +139,8 @@ impl Membership {
             read.clone_from(&member_list.vector);
             known.take(read_member_list(&self.member_list).await?);
         }
-        self.driver.set_addresses(self.addresses(&known));
+        self.follow_network(&known);
+        self.set_addresses(&known).await;
         let known = Arc::new(known);
         self.known.send_replace(Arc::clone(&known));
         let alive = self.alive(&known).await;
@@ -152,24 +157,55 @@ impl Membership {
             }
         }
         if may_write {
+            let entry = known.member_list.get(&self.replica);
+            if entry.is_some_and(|entry| *entry != self.ourselves) {
+                self.member_list.enter(&self.ourselves).await?;
+            }
             self.evict(&known, &alive, uptime).await?;
             self.clear(&known).await?;
         }
         Ok(())
     }
 
-    /// Returns the addresses where peers may be found: those from gossip and from the member list,
-    /// and the seeds.
-    fn addresses(&self, known: &KnownMembers) -> BTreeSet<String> {
+    /// Takes the addresses that this node has now. Without a network, it keeps the last ones. A
+    /// metered node keeps its first ones, because nobody dials it and every write costs.
+    fn follow_network(&mut self, known: &KnownMembers) {
+        if self.ourselves.metered {
+            return;
+        }
+        let members = known.member_list.values();
+        let members = members.filter(|member| member.store_id != self.ourselves.store_id);
+        let found = self
+            .advertiser
+            .find(members.map(|member| member.peer.as_str()));
+        let AdvertisedAddresses { http, peer } = found;
+        if !peer.is_empty() && peer != self.ourselves.peer {
+            tracing::info!(peer, "this node has a new network address");
+            self.driver.advertise(http.clone(), peer.clone());
+            (self.ourselves.http, self.ourselves.peer) = (http, peer);
+        }
+    }
+
+    /// Tells the driver and gossip where peers may be found: at the seeds, and at the addresses from
+    /// gossip and from the member list. Metered members are left out.
+    async fn set_addresses(&self, known: &KnownMembers) {
+        let ours = &self.ourselves;
+        let metered = known.metered_addresses();
+        let is_dialled = |address: &&String| {
+            // A metered node does not listen, so a peer may have its address.
+            let is_ours = **address == ours.peer && !ours.metered;
+            let is_valid = (1..=MAX_ADDRESS_BYTES).contains(&address.len());
+            is_valid && !is_ours && !metered.contains(*address)
+        };
+        let seeds = self.seeds.iter();
+        let seeds = seeds.filter(|seed| ours.metered || is_dialled(seed));
         let member_list = known.member_list.values().map(|member| &member.peer);
         let gossip = known.gossip.iter().map(|peer| &peer.peer);
-        member_list
-            .chain(gossip)
-            .chain(&self.seeds)
-            .filter(|address| **address != self.ourselves.peer)
-            .filter(|address| address.len() <= MAX_ADDRESS_BYTES)
-            .cloned()
-            .collect()
+        let members = member_list.chain(gossip).filter(is_dialled);
+        self.driver
+            .set_addresses(seeds.cloned().collect(), members.cloned().collect());
+        self.gossip.exclude(&metered).await;
+        self.gossip.advertise(&ours.http, &ours.peer).await;
     }
 
     /// Returns the members that are alive according to gossip or a connection.
@@ -212,10 +248,13 @@ impl Membership {
     }
 
     /// Returns true if this node replaces `member`: it had the same name and address, but another
-    /// store, for example because its directory was lost.
+    /// store, for example because its directory was lost. Nodes that nobody dials can share a name
+    /// and an address by mistake, and are often silent, so they never replace each other.
     fn replaces(&self, member: &Member) -> bool {
         let ours = &self.ourselves;
-        member.name == ours.name && member.peer == ours.peer && member.store_id != ours.store_id
+        let is_dialled = !ours.metered && !member.metered && !ours.peer.is_empty();
+        let is_alike = member.name == ours.name && member.peer == ours.peer;
+        is_dialled && is_alike && member.store_id != ours.store_id
     }
 
     /// Logs each incarnation of another node with this node's name, once.
@@ -251,7 +290,7 @@ impl Membership {
             tracing::warn!(%replica, name, "evicting a member that was silent for too long");
             self.member_list.evict(replica).await?;
         }
-        for replica in self.absence.longer_than(self.replaced_after, uptime) {
+        for replica in self.absence.longer_than(REPLACED_AFTER, uptime) {
             let member = known.member_list.get(&replica);
             if member.is_some_and(|member| self.replaces(member)) {
                 tracing::warn!(%replica, "this node replaces another store that had the same name and address");
@@ -282,6 +321,21 @@ impl Membership {
 }
 
 impl KnownMembers {
+    /// Returns the addresses that only metered members have. Gossip may remember an earlier one,
+    /// from the time before a member became metered.
+    fn metered_addresses(&self) -> BTreeSet<String> {
+        let mut addresses = BTreeSet::new();
+        for member in self.member_list.values().filter(|member| member.metered) {
+            let earlier = self.gossip.iter().filter(|peer| peer.name == member.name);
+            addresses.extend(earlier.map(|peer| peer.peer.clone()));
+            addresses.insert(member.peer.clone());
+        }
+        for member in self.member_list.values().filter(|member| !member.metered) {
+            addresses.remove(&member.peer);
+        }
+        addresses
+    }
+
     pub(super) fn take(&mut self, listed: MemberListSnapshot) {
         self.incarnations = listed.incarnations();
         self.evictions = listed.evictions;

@@ -22,6 +22,7 @@ use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
 use grapevine_sync::engine::EngineConfig;
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::{
+    net::UdpSocket,
     sync::watch,
     task::{JoinHandle, spawn_blocking},
 };
@@ -31,13 +32,14 @@ use super::{
     NodeError,
     absence::Absence,
     addresses::PeerAddresses,
+    advertiser::{AdvertisedAddresses, Advertiser},
     catching_up::CatchUp,
     census::{Census, LastCount},
     checkpoints::CheckpointWorker,
     expiry::Expiry,
     leases,
     leaving::LeaveState,
-    membership::{KnownMembers, Membership, REPLACED_AFTER_ROUNDS, read_member_list},
+    membership::{KnownMembers, Membership, read_member_list},
     retention::TopicRetention,
     secret_file::SecretFile,
     tcp_fallback::tcp_fallback,
@@ -67,24 +69,19 @@ pub struct NodeCore {
 }
 
 impl NodeCore {
-    /// Opens the store and starts everything above it. `http` is the advertised address, or empty.
+    /// Opens the store and starts everything above it. `http` is the address on which the node serves
+    /// HTTP, if it does.
     pub(super) async fn start(
         config: &NodeConfig,
         addresses: PeerAddresses,
-        http: String,
+        http: Option<SocketAddr>,
         redis: Option<ExportMetrics>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
         let store = open_store(config, Arc::clone(&clock)).await?;
-        let local = LocalPeer {
-            cluster: config.cluster.clone(),
-            name: config.name.clone(),
-            http,
-            peer: addresses.peer_advertised.to_string(),
-            metered: config.link == LinkKind::Metered,
-        };
+        let advertiser = Advertiser::new(config, addresses.peer_addr, http);
         let started = match check_guarded(config, &store) {
-            Ok(()) => Self::run(config, addresses, local, redis, store.clone(), clock).await,
+            Ok(()) => Self::run(config, addresses, advertiser, redis, store.clone(), clock).await,
             Err(error) => Err(error),
         };
         if started.is_err() {
@@ -99,7 +96,7 @@ impl NodeCore {
         &self.name
     }
 
-    /// The address on which it listens for peers.
+    /// The address on which it listens for peers. A metered node does not listen there.
     #[must_use]
     pub const fn peer_addr(&self) -> SocketAddr {
         self.peer_addr
@@ -159,12 +156,15 @@ impl NodeCore {
     async fn run(
         config: &NodeConfig,
         addresses: PeerAddresses,
-        local: LocalPeer,
+        advertiser: Advertiser,
         redis: Option<ExportMetrics>,
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        let listener = TcpTransport::new(addresses.peer).map_err(|source| NodeError::Listen {
+        let local = local_peer(config, &advertiser);
+        let (tcp, udp) = addresses.sockets.unzip();
+        let listener = tcp.map(TcpTransport::new).transpose();
+        let listener = listener.map_err(|source| NodeError::Listen {
             what: "peer",
             address: addresses.peer_addr,
             source,
@@ -182,14 +182,7 @@ impl NodeCore {
         );
         let leasing = leases::start(config, &local, &store, &driver, &clock).await?;
         let membership_stopping = CancellationToken::new();
-        let period = Duration::from_millis(config.gossip_interval_ms);
-        let gossip = Arc::new(Gossip::start(
-            gossip_config(config, &store, addresses.peer_advertised, &local),
-            clock.clone(),
-            addresses.gossip,
-            keyring.clone(),
-            tcp_fallback(&driver),
-        ));
+        let gossip = Arc::new(start_gossip(config, &store, &clock, udp, &keyring, &driver));
         let secrets = SecretFile::watch(config, keys, &membership_stopping);
         let (known_sender, known) = watch::channel(Arc::new(KnownMembers::default()));
         let departure = LeaveState::default();
@@ -203,13 +196,13 @@ impl NodeCore {
             driver: driver.clone(),
             known: known_sender,
             max_offline: Duration::from_secs(config.max_offline_s),
-            replaced_after: period * REPLACED_AFTER_ROUNDS,
+            advertiser,
             absence: Absence::default(),
             namesakes: BTreeSet::new(),
             leaving: departure.clone(),
             warnings: Warnings::default(),
         };
-        let membership = tokio::spawn(membership.run(period, membership_stopping.clone()));
+        let membership = tokio::spawn(membership.run(membership_stopping.clone()));
         let catch_up = CatchUp {
             store: store.clone(),
             driver: driver.clone(),
@@ -393,20 +386,43 @@ fn member(local: &LocalPeer, store: &Store) -> Member {
     }
 }
 
-fn gossip_config(
+fn local_peer(config: &NodeConfig, advertiser: &Advertiser) -> LocalPeer {
+    let AdvertisedAddresses { http, peer } = advertiser.find(std::iter::empty());
+    let metered = config.link == LinkKind::Metered;
+    if peer.is_empty() && !metered {
+        tracing::warn!(
+            "this node has no network address yet; it joins its cluster when it gets one"
+        );
+    }
+    LocalPeer {
+        cluster: config.cluster.clone(),
+        name: config.name.clone(),
+        http,
+        peer,
+        metered,
+    }
+}
+
+/// Starts gossip, if there is a socket for it.
+fn start_gossip(
     config: &NodeConfig,
     store: &Store,
-    advertised: SocketAddr,
-    local: &LocalPeer,
-) -> GossipConfig {
-    GossipConfig {
+    clock: &Arc<dyn WallClock>,
+    socket: Option<UdpSocket>,
+    keyring: &Keyring,
+    driver: &Driver,
+) -> Gossip {
+    let config = GossipConfig {
         cluster: config.cluster.clone(),
         name: config.name.clone(),
         boots: store.identity().boots,
-        advertised,
-        http: local.http.clone(),
         seeds: config.seeds.clone(),
         interval: Duration::from_millis(config.gossip_interval_ms),
+    };
+    let (clock, keyring) = (Arc::clone(clock), keyring.clone());
+    match socket {
+        Some(socket) => Gossip::start(config, clock, socket, keyring, tcp_fallback(driver)),
+        None => Gossip::off(config, clock),
     }
 }
 

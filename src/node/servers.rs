@@ -55,15 +55,13 @@ impl Node {
             redis,
             http_addr,
             redis_addr,
-            http_advertised,
         } = Addresses::bind(&config).await?;
         let redis = redis.map(|it| (it, Arc::new(redis::Meter::new(redis::command_names()))));
         let metrics = redis.as_ref().map(|(_, meter)| -> ExportMetrics {
             let meter = Arc::clone(meter);
             Box::new(move |out| meter.measure(out))
         });
-        let core =
-            NodeCore::start(&config, peers, http_advertised.to_string(), metrics, clock).await?;
+        let core = NodeCore::start(&config, peers, Some(http_addr), metrics, clock).await?;
         let servers = Servers::start(config, (http, redis), Arc::clone(&core.service), tls);
         tracing::info!(
             name = core.name(),

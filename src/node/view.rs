@@ -61,8 +61,8 @@ impl ClusterView for View {
             name: self.local.name.clone(),
             cluster: self.local.cluster.clone(),
             replica: self.store.replica(),
-            http: self.local.http.clone(),
-            peer: self.local.peer.clone(),
+            http: self.driver.local().http.clone(),
+            peer: self.driver.local().peer.clone(),
             root: self.root(),
             uptime: self.started.elapsed(),
         }
@@ -280,7 +280,7 @@ impl View {
         if let Some(replica) = self.store.replica() {
             let LocalPeer {
                 name, http, peer, ..
-            } = &self.local;
+            } = &*self.driver.local();
             let ourselves = MemberStatus {
                 alive: true,
                 agrees: true,

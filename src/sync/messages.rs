@@ -53,6 +53,15 @@ pub struct PeerInfo {
     pub clock: Timestamp,
 }
 
+impl PeerInfo {
+    /// Returns the address at which it accepts connections. A metered node accepts none, and
+    /// another node may have the same private address.
+    #[must_use]
+    pub fn listens_at(&self) -> Option<&str> {
+        (!self.metered && !self.peer.is_empty()).then_some(&self.peer)
+    }
+}
+
 /// What the requester already knows, so that the response can be short.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {

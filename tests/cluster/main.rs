@@ -17,6 +17,7 @@ mod leave;
 mod links;
 mod merge;
 mod merging;
+mod metered;
 mod mirror;
 mod names;
 mod network_partition;

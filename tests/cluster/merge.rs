@@ -227,6 +227,27 @@ async fn a_node_that_cannot_start_names_the_setting_and_leaves_no_port_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_reached_at_its_advertised_name_and_joins_if_the_name_is_unknown() {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    let named = |name, host: &str| NodeConfig {
+        advertise_peer: Some(format!("{host}:0")),
+        ..site.config(name, &[&ann])
+    };
+    let bob = start(named("bob", "localhost")).await;
+    let cid = start(named("cid", "cid.invalid")).await;
+    let members = sees_alive(&cid, &["ann", "bob", "cid"]).await;
+    let expected = format!("localhost:{}", bob.peer_addr().port());
+    assert_eq!(members[1].peer, expected);
+    all_equal(&[&ann, &bob, &cid]).await;
+    // Nobody can dial Cid, so without Ann the write takes a connection to Bob's name.
+    ann.shutdown().await;
+    put(cid.store(), "key", b"value").await;
+    eventually("the write", async || get(bob.store(), "key")).await;
+    close(vec![bob, cid]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_listens_on_every_address_is_reached_at_its_advertised_one() {
     let site = Site::new();
     let secrets = Secrets::new(vec![Secret::random()]).expect("one");

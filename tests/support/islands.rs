@@ -135,7 +135,7 @@ impl Archipelago {
         for island in &islands {
             let others = names.iter().filter(|name| **name != island.name);
             let others = others.map(|name| (*name).to_owned()).collect();
-            island.peer.driver.set_addresses(others);
+            island.peer.driver.set_addresses(Vec::new(), others);
         }
         Self {
             islands,

@@ -70,7 +70,7 @@ impl Peer {
     pub(crate) fn knows(&self, addresses: &[&str]) {
         let addresses = addresses.iter().map(|address| (*address).to_owned());
         self.driver
-            .set_addresses(addresses.collect::<BTreeSet<_>>());
+            .set_addresses(Vec::new(), addresses.collect::<BTreeSet<_>>());
     }
 
     pub(crate) async fn up(&self) -> usize {

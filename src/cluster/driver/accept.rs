@@ -1,6 +1,6 @@
 //! Accepts connections.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::{
     sync::{Semaphore, watch},
@@ -8,7 +8,7 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use super::{handshakes::counted_as, session, shared::Shared};
+use super::{dialer::Addresses, handshakes::counted_as, session, shared::Shared};
 use crate::transport::{Listener, Role};
 
 /// Maximum number of accepted connections that are open.
@@ -22,7 +22,7 @@ const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(100);
 pub(super) async fn run(
     shared: Arc<Shared>,
     mut listener: impl Listener,
-    members: watch::Receiver<Arc<BTreeSet<String>>>,
+    members: watch::Receiver<Arc<Addresses>>,
     tasks: TaskTracker,
 ) {
     let permits = Arc::new(Semaphore::new(MAX_LINKS));

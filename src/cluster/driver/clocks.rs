@@ -8,8 +8,8 @@
 //! counts as one that agrees, and a peer counts if it was heard within [`HEARD_WITHIN_MS`]. So when
 //! only two nodes disagree, both stay writable, because neither can know which one is right.
 //!
-//! Peers are identified by the address at which they listen: a node that restarts often has many
-//! incarnations but one clock.
+//! Peers are identified by their name and address. A node that restarts often has many
+//! incarnations but one clock, and two nodes behind NAT may have the same private address.
 
 use std::{
     collections::BTreeMap,
@@ -74,6 +74,10 @@ pub(super) fn base_ms(now: Now) -> i64 {
     difference_ms(now.unix_ms, now.monotonic_ms)
 }
 
+fn key(peer: &PeerInfo) -> String {
+    format!("{} {}", peer.peer, peer.name)
+}
+
 fn difference_ms(one: u64, other: u64) -> i64 {
     let difference = i128::from(one) - i128::from(other);
     let bounded = difference.clamp(i64::MIN.into(), i64::MAX.into());
@@ -107,37 +111,37 @@ impl Clocks {
                 | Refusal::TooLong(_),
             ) => false,
         };
-        let address = theirs.peer.clone();
+        let key = key(theirs);
         if is_of_a_clock {
             let measured = ClockSample {
                 offset_ms,
                 base_ms: base_ms(now),
                 until_ms: now.monotonic_ms.saturating_add(HEARD_WITHIN_MS),
             };
-            known.measured.insert(address.clone(), measured);
+            known.measured.insert(key.clone(), measured);
         }
         match refusal {
             None => {
-                known.refused.remove(&address);
+                known.refused.remove(&key);
             }
             Some(Refusal::Ourselves | Refusal::TooLong(_)) => {}
             Some(refusal) => {
                 let since_unix_ms = known
                     .refused
-                    .get(&address)
+                    .get(&key)
                     .map_or(now.unix_ms, |before| before.peer.since_unix_ms);
                 let refused = RefusedPeer {
                     peer: RefusedStatus {
                         name: theirs.name.clone(),
                         replica: Some(theirs.replica),
-                        address: address.clone(),
+                        address: theirs.peer.clone(),
                         reason: refusal.to_string(),
                         offset_ms: Some(offset_ms),
                         since_unix_ms,
                     },
                     heard_ms: now.monotonic_ms,
                 };
-                known.refused.insert(address, refused);
+                known.refused.insert(key, refused);
             }
         }
     }
@@ -152,10 +156,13 @@ impl Clocks {
         }
     }
 
-    /// Returns how far the clock of the peer at `address` is ahead of ours now.
-    pub(super) fn offset_ms(&self, address: &str, now: Now) -> Option<i64> {
+    /// Returns how far the clock of a peer is ahead of ours now.
+    pub(super) fn offset_ms(&self, peer: &PeerInfo, now: Now) -> Option<i64> {
         let known = self.known();
-        known.measured.get(address).map(|of| of.offset_now_ms(now))
+        known
+            .measured
+            .get(&key(peer))
+            .map(|of| of.offset_now_ms(now))
     }
 
     /// Returns the peers that were refused in the last minutes.
@@ -252,7 +259,7 @@ mod tests {
     }
 
     /// Records a handshake with a peer whose clock is `offset_ms` ahead of the true time.
-    fn record_handshake(clocks: &Clocks, peer: usize, offset_ms: i64, now: Now) {
+    fn record_handshake(clocks: &Clocks, peer: usize, offset_ms: i64, now: Now) -> PeerInfo {
         let theirs = PeerInfo {
             version: PROTOCOL_VERSION,
             cluster: "grapevine".to_owned(),
@@ -260,7 +267,8 @@ mod tests {
             replica: ReplicaId::from_bytes([7; 16]),
             store: uuid::Uuid::nil(),
             http: String::new(),
-            peer: format!("127.0.0.1:{peer}"),
+            // All peers are behind NAT.
+            peer: "192.168.0.2:7901".to_owned(),
             metered: false,
             unix_ms: (START_MS + now.monotonic_ms).saturating_add_signed(offset_ms),
             clock: Timestamp::ZERO,
@@ -271,6 +279,7 @@ mod tests {
             max_clock_skew_ms: SKEW_MS,
         });
         clocks.heard(&theirs, refusal.as_ref(), now);
+        theirs
     }
 
     #[test]
@@ -295,9 +304,9 @@ mod tests {
         let century_ms = 75 * 365 * 86_400_000;
         let clocks = Clocks::new(SKEW_MS);
         record_handshake(&clocks, 1, 0, at(0, 0));
-        record_handshake(&clocks, 2, 20_000, at(0, 0));
+        let second = record_handshake(&clocks, 2, 20_000, at(0, 0));
         assert_eq!(clocks.fault(at(1, 0)), None);
-        assert_eq!(clocks.offset_ms("127.0.0.1:2", at(1, 0)), Some(20_000));
+        assert_eq!(clocks.offset_ms(&second, at(1, 0)), Some(20_000));
         let jumped = at(2, century_ms);
         assert!(
             clocks

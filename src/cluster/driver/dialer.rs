@@ -28,10 +28,25 @@ const MAX_CANDIDATES: usize = 4_096;
 const MAX_ATTEMPTS: usize = 64;
 
 /// After a link that lasted this long, the backoff of its address starts again from its minimum.
-const GOOD_AFTER: Duration = Duration::from_secs(5);
+pub(super) const GOOD_AFTER: Duration = Duration::from_secs(5);
 
 /// If an address turns out to be this node itself, it is tried again after this time.
 const OURSELVES_RETRIED_AFTER: Duration = Duration::from_secs(60);
+
+/// The addresses (`host:port`) at which peers may be.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Addresses {
+    /// In the order of the settings.
+    pub(super) seeds: Vec<String>,
+    /// Those that are no seeds.
+    pub(super) members: BTreeSet<String>,
+}
+
+impl Addresses {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &String> {
+        self.seeds.iter().chain(&self.members)
+    }
+}
 
 /// The state of one address.
 #[derive(Debug)]
@@ -49,7 +64,7 @@ struct Candidate {
 }
 
 /// The result of an attempt.
-enum Attempt {
+pub(super) enum Attempt {
     Unreachable,
     Ended(SessionEnd),
 }
@@ -58,7 +73,7 @@ enum Attempt {
 pub(super) async fn run(
     shared: Arc<Shared>,
     connector: Arc<dyn Connector>,
-    mut addresses: watch::Receiver<Arc<BTreeSet<String>>>,
+    mut addresses: watch::Receiver<Arc<Addresses>>,
     tasks: TaskTracker,
 ) {
     let (ended_sender, mut ended) = mpsc::channel(MAX_ATTEMPTS);
@@ -103,7 +118,8 @@ async fn wait_until(due: Option<Instant>) {
     }
 }
 
-async fn attempt(
+/// Dials `address`, and runs the connection until it ends. `number` counts the refused attempts.
+pub(super) async fn attempt(
     shared: &Shared,
     connector: &dyn Connector,
     address: &str,
@@ -133,9 +149,10 @@ async fn attempt(
 /// Adds new addresses and removes those that are no longer wanted. Their open links stay.
 fn update_candidates(
     candidates: &mut BTreeMap<String, Candidate>,
-    targets: &BTreeSet<String>,
+    addresses: &Addresses,
     config: &DriverConfig,
 ) {
+    let targets: BTreeSet<&String> = addresses.iter().collect();
     candidates.retain(|address, candidate| candidate.busy || targets.contains(address));
     for address in targets {
         if candidates.len() >= MAX_CANDIDATES {
@@ -161,7 +178,7 @@ fn due(
     connected: &UpPeers,
     now: Instant,
 ) -> Vec<(String, usize)> {
-    let listening: BTreeSet<&String> = connected.values().collect();
+    let listening: BTreeSet<&String> = connected.values().flatten().collect();
     let is_linked = |address: &String, candidate: &Candidate| {
         listening.contains(address) || candidate.is_connected(connected)
     };

@@ -256,7 +256,7 @@ impl EventLoop {
                 clock_offset_ms: self
                     .peers
                     .info(status.replica)
-                    .and_then(|info| self.shared.clocks.offset_ms(&info.peer, self.shared.now())),
+                    .and_then(|info| self.shared.clocks.offset_ms(info, self.shared.now())),
                 waiting_bytes: self.peers.waiting_bytes(status.replica),
                 status,
             })

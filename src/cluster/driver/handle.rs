@@ -25,12 +25,12 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    DriverConfig, DriverTotals, MAX_CARRIED_BYTES, ProbeState, accept,
+    DriverConfig, DriverTotals, LocalPeer, MAX_CARRIED_BYTES, ProbeState, accept,
     accounts::TrafficStats,
     apply,
     carried::MAX_CARRIED_WAITING,
     clocks::Clocks,
-    dialer,
+    dialer::{self, Addresses},
     event_loop::{Control, EventLoop, MemberListRead, Sources},
     lease_links::MAX_LEASE_LINKS_WAITING,
     peers::Peers,
@@ -38,7 +38,7 @@ use super::{
     session::MAX_ROOM_OF_ALL_BYTES,
     shared::{Shared, UpPeers},
     strangers::Strangers,
-    tasks,
+    tasks, uplink,
 };
 use crate::{
     RefusedStatus,
@@ -85,7 +85,7 @@ pub struct Driver {
     pub(super) shared: Arc<Shared>,
     pub(super) connector: Arc<dyn Connector>,
     control: mpsc::Sender<Control>,
-    addresses: watch::Sender<Arc<BTreeSet<String>>>,
+    addresses: watch::Sender<Arc<Addresses>>,
     changes: watch::Receiver<u64>,
     carried: Arc<Mutex<Option<FallbackReceiver>>>,
     lease_links: Arc<Mutex<Option<mpsc::Receiver<Link>>>>,
@@ -117,6 +117,7 @@ impl Driver {
         });
         let clocks = Clocks::new(config.max_clock_skew_ms);
         let shared = Arc::new(Shared {
+            local: ArcSwap::from_pointee(config.local.clone()),
             config,
             store,
             clock,
@@ -170,12 +171,12 @@ impl Driver {
             targets.clone(),
             tasks.clone(),
         ));
-        tasks.spawn(dialer::run(
-            Arc::clone(&shared),
-            Arc::clone(&connector),
-            targets,
-            tasks.clone(),
-        ));
+        let dialing = (Arc::clone(&shared), Arc::clone(&connector));
+        if shared.config.local.metered {
+            tasks.spawn(uplink::run(dialing.0, dialing.1, targets));
+        } else {
+            tasks.spawn(dialer::run(dialing.0, dialing.1, targets, tasks.clone()));
+        }
         Self {
             shared,
             connector,
@@ -189,8 +190,10 @@ impl Driver {
     }
 
     /// Sets the addresses (`host:port`) at which peers may be. The driver keeps trying them until
-    /// they are removed.
-    pub fn set_addresses(&self, addresses: BTreeSet<String>) {
+    /// they are removed. A metered node tries `seeds` first, in their order.
+    pub fn set_addresses(&self, seeds: Vec<String>, mut members: BTreeSet<String>) {
+        members.retain(|member| !seeds.contains(member));
+        let addresses = Addresses { seeds, members };
         self.addresses.send_if_modified(|current| {
             let changed = **current != addresses;
             if changed {
@@ -203,6 +206,23 @@ impl Driver {
     /// Passes on the root digests that gossip reports. Dropped if the driver is busy.
     pub fn gossiped(&self, roots: Vec<(ReplicaId, Root)>) {
         let _busy = self.control.try_send(Control::Gossiped(roots));
+    }
+
+    /// Returns how this node introduces itself to peers.
+    #[must_use]
+    pub fn local(&self) -> Arc<LocalPeer> {
+        self.shared.local.load_full()
+    }
+
+    /// Sets the addresses with which this node introduces itself from now on.
+    pub fn advertise(&self, http: String, peer: String) {
+        let local = LocalPeer::clone(&self.local());
+        let local = LocalPeer {
+            http,
+            peer,
+            ..local
+        };
+        self.shared.local.store(Arc::new(local));
     }
 
     /// Sends a gossip message that is too large for a datagram over the link to the peer that

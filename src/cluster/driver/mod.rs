@@ -10,7 +10,8 @@
 //! down a peer that sends faster than this node can store.
 //!
 //! The layers above set the addresses to connect to, and `dialer` keeps trying them. Both sides may
-//! dial, so two links to one peer are allowed. One of them is used for sending.
+//! dial, so two links to one peer are allowed. One of them is used for sending. A metered node
+//! keeps only one link instead (`uplink`).
 //!
 //! Invariants: a peer is up if and only if it has passed the handshake on an open link. The engine
 //! does not hear of other peers. There are at most [`MAX_LINKS`] links. Received messages that are
@@ -43,6 +44,7 @@ mod session;
 mod shared;
 mod strangers;
 mod tasks;
+mod uplink;
 
 pub use accept::MAX_LINKS;
 pub use accounts::MAX_PEERS_COUNTED;

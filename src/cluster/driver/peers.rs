@@ -146,7 +146,7 @@ impl Peers {
     /// Returns the sender for the peer that listens at `address`.
     pub(super) fn sender_at(&self, address: &str) -> Option<&LinkSender> {
         let mut peers = self.peers.iter();
-        let (replica, _) = peers.find(|(_, peer)| peer.info.peer == address)?;
+        let (replica, _) = peers.find(|(_, peer)| peer.info.listens_at() == Some(address))?;
         self.sender(*replica)
     }
 
@@ -169,7 +169,7 @@ impl Peers {
         let up = self
             .peers
             .iter()
-            .map(|(replica, peer)| (*replica, peer.info.peer.clone()));
+            .map(|(replica, peer)| (*replica, peer.info.listens_at().map(str::to_owned)));
         Arc::new(up.collect())
     }
 }

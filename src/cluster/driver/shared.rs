@@ -22,8 +22,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    DriverConfig, DriverTotals, accounts::TrafficStats, clocks::Clocks, handshakes::Handshakes,
-    strangers::Strangers,
+    DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, clocks::Clocks,
+    handshakes::Handshakes, strangers::Strangers,
 };
 use crate::transport::{Link, LinkSender};
 
@@ -60,12 +60,14 @@ pub(super) enum Inbound {
     Down(LinkId),
 }
 
-/// The peers that are up, with the addresses at which they listen.
-pub(super) type UpPeers = BTreeMap<ReplicaId, String>;
+/// The peers that are up, with the addresses at which they listen. A metered peer has none.
+pub(super) type UpPeers = BTreeMap<ReplicaId, Option<String>>;
 
 /// The state that all tasks share.
 pub(super) struct Shared {
     pub(super) config: DriverConfig,
+    /// Our introduction, with the present addresses.
+    pub(super) local: ArcSwap<LocalPeer>,
     pub(super) store: Store,
     pub(super) clock: Arc<dyn WallClock>,
     pub(super) started: Instant,
@@ -100,7 +102,7 @@ impl Shared {
     /// Returns our introduction; `None` before the first write of this incarnation.
     pub(super) fn hello(&self) -> Option<PeerInfo> {
         let replica = self.store.replica()?;
-        let local = &self.config.local;
+        let local = self.local.load();
         Some(PeerInfo {
             version: PROTOCOL_VERSION,
             cluster: local.cluster.clone(),

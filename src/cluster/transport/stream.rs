@@ -46,3 +46,18 @@ pub trait Listener: Send + 'static {
     /// Returns the address at which it listens (`host:port`).
     fn address(&self) -> String;
 }
+
+/// `None` accepts no connection.
+#[async_trait::async_trait]
+impl<L: Listener> Listener for Option<L> {
+    async fn accept(&mut self) -> io::Result<Connection> {
+        match self {
+            Some(listener) => listener.accept().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn address(&self) -> String {
+        self.as_ref().map(L::address).unwrap_or_default()
+    }
+}
