@@ -31,6 +31,9 @@ pub struct StoreOptions {
     /// The time without a commit after which a smaller batch is written to `data.redb`, in
     /// milliseconds. Default 500.
     pub idle_apply_after_ms: u64,
+    /// The least size of such a batch, in bytes. Less stays in the memtable and in the write-ahead
+    /// log, because even one row costs `data.redb` more than 100 kB of writes. Default 1 MiB.
+    pub idle_apply_bytes: usize,
     /// How long writes are refused before failed files are opened again, in milliseconds. Default
     /// 1,000.
     pub reopen_period_ms: u64,
@@ -54,6 +57,7 @@ impl StoreOptions {
             queue_length: 4_096,
             queue_wait_ms: 1_000,
             idle_apply_after_ms: 500,
+            idle_apply_bytes: 1024 * 1024,
             reopen_period_ms: 1_000,
             compact_at_start: false,
             history: HistoryLimits::default(),
@@ -66,6 +70,7 @@ impl StoreOptions {
             rows: self.batch_rows.max(1),
             bytes: self.batch_bytes.max(1),
             idle_apply_after: Duration::from_millis(self.idle_apply_after_ms),
+            idle_apply_bytes: self.idle_apply_bytes,
         }
     }
 }
@@ -76,6 +81,7 @@ pub(super) struct BatchLimits {
     pub(super) rows: usize,
     pub(super) bytes: usize,
     pub(super) idle_apply_after: Duration,
+    pub(super) idle_apply_bytes: usize,
 }
 
 /// The identity of a store. It does not change as long as its directory exists.

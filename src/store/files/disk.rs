@@ -8,7 +8,7 @@ use std::{
 
 use redb::{Database, DatabaseError, StorageBackend, backends::FileBackend};
 
-use super::{reserve, write_back::WriteBack};
+use super::{reserve, wal_file::WalFile, write_back::WriteBack};
 
 /// Opens the files of a store.
 pub(crate) trait Disk: Send + Sync + 'static {
@@ -43,8 +43,7 @@ impl Disk for FileSystem {
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, std::io::Error> {
         let file = open_file(path)?;
         file.try_lock()?;
-        let file = FileBackend::new(file).map_err(std::io::Error::other)?;
-        Ok(Box::new(file))
+        Ok(Box::new(WalFile::new(file)?))
     }
 
     fn open_data(&self, path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError> {

@@ -12,4 +12,5 @@ pub(crate) mod recovery;
 pub(crate) mod reserve;
 mod shard;
 pub(crate) mod wal;
+mod wal_file;
 mod write_back;

@@ -56,6 +56,7 @@ impl WallClock for SetClock {
 pub(super) fn options(directory: &Path) -> StoreOptions {
     StoreOptions {
         cache_bytes: 8 * 1024 * 1024,
+        idle_apply_bytes: 0,
         ..StoreOptions::new(directory, SCHEMA)
     }
 }

@@ -1,4 +1,4 @@
-//! The write-ahead log: a reused segment, and damage.
+//! The write-ahead log: a reused segment, damage, and the cost of small writes.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use tempfile::tempdir;
 
 use super::{
     copies::{copy_of, refusal},
-    fixture::{TestResult, check_state, get, kv, open, open_wal, options, put},
+    fixture::{TestResult, check_state, get, kv, open, open_wal, options, put, until},
 };
 use crate::{
     CommitGroup, StoreError, StoreOptions,
@@ -140,6 +140,49 @@ async fn a_damaged_header_of_the_wal_is_refused() -> TestResult {
         flip(&copy.path().join("wal.log"), offset)?;
         let why = refusal(copy.path())?;
         assert!(matches!(why, StoreError::WalHeader), "{offset}: {why}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn few_writes_stay_in_the_wal_until_they_are_worth_a_flush() -> TestResult {
+    let directory = tempdir()?;
+    let store = open(StoreOptions {
+        idle_apply_after_ms: 0,
+        ..StoreOptions::new(directory.path(), grapevine_contacts::SCHEMA)
+    })?;
+    for number in 0..100 {
+        put(&store, &format!("k{number}"), &[1; 100]).await?;
+    }
+    assert_eq!(store.stats().applied_batches, 0);
+    let crashed = copy_of(directory.path())?;
+    assert!(get(&open(options(crashed.path()))?.snapshot(), "k99").is_some());
+    put(&store, "large", &vec![1; 1024 * 1024]).await?;
+    until(|| store.stats().applied_batches == 1).await;
+    Ok(())
+}
+
+/// Only a file system with large folios can fail this test.
+#[cfg(target_os = "linux")]
+#[test]
+fn an_isolated_write_makes_few_pages_dirty() -> TestResult {
+    let written = || -> Option<u64> {
+        let counts = std::fs::read_to_string("/proc/thread-self/io").ok()?;
+        let mut lines = counts.lines();
+        let bytes = lines.find_map(|line| line.strip_prefix("write_bytes: "));
+        bytes?.parse().ok()
+    };
+    let directory = tempdir()?;
+    let file = FileSystem.open_wal(&directory.path().join("wal.log"))?;
+    file.write(0, &vec![0; 2 * 1024 * 1024])?;
+    file.sync_data()?;
+    // The pause is the input of this test.
+    std::thread::sleep(std::time::Duration::from_millis(100));
+    let before = written();
+    file.write(1024 * 1024, &[1; 300])?;
+    file.sync_data()?;
+    if let Some((before, after)) = before.zip(written()) {
+        assert!(after - before <= 128 * 1024, "{} bytes", after - before);
     }
     Ok(())
 }

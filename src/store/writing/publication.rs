@@ -49,6 +49,8 @@ pub(crate) struct LiveData {
     /// The last group that is durable in `data.redb`.
     applied: u64,
     committed_at: Instant,
+    /// If the disk is nearly full, even a small batch is written while it still fits.
+    has_space: bool,
     task: Task,
     /// Set by the flusher if it failed.
     flusher_failed: Option<Fault>,
@@ -93,6 +95,7 @@ impl LiveData {
             mark,
             changed: mark.number,
             committed_at: Instant::now(),
+            has_space: true,
             task: Task::Work,
             flusher_failed: None,
         }
@@ -107,8 +110,19 @@ impl LiveData {
     /// be without rows: a write can advance only a vector, and the write-ahead log keeps the group
     /// until `data.redb` has the vector.
     fn has_unapplied(&self) -> bool {
+        self.unapplied_groups() > 0
+    }
+
+    fn unapplied_groups(&self) -> u64 {
         let begun = self.frozen.as_ref();
-        self.mark.number > begun.map_or(self.applied, |frozen| frozen.mark.number)
+        let begun = begun.map_or(self.applied, |frozen| frozen.mark.number);
+        self.mark.number.saturating_sub(begun)
+    }
+
+    /// Returns true if these groups are large enough to be written when no commits come.
+    fn has_idle_batch(&self, limits: &BatchLimits) -> bool {
+        let bytes = self.active.bytes() as u64 + self.unapplied_groups() * GROUP_BYTES;
+        self.has_unapplied() && (bytes >= limits.idle_apply_bytes as u64 || !self.has_space)
     }
 
     /// Returns a snapshot of the current data.
@@ -179,6 +193,14 @@ impl Publication {
         (live.active.bytes() + frozen) as u64
     }
 
+    /// Tells the flusher whether the disk has space for new data.
+    pub(crate) fn set_has_space(&self, has_space: bool) {
+        self.live().has_space = has_space;
+        if !has_space {
+            self.work.notify_one();
+        }
+    }
+
     /// Replaces all data after the files were reopened.
     pub(crate) fn replace(&self, new: LiveData) {
         let mut live = self.live();
@@ -235,7 +257,7 @@ impl Publication {
     /// Publishes a group that is durable in the write-ahead log.
     pub(crate) fn publish(&self, changes: Changes, mark: Mark) {
         let mut live = self.live();
-        let was_idle = !live.has_unapplied();
+        let had_batch = live.has_idle_batch(&self.limits);
         // A moment names one cut, so a vector that advances without new cells is a change too.
         let has_advanced =
             |id| changes.state.partition(id).vector_hash != live.state.partition(id).vector_hash;
@@ -247,7 +269,7 @@ impl Publication {
         live.mark = mark;
         live.committed_at = Instant::now();
         self.snapshot.store(live.snapshot());
-        if was_idle || live.active.is_full(&self.limits) {
+        if (!had_batch && live.has_idle_batch(&self.limits)) || live.active.is_full(&self.limits) {
             self.work.notify_one();
         }
     }
@@ -257,12 +279,13 @@ impl Publication {
         let mut live = self.live();
         loop {
             let idle = live.committed_at.elapsed();
+            let has_batch = live.has_idle_batch(&self.limits);
             let due = match live.task {
                 Task::Stop => return Work::End,
                 Task::Drain => live.has_unapplied(),
                 Task::Work => {
                     live.active.is_full(&self.limits)
-                        || (live.has_unapplied() && idle >= self.limits.idle_apply_after)
+                        || (has_batch && idle >= self.limits.idle_apply_after)
                 }
             };
             if due {
@@ -278,7 +301,7 @@ impl Publication {
             if live.task == Task::Drain {
                 return Work::End;
             }
-            live = if live.has_unapplied() {
+            live = if has_batch {
                 let remaining = self.limits.idle_apply_after.saturating_sub(idle);
                 let remaining = remaining.max(MIN_WAIT);
                 self.work
@@ -400,6 +423,9 @@ fn pause_at(percent: usize) -> Duration {
 }
 
 const MAX_PAUSE: Duration = Duration::from_millis(5);
+
+/// What a group counts besides its rows: about the size of a record without cells.
+const GROUP_BYTES: u64 = 128;
 
 const NOT_POISONED: &str = "no thread panics while it holds the lock";
 

@@ -255,6 +255,7 @@ impl Writer {
     fn refresh_space(&mut self) -> bool {
         let before = self.has_space;
         self.has_space = self.opener.has_space(self.publication.pending_bytes());
+        self.publication.set_has_space(self.has_space);
         if self.has_space && !before {
             tracing::info!("the disk has space again");
             self.publication.set_write_fault(None);

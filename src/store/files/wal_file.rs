@@ -1,0 +1,102 @@
+//! The file of the write-ahead log. It keeps an isolated small write small.
+//!
+//! After a large read or write, Linux caches that part of a file in units of up to 2 MiB (folios).
+//! A small write then makes a whole unit dirty, and some file systems write all of it. So before a
+//! small write that follows a pause, the file drops such units from the cache. A busy log makes no
+//! pauses, and keeps its cache.
+
+use std::{
+    fs::File,
+    io::Error,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use redb::{StorageBackend, backends::FileBackend};
+
+/// A read or write of at most this size creates no large unit in the cache.
+const SMALL_BYTES: usize = 8 * 1024;
+
+/// A write is isolated if the last sync ended at least this long ago.
+const ISOLATED_AFTER: Duration = Duration::from_millis(100);
+
+/// How the file was used.
+#[derive(Debug)]
+struct Usage {
+    may_have_large_folios: bool,
+    synced_at: Instant,
+}
+
+/// The open file.
+#[derive(Debug)]
+pub(super) struct WalFile {
+    backend: FileBackend,
+    file: File,
+    usage: Mutex<Usage>,
+}
+
+impl WalFile {
+    pub(super) fn new(file: File) -> Result<Self, Error> {
+        Ok(Self {
+            backend: FileBackend::new(file.try_clone()?).map_err(Error::other)?,
+            file,
+            usage: Mutex::new(Usage {
+                // A start reads the whole file.
+                may_have_large_folios: true,
+                synced_at: Instant::now(),
+            }),
+        })
+    }
+
+    fn usage(&self) -> MutexGuard<'_, Usage> {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl StorageBackend for WalFile {
+    fn len(&self) -> Result<u64, Error> {
+        self.backend.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
+        self.usage().may_have_large_folios = true;
+        self.backend.read(offset, out)
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), Error> {
+        self.backend.set_len(len)
+    }
+
+    fn sync_data(&self) -> Result<(), Error> {
+        self.backend.sync_data()?;
+        self.usage().synced_at = Instant::now();
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
+        let mut usage = self.usage();
+        if data.len() > SMALL_BYTES {
+            usage.may_have_large_folios = true;
+        } else if usage.may_have_large_folios && usage.synced_at.elapsed() >= ISOLATED_AFTER {
+            drop_cache(&self.file);
+            usage.may_have_large_folios = false;
+        }
+        drop(usage);
+        self.backend.write(offset, data)
+    }
+
+    fn close(&self) -> Result<(), Error> {
+        self.backend.close()
+    }
+}
+
+/// Removes the clean pages of the file from the cache.
+#[cfg(target_os = "linux")]
+fn drop_cache(file: &File) {
+    if let Err(error) = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed) {
+        tracing::debug!(%error, "cannot drop the cache of the write-ahead log");
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn drop_cache(_file: &File) {}
