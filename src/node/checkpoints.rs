@@ -1,4 +1,4 @@
-//! Writes checkpoints regularly, deletes old ones, and tells sync which deletions may be
+//! Writes the checkpoints that are due, deletes old ones, and tells sync which deletions may be
 //! garbage-collected.
 
 use std::{
@@ -55,8 +55,8 @@ impl CheckpointWorker {
     }
 }
 
-/// Returns how long deletions are remembered, and how much space they may take. The time between
-/// checkpoints is at most 10 s.
+/// Returns how long deletions are remembered, and how much space they may take. While clients get new
+/// positions, the time between checkpoints is at most 10 s.
 fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
     let good_for_ms = config.remember_deletions_s.saturating_mul(1_000);
     TombstoneRetention {
@@ -86,7 +86,7 @@ impl Worker for CheckpointWorker {
         // A checkpoint of a node that is still catching up would keep deletions from being
         // garbage-collected.
         if self.cluster.catching_up().is_none() {
-            self.checkpoints.publish().await?;
+            self.checkpoints.publish_if_due().await?;
         }
         let round = self.rounds.fetch_add(1, Ordering::Relaxed);
         if let (true, Some(ours)) = (round.is_multiple_of(ROUNDS_PER_PRUNE), self.store.replica()) {

@@ -12,6 +12,10 @@ use grapevine_model::{
 };
 use grapevine_store::{Range, Rows, State, StoreError, list_range, read_entity};
 
+/// The checkpoints of an incarnation are thinned out when this many can go, so that one message
+/// carries all the deletions.
+const MIN_THINNED: usize = 16;
+
 /// Returns what an incarnation held at a moment, or a little earlier. `None` if deletions since
 /// then may have been garbage-collected.
 pub fn cut_at<R: Rows + ?Sized>(
@@ -150,13 +154,15 @@ impl PrunePlan {
             let (needed, obsolete): (Vec<_>, Vec<_>) = entries
                 .into_iter()
                 .partition(|(_, key)| needed.contains(key));
-            tidying
-                .obsolete
-                .extend(obsolete.into_iter().map(|(id, _)| id));
+            let has_expired = |key: &CheckpointKey| key.unix_ms <= keeping.good_from_ms(now_ms);
+            if obsolete.len() >= MIN_THINNED || obsolete.iter().any(|(_, key)| has_expired(key)) {
+                let ids = obsolete.into_iter().map(|(id, _)| id);
+                tidying.obsolete.extend(ids);
+            }
             let Some((first, key)) = needed.first() else {
                 continue;
             };
-            is_old |= key.unix_ms <= keeping.good_from_ms(now_ms);
+            is_old |= has_expired(key);
             let stored = read_entity(rows, first)?.unwrap_or_default();
             let first = Horizon {
                 cut: Checkpoint::read(&stored)

@@ -1,23 +1,36 @@
 //! Writes checkpoints. A checkpoint tells all nodes what this node holds. So the positions that
 //! this node gave to clients are valid on every node, even after this node is gone.
 //!
+//! Every checkpoint goes to every member, so a node writes one only if it is needed:
+//!
+//! - for a session token that names a moment: at once;
+//! - for positions: before a client gets the first one after a pause, and then once in each period
+//!   in which clients got new ones;
+//! - otherwise rarely, so that the horizon rises.
+//!
+//! Only the origin of a moment can describe it, and it may be gone when the client comes back. So
+//! it does not wait until another node asks.
+//!
 //! Old checkpoints are thinned out and finally deleted. The *horizon* then rises: it is what every
 //! valid position covers. Deletions within the horizon may be garbage-collected.
 //!
 //! Invariant: only a change to user data causes a checkpoint. A checkpoint never causes another
 //! one, so a cluster without client writes comes to rest.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use grapevine_cluster::MemberList;
 use grapevine_crdt::{FieldCell, ReplicaId};
 use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Collection, EntityId, Horizon, Moment, Origin,
-    Position, SessionToken, remove_checkpoint,
+    PartitionId, Position, SessionToken, remove_checkpoint,
 };
 use grapevine_store::{Edit, Snapshot, State, Store, StoreError, WriteError};
 use grapevine_util::clock::WallClock;
-use tokio::sync::{Mutex, Notify};
+use tokio::{
+    sync::{Mutex, Notify},
+    time::timeout,
+};
 
 use crate::{
     activity::Activity,
@@ -30,6 +43,14 @@ use crate::{
 /// A checkpoint lists an incarnation in full if its writes arrived within this time, because more
 /// of them may be on the way.
 const ACTIVE_FOR_MS: u64 = 10 * 60 * 1_000;
+/// Without clients that need it, a checkpoint follows after this many writes, or after this part of
+/// the time for which positions are valid. Deletions are remembered that much longer.
+const REGULAR_AFTER_WRITES: u64 = 1_000;
+const REGULAR_AFTER_DIVISOR: u64 = 10;
+/// How long a read waits for the checkpoint of its position. The position is valid without it.
+const MAX_CHECKPOINT_WAIT: Duration = Duration::from_millis(100);
+/// The maximum number of checkpoints that one commit deletes.
+const MAX_REMOVALS: usize = 256;
 
 /// How long deletions are remembered, and how much space they may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +81,10 @@ struct LastCheckpoint {
     incarnation: Option<ReplicaId>,
     /// The last commit that it covers.
     changed: u64,
+    /// The number of writes that it covers.
+    writes: u64,
+    /// When this node last tried to write a checkpoint.
+    attempted_ms: u64,
     /// The id of the checkpoint. Another node deletes the checkpoint if it believes that this
     /// incarnation has ended.
     id: Option<EntityId>,
@@ -106,6 +131,25 @@ impl Checkpoints {
     /// Writes a checkpoint if user data has changed since the last one, or if this incarnation has
     /// none.
     pub async fn publish(&self) -> Result<(), StoreError> {
+        self.publish_if(|_, _| true).await
+    }
+
+    /// Like [`Self::publish`], but only if a client needs the checkpoint or a regular one is due.
+    /// Call it once in each period, and after [`Self::requested`].
+    pub async fn publish_if_due(&self) -> Result<(), StoreError> {
+        let regular_ms = self.good_for_ms() / REGULAR_AFTER_DIVISOR;
+        self.publish_if(|last, snapshot| {
+            self.positions.last_given() > Some(last.changed)
+                || user_writes(snapshot.state()) >= last.writes + REGULAR_AFTER_WRITES
+                || self.clock.unix_ms().abs_diff(last.attempted_ms) >= regular_ms
+        })
+        .await
+    }
+
+    async fn publish_if(
+        &self,
+        is_due: impl FnOnce(&LastCheckpoint, &Snapshot) -> bool,
+    ) -> Result<(), StoreError> {
         let mut published = self.published.lock().await;
         let snapshot = self.store.snapshot();
         let is_ours = published.incarnation.is_some()
@@ -119,10 +163,41 @@ impl Checkpoints {
         let is_stored = stored
             .flatten()
             .is_some_and(|stored| Checkpoint::read(&stored).is_some());
-        if is_ours && is_stored && published.changed == snapshot.changed() {
+        let has_changed = published.changed != snapshot.changed();
+        if is_ours && is_stored && !(has_changed && is_due(&published, &snapshot)) {
             return Ok(());
         }
+        self.write_checkpoint(&mut published, &snapshot).await
+    }
+
+    /// Writes the checkpoint of `snapshot`, whose position a client gets, unless there is a recent
+    /// one. Otherwise another node would repeat all changes since an old checkpoint.
+    ///
+    /// The position does not count this write. So it stays valid if the checkpoint never arrives.
+    async fn publish_for_position(&self, snapshot: &Snapshot) {
+        let Ok(mut last) = self.published.try_lock() else {
+            return;
+        };
+        let period_ms = self.tombstone_retention.keeping.period_ms;
+        if last.incarnation != self.store.replica()
+            || snapshot.changed() <= last.changed
+            || self.clock.unix_ms().abs_diff(last.attempted_ms) < period_ms
+        {
+            return;
+        }
+        let written = self.write_checkpoint(&mut last, snapshot);
+        if let Ok(Err(error)) = timeout(MAX_CHECKPOINT_WAIT, written).await {
+            tracing::debug!(%error, "cannot write the checkpoint of a position");
+        }
+    }
+
+    async fn write_checkpoint(
+        &self,
+        published: &mut LastCheckpoint,
+        snapshot: &Snapshot,
+    ) -> Result<(), StoreError> {
         let now_ms = self.clock.unix_ms();
+        published.attempted_ms = now_ms;
         published
             .activity
             .note(snapshot.state(), now_ms, ACTIVE_FOR_MS);
@@ -146,17 +221,19 @@ impl Checkpoints {
             published.id = Some(id);
             published.incarnation = Some(replica);
             published.changed = stamp.group;
+            published.writes = user_writes(snapshot.state());
             self.positions.begin(replica, stamp.group);
         }
         Ok(())
     }
 
     /// Returns the current snapshot and its position. Writes a checkpoint first if this incarnation
-    /// has none.
+    /// has none, or no recent one.
     pub async fn now(&self) -> Result<(Arc<Snapshot>, Position), StoreError> {
         loop {
             let snapshot = self.store.snapshot();
             if let Some(position) = self.positions.at(&snapshot) {
+                self.publish_for_position(&snapshot).await;
                 return Ok((snapshot, position));
             }
             self.publish().await?;
@@ -192,18 +269,21 @@ impl Checkpoints {
         &self.positions
     }
 
-    /// Deletes the checkpoints that are no longer needed, and raises the horizon. Each key is
-    /// handled only by the node for which `is_chosen` returns true.
+    /// Deletes the checkpoints that are no longer needed, and raises the horizon. The checkpoints
+    /// of an incarnation, and the horizon, are handled only by the node for which `is_chosen` returns
+    /// true.
     pub async fn tidy(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
         let snapshot = self.store.snapshot();
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
         let members = members.into_iter().map(Origin::from).collect();
         let (state, now_ms) = (snapshot.state(), self.clock.unix_ms());
         let due = PrunePlan::due(&*snapshot, state, self.keeping(state), &members, now_ms)?;
-        for id in due.obsolete {
-            if is_chosen(id.key()) {
-                self.remove(id).await?;
-            }
+        let is_ours = |id: &EntityId| {
+            Checkpoint::read_key(id.key()).is_some_and(|(origin, _)| is_chosen(origin))
+        };
+        let obsolete: Vec<EntityId> = due.obsolete.into_iter().filter(is_ours).collect();
+        for ids in obsolete.chunks(MAX_REMOVALS) {
+            self.remove(ids.to_vec()).await?;
         }
         if let Some(horizon) = due.horizon
             && is_chosen(Horizon::KEYS[0])
@@ -254,20 +334,18 @@ impl Checkpoints {
         self.write(id.clone(), put).await?;
         // The new horizon includes the others. One incarnation writes both, so a node that learns
         // of the deletions has the new horizon already.
-        for (other, _) in horizons(snapshot)? {
-            if other != id {
-                self.remove(other).await?;
-            }
-        }
-        Ok(())
+        let stored = horizons(snapshot)?.into_iter().map(|(other, _)| other);
+        self.remove(stored.filter(|other| *other != id).collect())
+            .await
     }
 
-    async fn remove(&self, id: EntityId) -> Result<(), StoreError> {
-        let remove = |edit: Edit<'_>| {
-            let cells = remove_checkpoint(edit.entity, edit.dot, edit.time);
-            Ok((cells, ()))
-        };
-        self.write(id, remove).await
+    /// Deletes checkpoints or horizons, in one commit.
+    async fn remove(&self, ids: Vec<EntityId>) -> Result<(), StoreError> {
+        let remove = |edit: Edit<'_>| Ok((remove_checkpoint(edit.entity, edit.dot, edit.time), ()));
+        let removed = self
+            .store
+            .write_batch(move |batch| ids.iter().try_for_each(|id| batch.write(id, remove)));
+        removed.await?.map_err(store_error)
     }
 
     /// Returns the replica id of this incarnation, and starts the incarnation if it has not written
@@ -283,14 +361,22 @@ impl Checkpoints {
         id: EntityId,
         edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), Infallible> + Send + 'static,
     ) -> Result<T, StoreError> {
-        self.store
-            .write(id, edit)
-            .await
-            .map_err(|error| match error {
-                WriteError::Rejected(never) => match never {},
-                WriteError::Store(error) => error,
-            })
+        self.store.write(id, edit).await.map_err(store_error)
     }
+}
+
+fn store_error(error: WriteError<Infallible>) -> StoreError {
+    match error {
+        WriteError::Rejected(never) => match never {},
+        WriteError::Store(error) => error,
+    }
+}
+
+/// Counts the writes to user data that `state` holds.
+fn user_writes(state: &State) -> u64 {
+    let vectors = PartitionId::user_partitions().map(|id| &state.partition(id).vector);
+    let seqs = vectors.flat_map(|vector| vector.iter().map(|(_, seq)| seq.get()));
+    seqs.fold(0, u64::saturating_add)
 }
 
 impl std::fmt::Debug for Checkpoints {

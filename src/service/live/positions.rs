@@ -59,6 +59,11 @@ impl Positions {
         self.moments().incarnation.map(|(replica, _)| replica)
     }
 
+    /// Returns the newest commit that a position or a session token names.
+    pub(crate) fn last_given(&self) -> Option<u64> {
+        self.moments().states.keys().next_back().copied()
+    }
+
     /// Starts to give positions for `replica`, which has a checkpoint of the commit `group`.
     pub(crate) fn begin(&self, replica: ReplicaId, group: u64) {
         let mut moments = self.moments();

@@ -1,0 +1,146 @@
+//! A node writes a checkpoint when a client needs one, and otherwise rarely.
+
+use std::time::Duration;
+
+use grapevine_model::PartitionId;
+use serde_json::{Value, json};
+
+use crate::support::{
+    manual_cluster::{ManualCluster, ManualNode},
+    responses::{expect, send},
+};
+
+const PERIOD: Duration = Duration::from_secs(10);
+const HOUR: Duration = Duration::from_secs(60 * 60);
+
+/// Counts the writes and deletions of checkpoints that the node has made.
+fn checkpoint_writes(node: &ManualNode) -> u64 {
+    let snapshot = node.store.snapshot();
+    let vector = &snapshot
+        .state()
+        .partition(PartitionId::checkpoints())
+        .vector;
+    let replica = node.store.replica().expect("the node has written");
+    vector.get(replica).get()
+}
+
+/// Lets `duration` pass and runs one round of the background task. Returns its number of writes.
+async fn round_after(cluster: &ManualCluster, duration: Duration) -> u64 {
+    let node = &cluster.nodes[0];
+    let before = checkpoint_writes(node);
+    cluster.clock.advance(duration);
+    let published = node.checkpoints.publish_if_due().await;
+    published.expect("the store writes");
+    let pruned = node.checkpoints.tidy(|_| true).await;
+    pruned.expect("the store writes");
+    checkpoint_writes(node) - before
+}
+
+/// Returns the keys that changed since `position`, and the new position.
+async fn changes(node: &ManualNode, position: Option<&str>) -> (Vec<Value>, String) {
+    let since = position.map_or(String::new(), |since| format!("?since={since}"));
+    let request = node.http.request("GET", &format!("/v1/changes{since}"));
+    let page = expect(send(request).await, 200).await;
+    let items = page["items"].as_array().expect("a list");
+    let keys = items.iter().map(|item| item["key"].clone()).collect();
+    (keys, page["token"].as_str().expect("a text").to_owned())
+}
+
+#[tokio::test]
+async fn writes_that_no_client_follows_cause_few_checkpoints() {
+    let cluster = ManualCluster::start(1).await;
+    let node = &cluster.nodes[0];
+    for number in 0..20 {
+        node.write("PUT", &format!("/v1/kv/{number}"), "v").await;
+        assert_eq!(round_after(&cluster, PERIOD).await, 0);
+    }
+    assert_eq!(round_after(&cluster, 17 * HOUR).await, 1);
+    assert_eq!(round_after(&cluster, 17 * HOUR).await, 0, "at rest");
+    node.write("PUT", "/v1/kv/late", "v").await;
+    assert_eq!(round_after(&cluster, PERIOD).await, 1);
+
+    // These writes are in one partition, so their session token names no moment.
+    let write = json!({ "collection": "topics", "op": "post", "key": "t", "message": { "author": "a", "body": "b" } });
+    let batch = json!({ "writes": vec![write; 1_000] });
+    let request = node.http.request("POST", "/v1/batch").json(&batch);
+    expect(send(request).await, 200).await;
+    assert_eq!(round_after(&cluster, PERIOD).await, 1);
+}
+
+#[tokio::test]
+async fn another_node_repeats_nothing_for_the_first_position_after_a_pause() {
+    let cluster = ManualCluster::start(2).await;
+    let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
+    ann.write("PUT", "/v1/kv/old", "v").await;
+    assert_eq!(round_after(&cluster, HOUR).await, 0);
+    let (_, position) = changes(ann, None).await;
+    ann.write("PUT", "/v1/kv/new", "v").await;
+    cluster.sync().await;
+    assert_eq!(changes(bob, Some(&position)).await.0, ["new"]);
+}
+
+#[tokio::test]
+async fn a_position_is_valid_although_its_checkpoint_does_not_arrive() {
+    let cluster = ManualCluster::start(2).await;
+    let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
+    bob.write("PUT", "/v1/kv/old", "v").await;
+    cluster.sync().await;
+    cluster.clock.advance(HOUR);
+    let before = checkpoint_writes(ann);
+    changes(ann, None).await;
+    let (_, position) = changes(ann, None).await;
+    assert_eq!(checkpoint_writes(ann), before + 1);
+    assert_eq!(changes(bob, Some(&position)).await.0, ["old"]);
+}
+
+#[tokio::test]
+async fn a_client_that_follows_causes_one_checkpoint_in_each_period() {
+    let cluster = ManualCluster::start(2).await;
+    let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
+    ann.write("PUT", "/v1/kv/first", "v").await;
+    ann.checkpoint().await;
+    let mut position = String::new();
+    for number in 0..3 {
+        ann.write("PUT", &format!("/v1/kv/{number}"), "v").await;
+        position = changes(ann, None).await.1;
+    }
+    assert_eq!(round_after(&cluster, PERIOD).await, 1);
+    cluster.sync().await;
+    assert_eq!(changes(bob, Some(&position)).await.0, [""; 0]);
+    ann.write("PUT", "/v1/kv/unread", "v").await;
+    assert_eq!(round_after(&cluster, PERIOD).await, 0);
+}
+
+#[tokio::test]
+async fn a_session_token_with_a_moment_gets_its_checkpoint_at_once() {
+    let cluster = ManualCluster::start(2).await;
+    let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
+    let put =
+        |key: u32| json!({ "collection": "kv", "op": "put", "key": key.to_string(), "text": "v" });
+    let batch = json!({ "writes": (0..300).map(put).collect::<Vec<_>>() });
+    let response = send(ann.http.request("POST", "/v1/batch").json(&batch)).await;
+    let token = crate::support::responses::token(&response);
+    for (status, writes) in [(503, 1), (200, 0)] {
+        cluster.sync().await;
+        let read = bob.http.request("GET", "/v1/kv");
+        expect(send(read.header("grapevine-token", &token)).await, status).await;
+        assert_eq!(round_after(&cluster, Duration::ZERO).await, writes);
+    }
+}
+
+#[tokio::test]
+async fn checkpoints_are_thinned_out_many_at_a_time() {
+    let cluster = ManualCluster::start(1).await;
+    let node = &cluster.nodes[0];
+    for (written, deleted) in [(10, 0), (10, 19)] {
+        for _ in 0..written {
+            node.write("PUT", "/v1/kv/k", "v").await;
+            node.checkpoint().await;
+        }
+        // Compared with their age, they are close together. The first and the last one stay.
+        let commits = node.store.stats().commits;
+        let pause = if deleted == 0 { HOUR } else { 140 * HOUR };
+        assert_eq!(round_after(&cluster, pause).await, deleted);
+        assert!(node.store.stats().commits <= commits + 1);
+    }
+}
