@@ -41,7 +41,7 @@ pub(super) struct NodeArgs {
     /// Print JSON, one value per line; for a list, one item per line
     #[arg(long, global = true, help_heading = SHARED)]
     json: bool,
-    /// Time limit for the answer of a node, in seconds
+    /// How long a node may be silent, in seconds; a transfer that makes progress has no limit
     #[arg(
         long,
         global = true,

@@ -24,12 +24,13 @@ pub(super) enum Payload {
 }
 
 impl Payload {
-    /// Returns the body for one attempt.
-    pub(super) async fn open(&self) -> Result<Body, ClientError> {
+    /// Returns the body for one attempt, and its size in bytes if that is known, or else 0.
+    pub(super) async fn open(&self) -> Result<(Body, u64), ClientError> {
         match self {
-            Self::Bytes(bytes) => Ok(Full::new(bytes.clone())
-                .map_err(|never| match never {})
-                .boxed_unsync()),
+            Self::Bytes(bytes) => {
+                let body = Full::new(bytes.clone()).map_err(|never| match never {});
+                Ok((body.boxed_unsync(), bytes.len() as u64))
+            }
             Self::File(path) => {
                 let file = File::open(path)
                     .await
@@ -37,8 +38,12 @@ impl Payload {
                         what: path.display().to_string(),
                         source,
                     })?;
+                let bytes = file.metadata().await.map_or(0, |metadata| metadata.len());
                 let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES);
-                Ok(StreamBody::new(chunks.map_ok(Frame::data)).boxed_unsync())
+                Ok((
+                    StreamBody::new(chunks.map_ok(Frame::data)).boxed_unsync(),
+                    bytes,
+                ))
             }
         }
     }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use http_body_util::{BodyExt as _, Limited};
+use bytes::BytesMut;
 use hyper::{
     Request, Response,
     body::Incoming,
@@ -20,15 +20,13 @@ use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
-use tokio::{
-    io::{AsyncWrite, AsyncWriteExt as _},
-    time::timeout,
-};
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
 use super::{
     address::NodeAddress,
     body::Body,
     call::{BufferedResponse, Call, escaped},
+    deadline::{Uploads, next_chunk},
     error::ClientError,
     options::ClientOptions,
     retry::{Failure, RetryState},
@@ -39,8 +37,13 @@ use super::{
 /// Maximum number of bytes of a response that is held in memory. The largest is a page of a list: 8
 /// MiB and one entity.
 const MAX_RESPONSE_BYTES: usize = 32 * 1_024 * 1_024;
-/// The timeout to connect to a node.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeouts to connect to a node: a short one in the first round, to find a live node quickly,
+/// and then one that suits a slow link.
+const CONNECT_TIMEOUTS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
+/// A connection is closed if the other side has acknowledged nothing for this long.
+const LOST_AFTER: Duration = Duration::from_secs(120);
+/// A download would have to begin again, so it may be silent this many times as long as others.
+const DOWNLOAD_PATIENCE: u32 = 4;
 /// How long an idle connection is kept open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -57,7 +60,9 @@ struct HeldLease {
 
 #[derive(Debug)]
 struct Inner {
-    http: legacy::Client<HttpsConnector<HttpConnector>, Body>,
+    /// One pool of connections for each of [`CONNECT_TIMEOUTS`].
+    http: [legacy::Client<HttpsConnector<HttpConnector>, Body>; 2],
+    uploads: Arc<Uploads>,
     options: ClientOptions,
     /// The index of the node that answered last. The next request starts with it.
     preferred: AtomicUsize,
@@ -76,22 +81,29 @@ impl Client {
         if options.nodes.is_empty() {
             return Err(ClientError::NoNode);
         }
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        connector.set_nodelay(true);
-        connector.enforce_http(false);
         let encrypted = options.nodes.iter().any(NodeAddress::is_encrypted);
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(trust::tls(options.authorities.as_deref(), encrypted)?)
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(connector);
-        let http = legacy::Client::builder(TokioExecutor::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_timer(TokioTimer::new())
-            .build(connector);
+        let tls = trust::tls(options.authorities.as_deref(), encrypted)?;
+        let http = CONNECT_TIMEOUTS.map(|connect_timeout| {
+            let mut connector = HttpConnector::new();
+            connector.set_connect_timeout(Some(connect_timeout));
+            connector.set_keepalive(Some(LOST_AFTER / 2));
+            #[cfg(target_os = "linux")]
+            connector.set_tcp_user_timeout(Some(LOST_AFTER));
+            connector.set_nodelay(true);
+            connector.enforce_http(false);
+            let connector = HttpsConnectorBuilder::new()
+                .with_tls_config(tls.clone())
+                .https_or_http()
+                .enable_http1()
+                .wrap_connector(connector);
+            legacy::Client::builder(TokioExecutor::new())
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                .pool_timer(TokioTimer::new())
+                .build(connector)
+        });
         let inner = Inner {
             http,
+            uploads: Arc::default(),
             options,
             preferred: AtomicUsize::new(0),
             session: Session::default(),
@@ -108,6 +120,7 @@ impl Client {
     pub fn new_session(&self, token: Option<&str>) -> Self {
         let inner = Inner {
             http: self.0.http.clone(),
+            uploads: Arc::clone(&self.0.uploads),
             options: self.0.options.clone(),
             preferred: AtomicUsize::new(self.0.preferred.load(Ordering::Relaxed)),
             session: Session::starting_with(token),
@@ -163,16 +176,12 @@ impl Client {
 
     /// Sends `call` until a node answers with success, and returns the response.
     pub(super) async fn send(&self, call: Call) -> Result<BufferedResponse, ClientError> {
-        let limit = call.timeout.unwrap_or(self.0.options.response_timeout);
         let mut retry = self.retry(&call);
         while let Some(node) = retry.next().await {
-            let attempt = async {
-                let response = self.open(node, &call).await?;
-                self.read_response(node, response).await
+            let result = match self.open(node, &call, &retry).await {
+                Ok(response) => read_response(node, response, self.limit(&call)).await,
+                Err(failure) => Err(failure),
             };
-            let result = timeout(limit, attempt)
-                .await
-                .unwrap_or_else(|_| Err(Failure::timed_out(limit)));
             match result {
                 Ok(response) => {
                     self.0.preferred.store(retry.node(), Ordering::Relaxed);
@@ -193,25 +202,9 @@ impl Client {
         &self,
         call: &Call,
     ) -> Result<(String, Response<Incoming>), ClientError> {
-        let limit = call.timeout.unwrap_or(self.0.options.response_timeout);
         let mut retry = self.retry(call);
         while let Some(node) = retry.next().await {
-            let beginning = async {
-                let response = self.open(node, call).await?;
-                if response.status().is_success() {
-                    return Ok(response);
-                }
-                Err(match self.read_response(node, response).await {
-                    Ok(_) => {
-                        Failure::NoResponse("the status of the answer is contradictory".to_owned())
-                    }
-                    Err(failure) => failure,
-                })
-            };
-            let begun = timeout(limit, beginning)
-                .await
-                .unwrap_or_else(|_| Err(Failure::timed_out(limit)));
-            match begun {
+            match self.open(node, call, &retry).await {
                 Ok(response) => {
                     self.0.preferred.store(retry.node(), Ordering::Relaxed);
                     return Ok((node.to_string(), response));
@@ -234,17 +227,16 @@ impl Client {
         let (node, response) = self.stream(call).await?;
         let mut body = response.into_body();
         let mut bytes = 0;
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| ClientError::NoResponse {
-                node: node.clone(),
-                why: root_cause(&error),
-                write: false,
-            })?;
-            if let Ok(data) = frame.into_data() {
-                target.write_all(&data).await.map_err(target_error)?;
-                bytes += data.len() as u64;
-                progress(bytes);
-            }
+        let silence = self.limit(call) * DOWNLOAD_PATIENCE;
+        let no_response = |why| ClientError::NoResponse {
+            node: node.clone(),
+            why,
+            write: false,
+        };
+        while let Some(data) = next_chunk(&mut body, silence).await.map_err(no_response)? {
+            target.write_all(&data).await.map_err(target_error)?;
+            bytes += data.len() as u64;
+            progress(bytes);
         }
         target.flush().await.map_err(target_error)
     }
@@ -254,9 +246,19 @@ impl Client {
         RetryState::new(&self.0.options, call, first)
     }
 
-    /// Sends a request to one node, and returns the response without its body.
-    async fn open(&self, node: &NodeAddress, call: &Call) -> Result<Response<Incoming>, Failure> {
-        let body = call.payload.open().await?;
+    /// Returns how long a node may be silent.
+    fn limit(&self, call: &Call) -> Duration {
+        call.timeout.unwrap_or(self.0.options.response_timeout)
+    }
+
+    /// Sends a request to one node. Returns the response without its body, if it is a success.
+    async fn open(
+        &self,
+        node: &NodeAddress,
+        call: &Call,
+        retry: &RetryState<'_>,
+    ) -> Result<Response<Incoming>, Failure> {
+        let (body, bytes) = call.payload.open().await?;
         let mut request = Request::new(body);
         *request.method_mut() = call.method.clone();
         *request.uri_mut() = node.uri(&call.path)?;
@@ -274,7 +276,11 @@ impl Client {
             headers.insert(header::AUTHORIZATION, authorization.clone());
         }
         let token = Session::sent(request.headers()).cloned();
-        let response = self.0.http.request(request).await.map_err(|error| {
+        let limit = self.limit(call);
+        let response = self.0.http[usize::from(retry.is_later_round())].request(request);
+        let response = self.0.uploads.run(bytes, limit, response).await;
+        let response = response.ok_or_else(|| Failure::timed_out(limit))?;
+        let response = response.map_err(|error| {
             let why = root_cause(&error);
             if error.is_connect() {
                 Failure::Unreachable(why)
@@ -285,30 +291,37 @@ impl Client {
         if self.0.options.session {
             self.0.session.take(token.as_ref(), response.headers());
         }
-        Ok(response)
-    }
-
-    /// Reads the body of a response.
-    async fn read_response(
-        &self,
-        node: &NodeAddress,
-        response: Response<Incoming>,
-    ) -> Result<BufferedResponse, Failure> {
-        let (parts, body) = response.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
-        let body = body.map_err(|error| Failure::NoResponse(root_cause(&*error)))?;
-        let response = BufferedResponse {
-            node: node.to_string(),
-            status: parts.status,
-            headers: parts.headers,
-            body: body.to_bytes(),
-        };
-        if response.status.is_success() {
-            Ok(response)
-        } else {
-            Err(Failure::Refused(Box::new(response.problem())))
+        if response.status().is_success() {
+            return Ok(response);
         }
+        let refusal = read_response(node, response, limit).await?;
+        Err(Failure::Refused(Box::new(refusal.problem())))
     }
+}
+
+/// Reads the body of a response, unless it stops for `silence`.
+async fn read_response(
+    node: &NodeAddress,
+    response: Response<Incoming>,
+    silence: Duration,
+) -> Result<BufferedResponse, Failure> {
+    let (parts, mut incoming) = response.into_parts();
+    let mut body = BytesMut::new();
+    while let Some(data) = next_chunk(&mut incoming, silence)
+        .await
+        .map_err(Failure::NoResponse)?
+    {
+        if body.len() + data.len() > MAX_RESPONSE_BYTES {
+            return Err(Failure::NoResponse("the answer is too long".to_owned()));
+        }
+        body.extend_from_slice(&data);
+    }
+    Ok(BufferedResponse {
+        node: node.to_string(),
+        status: parts.status,
+        headers: parts.headers,
+        body: body.freeze(),
+    })
 }
 
 /// Returns the text of the innermost cause. The outer errors say only that there was an error.

@@ -4,19 +4,15 @@ use std::path::PathBuf;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use grapevine_api::{CardReport, ImportCounts, ImportLine};
-use http_body_util::BodyExt as _;
 use hyper::{Method, Response, StatusCode, body::Incoming, header::ACCEPT};
 
 use super::{
-    body::Payload,
-    call::Call,
-    client::{Client, root_cause},
-    error::ClientError,
+    body::Payload, call::Call, client::Client, deadline::next_chunk, error::ClientError,
     problem::Problem,
 };
 
-/// The timeout for the upload, before the node starts to report.
-const UPLOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);
+/// How long the node may be silent after the upload, and between two lines of its report.
+const REPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);
 /// Maximum number of bytes of the report on one card.
 const MAX_LINE_BYTES: usize = 4 * 1_024 * 1_024;
 
@@ -67,7 +63,7 @@ impl ContactsFile {
             .body(&self.content_type, self.payload)?
             .header(ACCEPT, "application/x-ndjson")?
             .optional("map", self.map.as_deref());
-        call.timeout = Some(UPLOAD_TIMEOUT);
+        call.timeout = Some(REPORT_TIMEOUT);
         let (node, response) = client.stream(&call).await?;
         let mut lines = Lines {
             node,
@@ -121,17 +117,16 @@ impl Lines {
             if self.buffer.len() > MAX_LINE_BYTES {
                 return Err(self.unexpected("a line is too long"));
             }
-            let Some(frame) = self.response.body_mut().frame().await else {
-                return Ok(None);
-            };
-            let frame = frame.map_err(|error| ClientError::NoResponse {
+            let data = next_chunk(self.response.body_mut(), REPORT_TIMEOUT).await;
+            let data = data.map_err(|why| ClientError::NoResponse {
                 node: self.node.clone(),
-                why: root_cause(&error),
+                why,
                 write: true,
             })?;
-            if let Ok(data) = frame.into_data() {
-                self.buffer.extend_from_slice(&data);
-            }
+            let Some(data) = data else {
+                return Ok(None);
+            };
+            self.buffer.extend_from_slice(&data);
         }
     }
 

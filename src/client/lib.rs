@@ -40,6 +40,7 @@ mod cluster;
 mod contact;
 mod contacts;
 mod counters;
+mod deadline;
 mod dump;
 mod error;
 mod feed;

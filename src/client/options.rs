@@ -63,8 +63,9 @@ impl ClientOptions {
         Ok(self)
     }
 
-    /// Sets the timeout for a complete response of one node. Default: 35 s, a little more than the
-    /// limit of the nodes.
+    /// Sets how long a node may be silent: before its response begins, and between two parts of it.
+    /// An upload also gets the time that it needs at 64 kbit/s. An export or a backup may pause for
+    /// four times as long. Default: 35 s, a little more than the limit of the nodes.
     #[must_use]
     pub fn response_timeout(mut self, timeout: Duration) -> Self {
         self.response_timeout = timeout;

@@ -82,6 +82,11 @@ impl<'a> RetryState<'a> {
         (self.first + attempt) % self.options.nodes.len()
     }
 
+    /// Returns true if each node was tried before.
+    pub(super) fn is_later_round(&self) -> bool {
+        self.attempt > self.options.nodes.len()
+    }
+
     /// Returns the next node, or `None` after the last round. Waits between two rounds.
     pub(super) async fn next(&mut self) -> Option<&'a NodeAddress> {
         let nodes = self.options.nodes.len();

@@ -167,7 +167,8 @@ settings! {
     /// Largest HTTP request body, and largest argument of a Redis command
     #[arg(long, help_heading = "Clients", value_name = "BYTES")]
     max_body_bytes: usize = 8_388_608, allow number::<usize>(1_024..=67_108_864, "bytes");
-    /// Time limit for an HTTP request, and for a Redis command to arrive
+    /// Time limit for the answer to an HTTP request, and for a pause while a request or a Redis
+    /// command arrives
     #[arg(long, help_heading = "Clients", value_name = "MS")]
     request_timeout_ms: u64 = 30_000, allow number::<u64>(100..=600_000, "milliseconds");
     /// How long a request waits for the writes that its session token names

@@ -25,7 +25,7 @@ use super::{
     server::body_file::spool,
 };
 
-/// The longest that an import may take.
+/// The longest that an import may take after its file has arrived.
 pub(super) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an imported bundle: 64 GiB.
 const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;

@@ -14,6 +14,7 @@ pub(super) mod meter;
 pub(super) mod metered_body;
 pub(super) mod metered_response;
 mod progress;
+mod request_deadline;
 pub(super) mod request_id;
 
 use self::request_id::RequestIdExt as _;
@@ -28,7 +29,8 @@ use axum::{
     response::IntoResponse,
 };
 use grapevine_server::{
-    ConnectionPermit, IncomingConnection, NegotiatedStream, RequestMemory, ResponseMemory, Server,
+    ArrivalDeadline, ConnectionPermit, IncomingConnection, NegotiatedStream, RequestMemory,
+    ResponseMemory, Server,
 };
 use grapevine_service::{Caller, MAX_LEASE_WAIT};
 use grapevine_telemetry::traces::RequestSpan;
@@ -37,7 +39,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
-    time::timeout,
+    time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 use tower::Service;
@@ -57,6 +59,7 @@ use super::{
         headers::dress,
         metered_body::meter,
         metered_response::{is_small, reserve_memory},
+        request_deadline::RequestDeadline,
         request_id::CURRENT,
     },
 };
@@ -262,23 +265,31 @@ impl ConnectionContext {
     /// may still happen.
     async fn route(&self, request: Request<Incoming>, caller: Option<&Caller>) -> Response<Body> {
         let (method, path) = (request.method(), request.uri().path());
-        let limit = self.authorization.state.limits.request_timeout + extra_time(method, path);
+        let silence = self.authorization.state.limits.request_timeout;
+        let limit = silence + extra_time(method, path);
         let is_safe = method.is_safe();
         // A spooled body goes to a file, not to memory.
         let is_spooled = [BUNDLE, CONTACTS_IMPORT].contains(&path);
         let mut reservation = None;
+        let mut deadline = RequestDeadline::Fixed(Instant::now() + limit);
         let request = request.map(|body| {
             let body = AuthorizedBody::new(body, caller.cloned());
-            if is_spooled || body.is_end_stream() {
+            if body.is_end_stream() {
                 return Body::new(body);
             }
             let is_public = caller.is_none_or(Caller::is_public);
+            let arrival = ArrivalDeadline::new(silence, is_public);
+            let (moving, body) = RequestDeadline::with_body(body, arrival, limit);
+            deadline = moving;
+            if is_spooled {
+                return Body::new(body);
+            }
             let (body, reserved) = meter(self.request_memory.reservation(is_public), body);
             reservation = Some(reserved);
             Body::new(body)
         });
         let mut call = Box::pin(self.router.clone().call(request));
-        let Ok(Ok(response)) = timeout(limit, call.as_mut()).await else {
+        let Some(Ok(response)) = deadline.run(call.as_mut()).await else {
             if let Some(reservation) = reservation {
                 // A write that the store has not decided yet keeps its memory. The rest of the body
                 // is not read.
@@ -288,7 +299,9 @@ impl ConnectionContext {
                     drop(reservation);
                 });
             }
-            let detail = format!("no answer within {limit:?}; a write may still have happened");
+            let detail = format!(
+                "the body stopped for {silence:?}, or there was no answer within {limit:?}; a write may still have happened"
+            );
             return Problem::new(ProblemKind::Timeout, detail).into_response();
         };
         // A write that has happened is reported. But a read that waited is refused if its token has
@@ -326,7 +339,7 @@ impl ConnectionContext {
     }
 }
 
-/// Returns how much longer than others a request may take.
+/// Returns how much longer than others a request may take after its body has arrived.
 fn extra_time(method: &Method, path: &str) -> Duration {
     match path {
         CONVERGENCE => MAX_CONVERGENCE_WAIT,
@@ -342,7 +355,7 @@ fn extra_time(method: &Method, path: &str) -> Duration {
 #[cfg(test)]
 mod tests {
     use grapevine_server::ReadDeadline;
-    use tokio::io::AsyncWriteExt;
+    use tokio::{io::AsyncWriteExt, time::timeout};
 
     use super::*;
 

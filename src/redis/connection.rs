@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_model::Role;
-use grapevine_server::{ConnectionPermit, Reservation};
+use grapevine_server::{ArrivalDeadline, ConnectionPermit, Reservation};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink},
     time::{Duration, Instant, sleep_until, timeout},
@@ -72,8 +72,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Replies to commands until the client leaves or `closing` is cancelled.
     pub(super) async fn serve(mut self, closing: &CancellationToken) -> io::Result<()> {
         let [mut read_bytes, max_bytes] = READ_BYTES;
-        // When the rest of a command, or of a large transaction, must have arrived.
-        let mut deadline = None;
+        // When more of a command, or of a large transaction, must have arrived.
+        let mut deadline: Option<ArrivalDeadline> = None;
         loop {
             let has_replied = self.process_input().await?;
             self.flush().await?;
@@ -81,11 +81,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 return close_gracefully(self.stream).await;
             }
             let transaction = self.client.transaction.as_ref();
-            let is_large = transaction.is_some_and(|it| it.buffered_bytes() > SMALL_BYTES);
+            let queued_bytes = transaction.map_or(0, |it| it.buffered_bytes());
+            let is_large = queued_bytes > SMALL_BYTES;
             if self.decoder.buffered_bytes() == 0 && !is_large {
                 deadline = None;
             } else if (has_replied && !is_large) || deadline.is_none() {
-                deadline = Some(Instant::now() + self.client.shared.limits.command_timeout);
+                let period = self.client.shared.limits.command_timeout;
+                deadline = Some(ArrivalDeadline::new(period, self.client.is_public()));
+            }
+            if let Some(deadline) = &mut deadline {
+                deadline.note_size((queued_bytes + self.decoder.buffered_bytes()) as u64);
             }
             if self.client.subscriptions.is_empty() {
                 self.permit.mark_idle();
@@ -94,7 +99,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
             let late = async {
                 match deadline {
-                    Some(deadline) => sleep_until(deadline).await,
+                    Some(deadline) => sleep_until(deadline.at()).await,
                     None => std::future::pending().await,
                 }
             };

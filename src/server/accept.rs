@@ -232,6 +232,9 @@ impl IncomingConnection {
         if let Err(error) = socket::notice_lost_client(&stream, READ_WITHIN) {
             tracing::debug!(%error, "cannot set the timeouts of a connection; a lost client is noticed late");
         }
+        if let Err(error) = socket::limit_unsent_bytes(&stream) {
+            tracing::debug!(%error, "cannot set TCP_NOTSENT_LOWAT; a slow client may be cut off");
+        }
         let bounded = |stream| ReadDeadline::new(stream, READ_WITHIN);
         let Some(tls) = tls else {
             return Some(NegotiatedStream::Ready(bounded(Either::Right(stream))));

@@ -4,6 +4,7 @@
 //! This crate must not know what a request is.
 
 mod accept;
+mod arrival_deadline;
 mod connections;
 mod read_deadline;
 mod request_memory;
@@ -13,6 +14,7 @@ mod tls;
 
 pub use accept::DrainTimes;
 pub use accept::{IncomingConnection, NegotiatedStream, Server, max_connections};
+pub use arrival_deadline::ArrivalDeadline;
 pub use connections::ConnectionPermit;
 pub use read_deadline::ReadDeadline;
 pub use request_memory::{AcquireFuture, OutOfRequestMemory, RequestMemory, Reservation};

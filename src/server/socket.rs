@@ -29,6 +29,18 @@ pub(crate) fn refuse_new_connections(listener: &TcpListener) -> io::Result<()> {
     Ok(())
 }
 
+/// Lets the system hold only a few bytes that it has not sent yet. By default it takes megabytes,
+/// and then nothing for minutes: a client on a slow link would look as if it had stopped reading.
+#[cfg_attr(
+    not(target_os = "linux"),
+    allow(unused_variables, clippy::unnecessary_wraps)
+)]
+pub(crate) fn limit_unsent_bytes(stream: &TcpStream) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    SockRef::from(stream).set_tcp_notsent_lowat(128 * 1_024)?;
+    Ok(())
+}
+
 /// Closes `stream` if the client has acknowledged nothing for `silence`, also while there is
 /// nothing to send. By default, the system waits for about 15 minutes, or for ever.
 pub(crate) fn notice_lost_client(stream: &TcpStream, silence: Duration) -> io::Result<()> {

@@ -27,5 +27,6 @@ mod problems;
 mod redis;
 mod sessions;
 mod sets;
+mod slow_clients;
 mod tls;
 mod topics;

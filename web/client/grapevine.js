@@ -8,8 +8,12 @@ import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, sleep } from "./util.js";
 
 /** @import { Call, Change, ClientOptions, Lease, SubscriptionOptions } from "./types.js" */
 
-/** How long a node may take to respond, in milliseconds. */
+/** How long a node may be silent, in milliseconds. */
 const TIMEOUT_MS = 10_000;
+/** `fetch` does not show the progress of an upload, so it gets the time it needs at 64 kbit/s. */
+const UPLOAD_BYTES_PER_MS = 8;
+/** A longer timer would end at once. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
 /** How often the client asks all nodes before it gives up, with a pause between two rounds. */
 const ROUNDS = 3;
 /**
@@ -136,12 +140,10 @@ export class Grapevine {
    * @returns {Promise<any>}
    */
   request(method, path, call = {}) {
-    return this.#send(method, path, call, async (response) => {
-      const text = response.headers.get("Content-Type")?.includes("json")
-        ? await response.text()
-        : undefined;
-      if (text !== undefined) return readJson(text);
-      const body = await response.arrayBuffer();
+    return this.#send(method, path, call, async (response, onProgress) => {
+      const body = await readBody(response, onProgress);
+      if (response.headers.get("Content-Type")?.includes("json"))
+        return readJson(await new Response(body).text());
       return response.status === 204 ? undefined : new Response(body, response);
     });
   }
@@ -189,7 +191,7 @@ export class Grapevine {
    * @param {string} method
    * @param {string} path
    * @param {Call} call
-   * @param {(response: Response) => Promise<T>} read
+   * @param {(response: Response, onProgress: () => void) => Promise<T>} read
    * @returns {Promise<T>}
    */
   async #send(method, path, call, read) {
@@ -245,7 +247,7 @@ export class Grapevine {
    * @param {string} method
    * @param {string} path
    * @param {Call} call
-   * @param {(response: Response) => Promise<T>} read
+   * @param {(response: Response, onProgress: () => void) => Promise<T>} read
    * @returns {Promise<T>}
    */
   async #sendTo(node, method, path, call, read) {
@@ -263,15 +265,23 @@ export class Grapevine {
       body = JSON.stringify(call.json);
     }
     const timeout = new AbortController();
-    const timer = setTimeout(() => timeout.abort(), call.timeoutMs ?? this.#timeoutMs);
+    const silenceMs = call.timeoutMs ?? this.#timeoutMs;
+    const abortAfter = (/** @type {number} */ ms) =>
+      setTimeout(() => timeout.abort(), Math.min(ms, MAX_TIMER_MS));
+    let timer = abortAfter(silenceMs + sizeOf(body) / UPLOAD_BYTES_PER_MS);
+    const onProgress = () => {
+      clearTimeout(timer);
+      timer = abortAfter(silenceMs);
+    };
     const signal = call.signal ? AbortSignal.any([timeout.signal, call.signal]) : timeout.signal;
     try {
       // Nodes decide for themselves what a browser may cache.
       const response = await fetch(url, { method, headers, body, signal, credentials: "omit" });
       this.#respondedAt.set(node, Date.now());
+      onProgress();
       if (!response.ok) throw await readProblem(node, response);
       this.#session = response.headers.get("Grapevine-Token") ?? this.#session;
-      return await read(response);
+      return await read(response, onProgress);
     } catch (error) {
       if (error instanceof GrapevineError) throw error;
       if (call.signal?.aborted) throw call.signal.reason;
@@ -289,4 +299,29 @@ export class Grapevine {
       clearTimeout(timer);
     }
   }
+}
+
+/**
+ * Returns the size of a request body in bytes, or 0 if it is not known.
+ * @param {BodyInit | undefined} body
+ */
+function sizeOf(body) {
+  if (typeof body === "string") return new TextEncoder().encode(body).length;
+  if (body instanceof Blob) return body.size;
+  return body && "byteLength" in body ? body.byteLength : 0;
+}
+
+/**
+ * Reads the body of a response, and calls `onProgress` for each part.
+ * @param {Response} response
+ * @param {() => void} onProgress
+ */
+function readBody(response, onProgress) {
+  const watch = new TransformStream({
+    transform(chunk, next) {
+      onProgress();
+      next.enqueue(chunk);
+    },
+  });
+  return new Response(response.body?.pipeThrough(watch)).arrayBuffer();
 }

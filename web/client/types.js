@@ -8,7 +8,8 @@
  *   `https://ship.example:7801`. Without them, the client uses the node that served this file, and
  *   asks it for the others.
  * @property {string} [token] The access token.
- * @property {number} [timeoutMs] How long a node may take to respond.
+ * @property {number} [timeoutMs] How long a node may be silent: before its response, and between
+ *   two parts of it. An upload also gets the time that it needs at 64 kbit/s.
  * @property {number} [rounds] How often to ask all nodes before giving up.
  * @property {() => void} [onSessionLost] If no reachable node has the client's last writes, the
  *   client begins a new session, calls this, and repeats the request. Without this option, the

@@ -114,9 +114,15 @@ export class Link {
   #target = "";
   #server = createServer((client) => this.#join(client));
 
-  /** @param {string} address */
-  static async to(address) {
+  #bytesPerSecond = Infinity;
+
+  /**
+   * @param {string} address
+   * @param {number} [bytesPerSecond] The speed of each direction of each connection.
+   */
+  static async to(address, bytesPerSecond = Infinity) {
     const link = new Link();
+    link.#bytesPerSecond = bytesPerSecond;
     link.#target = address;
     link.#server.listen(0, "127.0.0.1");
     await once(link.#server, "listening");
@@ -155,11 +161,33 @@ export class Link {
         other.destroy();
       });
     }
-    client.on("data", (bytes) => this.#state !== "silent" && node.write(bytes));
+    const [toNode, toClient] = [this.#writer(node), this.#writer(client)];
+    client.on("data", (bytes) => this.#state !== "silent" && toNode(bytes));
     node.on("data", (bytes) => {
       if (this.#state === "deaf") client.destroy();
-      else if (this.#state === "open") client.write(bytes);
+      else if (this.#state === "open") toClient(bytes);
     });
+  }
+
+  /**
+   * Returns a function that queues bytes, and writes them at the speed of the link.
+   * @param {import("node:net").Socket} socket
+   */
+  #writer(socket) {
+    let idleAt = 0;
+    let sent = Promise.resolve();
+    return (/** @type {Buffer} */ bytes) => {
+      if (this.#bytesPerSecond === Infinity) return void socket.write(bytes);
+      for (let at = 0; at < bytes.length; at += 1_000) {
+        const packet = bytes.subarray(at, at + 1_000);
+        idleAt = Math.max(idleAt, performance.now()) + (packet.length * 1_000) / this.#bytesPerSecond;
+        const arrivesAt = idleAt;
+        sent = sent.then(async () => {
+          await new Promise((resolve) => setTimeout(resolve, Math.max(0, arrivesAt - performance.now())));
+          if (this.#state === "open") socket.write(packet);
+        });
+      }
+    };
   }
 }
 

@@ -29,7 +29,7 @@ use crate::{
     server::body_file::spool,
 };
 
-/// The longest that an import may take.
+/// The longest that an import may take after its file has arrived.
 pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an import: 1 GiB.
 pub(crate) const MAX_IMPORT_BYTES: u64 = 1_024 * 1_024 * 1_024;

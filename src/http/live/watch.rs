@@ -4,7 +4,7 @@
 //! Both send server-sent events; `/v1/watch` can also be a WebSocket. The stream gives positions,
 //! from which a client can continue on any node.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use axum::{
     body::Bytes,
@@ -18,7 +18,6 @@ use grapevine_model::{Collection, Since, Topic};
 use grapevine_server::ConnectionPermit;
 use grapevine_service::{Event, Filter, Listener};
 use serde::Deserialize;
-use tokio::time::timeout;
 use utoipa::IntoParams;
 
 use super::events;
@@ -32,8 +31,6 @@ use crate::{
 const LAST_EVENT_ID: &str = "last-event-id";
 /// The name of the header in problems.
 const FIELD: &str = "Last-Event-ID";
-/// A WebSocket is closed if its client reads nothing for this long.
-const MAX_SEND_TIME: Duration = Duration::from_secs(30);
 /// The maximum size in bytes of a message from the client. Such messages are ignored.
 const MAX_CLIENT_MESSAGE_BYTES: usize = 4_096;
 
@@ -204,12 +201,10 @@ async fn send_events(mut socket: WebSocket, mut listener: Listener) {
     }
 }
 
-/// Sends a message. Returns false if the client has left, or does not read it in time.
+/// Sends a message. Returns false if the client has left, or was disconnected because it stopped
+/// reading.
 async fn send(socket: &mut WebSocket, message: Message) -> bool {
-    matches!(
-        timeout(MAX_SEND_TIME, socket.send(message)).await,
-        Ok(Ok(()))
-    )
+    socket.send(message).await.is_ok()
 }
 
 /// Returns the WebSocket messages of an event: a change as its JSON, a position as

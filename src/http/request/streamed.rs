@@ -1,14 +1,14 @@
 //! Responses that are made while they are sent. The next piece is made after the client has read
 //! the one before, so a slow client blocks no thread, and nothing is made for a client that has
 //! left. An error cuts the response off, so the client sees that it is incomplete.
+//!
+//! A response has no time limit. Its connection is closed if the client stops reading.
 
 use std::{
     convert::Infallible,
     future::Future,
-    io,
     pin::Pin,
     task::{Context, Poll, ready},
-    time::{Duration, Instant},
 };
 
 use axum::{
@@ -19,9 +19,6 @@ use grapevine_service::{ServiceError, long_read};
 use hyper::body::Frame;
 use tokio::sync::mpsc;
 
-/// The maximum time that a response may take, because it pins a snapshot.
-const MAX_TIME: Duration = Duration::from_secs(60 * 60);
-
 /// The future that returns the next piece, and the iterator that makes the rest.
 type Next<P> = Pin<Box<dyn Future<Output = Result<(P, Option<Bytes>), BoxError>> + Send>>;
 
@@ -29,7 +26,6 @@ type Next<P> = Pin<Box<dyn Future<Output = Result<(P, Option<Bytes>), BoxError>>
 struct StreamedBody<P> {
     first: Option<Bytes>,
     next: Option<Next<P>>,
-    until: Instant,
 }
 
 /// Returns a body of `pieces`. Waits for the first piece, so that an early error can still be the
@@ -42,7 +38,6 @@ where
     Ok(Body::new(StreamedBody {
         next: first.is_some().then(|| next(pieces)),
         first,
-        until: Instant::now() + MAX_TIME,
     }))
 }
 
@@ -103,12 +98,6 @@ where
         };
         let result = ready!(waiting.as_mut().poll(context));
         self.next = None;
-        let result = result.and_then(|result| {
-            if Instant::now() > self.until {
-                return Err(io::Error::from(io::ErrorKind::TimedOut).into());
-            }
-            Ok(result)
-        });
         match result {
             Ok((_, None)) => Poll::Ready(None),
             Ok((pieces, Some(piece))) => {

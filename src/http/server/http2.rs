@@ -24,9 +24,11 @@ const MAX_STREAMS: u32 = 100;
 const MAX_BUFFER_BYTES: u32 = 256 * 1_024;
 /// The maximum number of bytes of a response that wait to be sent.
 const MAX_RESPONSE_BUFFER_BYTES: usize = 64 * 1_024;
-/// A client that does not answer a ping within this time has gone. A ping is sent after as long
-/// without data.
+/// A ping is sent after this time without data from the client.
 const PING_PERIOD: Duration = Duration::from_secs(20);
+/// A client that does not answer a ping within this time has gone. On a slow link, the ping waits
+/// behind the data of responses.
+const PING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves one connection until its client closes it, or until `closing` is cancelled and all its
 /// requests are answered. A client that makes the node wait for `idle_timeout` is asked to leave, and
@@ -60,7 +62,7 @@ pub(super) async fn serve<S, A, F>(
         .initial_connection_window_size(MAX_BUFFER_BYTES)
         .max_send_buf_size(MAX_RESPONSE_BUFFER_BYTES)
         .keep_alive_interval(PING_PERIOD)
-        .keep_alive_timeout(PING_PERIOD)
+        .keep_alive_timeout(PING_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service_fn(handler));
     tokio::pin!(connection);
     let ended = tokio::select! {

@@ -148,3 +148,15 @@ test("a client whose last write is lost writes again only in a new session", asy
   await lenient.maps.put("order", { step: 3 });
   assert.equal(losses, 1);
 });
+
+test("a large value crosses a slow link both ways, and a link that stops is noticed", async (t) => {
+  const link = await Link.to(cluster.nodes[0].http, 16_000);
+  t.after(() => link.close());
+  const grapevine = new Grapevine({ nodes: link.url, timeoutMs: 1_500, rounds: 1 });
+  const value = "x".repeat(48_000);
+  await grapevine.kv.put("large", value);
+  assert.equal(await (await grapevine.request("GET", "/v1/kv/large")).text(), value);
+  const stopped = grapevine.request("GET", "/v1/kv/large");
+  setTimeout(() => link.set("silent"), 500);
+  await assert.rejects(stopped, /no response in time/);
+});
