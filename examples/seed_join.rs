@@ -64,10 +64,13 @@ async fn use_cluster(urls: &[String]) -> Result<(), Box<dyn Error>> {
         client.counters().increment("visits", 1).await?;
     }
     for (client, url) in clients.iter().zip(urls) {
-        // Returns as soon as all live members have the same data as this node.
-        let disagreeing = client.cluster().converged(Duration::from_secs(10)).await?;
-        if !disagreeing.is_empty() {
-            return Err(format!("{url} and {disagreeing:?} do not have the same data").into());
+        // Returns as soon as all members have the same data as this node.
+        let convergence = client.cluster().converged(Duration::from_secs(10)).await?;
+        if !convergence.converged {
+            return Err(format!(
+                "{url} does not have the same data as the others: {convergence:?}"
+            )
+            .into());
         }
         let greeting = client.kv().get("greeting").await?;
         let greeting = greeting.ok_or("the greeting is missing")?.value;

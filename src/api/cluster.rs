@@ -157,11 +157,13 @@ pub struct Alarms {
     pub clashes: u64,
 }
 
-/// The response if all live members agree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// The response if the members agree.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Converged {
     /// Always true.
     pub converged: bool,
+    /// The members that could not be compared, because they are not alive. Empty without `live`.
+    pub uncompared: Vec<Member>,
 }
 
 /// The response if the node has left its cluster.

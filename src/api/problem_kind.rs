@@ -87,7 +87,7 @@ problem_kinds! {
     /// The request took too long. A write may have happened.
     Timeout: SERVICE_UNAVAILABLE, "timeout", "The request took too long", true;
     /// Some live members do not have the same data yet.
-    NotConverged: GATEWAY_TIMEOUT, "not-converged", "The live members do not hold the same data yet", false;
+    NotConverged: GATEWAY_TIMEOUT, "not-converged", "The members are not known to hold the same data", false;
     /// A counter did not reach the expected value in time.
     NotReached: CONFLICT, "not-reached", "The counter did not reach the value in time", false;
     /// The node has not yet received the writes of the session. Nothing was written.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, ClientError, ClusterStatus, Member, Voters};
+use grapevine_client::{Client, ClientError, ClusterStatus, Convergence, Member, Voters};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -65,8 +65,13 @@ enum Action {
         #[command(subcommand)]
         action: Option<VotersAction>,
     },
-    /// Wait until all live members have the same data
-    #[command(after_help = "Example:\n  grapevine cluster wait --members 3 --for 30")]
+    /// Wait until all members have the same data
+    ///
+    /// A member that is not alive cannot be compared, and may have writes that the others lack. The
+    /// command names such members, and fails unless you give --live.
+    #[command(
+        after_help = "Examples:\n  grapevine cluster wait --members 3 --for 30\n  grapevine cluster wait --live"
+    )]
     Wait(Wait),
 }
 
@@ -113,6 +118,9 @@ struct Wait {
     /// Also wait until this many members are alive
     #[arg(long, default_value_t = 1, value_name = "COUNT")]
     members: usize,
+    /// Succeed when the live members have the same data, even if other members are away
+    #[arg(long)]
+    live: bool,
 }
 
 impl Cluster {
@@ -218,20 +226,46 @@ impl Wait {
         }
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let disagreeing = client.cluster().converged(left.min(MAX_WAIT)).await?;
-            if disagreeing.is_empty() {
-                return output.emit(&json!({ "converged": true }), |_| {
-                    "all live members have the same data".to_owned()
-                });
+            let (cluster, wait) = (client.cluster(), left.min(MAX_WAIT));
+            let convergence = if self.live {
+                cluster.live_converged(wait).await?
+            } else {
+                cluster.converged(wait).await?
+            };
+            if convergence.converged {
+                return output.emit(&convergence, convergence_text);
             }
             if Instant::now() >= deadline {
-                bail!(
-                    "these members do not have the same data yet: {}",
-                    disagreeing.join(", ")
-                );
+                let has_advice = convergence.disagreeing.is_empty();
+                let advice = has_advice.then_some("; with --live, only the live members count");
+                bail!("{}{}", convergence_text(&convergence), advice.unwrap_or(""));
             }
         }
     }
+}
+
+fn convergence_text(convergence: &Convergence) -> String {
+    let names = |names: &[String]| printable(&names.join(", "));
+    let Convergence {
+        disagreeing,
+        uncompared,
+        ..
+    } = convergence;
+    let mut text = if !disagreeing.is_empty() {
+        format!(
+            "these members do not have the same data yet: {}",
+            names(disagreeing)
+        )
+    } else if uncompared.is_empty() {
+        "all members have the same data".to_owned()
+    } else {
+        "all live members have the same data".to_owned()
+    };
+    if !uncompared.is_empty() {
+        text.push_str("; these members are not alive and could not be compared: ");
+        text.push_str(&names(uncompared));
+    }
+    text
 }
 
 /// Returns the replica id of a member. `member` is its name or its replica id. If several members

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use grapevine_api::ClusterStatus;
 use hyper::Method;
+use serde::Serialize;
+use serde_json::Value;
 
 use super::{
     call::{Call, escaped},
@@ -14,6 +16,17 @@ use super::{
 
 /// How much longer the client waits than the node.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
+
+/// The result of comparing the members with the node that answers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Convergence {
+    /// True if all members that the call waited for have the same data.
+    pub converged: bool,
+    /// The names of the live members that have other data.
+    pub disagreeing: Vec<String>,
+    /// The names of the members that could not be compared, because they are not alive.
+    pub uncompared: Vec<String>,
+}
 
 /// The operations on the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -33,26 +46,46 @@ impl Cluster<'_> {
         self.0.send(Call::get("/v1/cluster")).await?.json()
     }
 
-    /// Waits until all live members have the same data as the node that answers, for at most `wait`
-    /// (up to 60 s). Returns the names of the members that do not.
-    pub async fn converged(&self, wait: Duration) -> Result<Vec<String>, ClientError> {
+    /// Waits until all members have the same data as the node that answers, for at most `wait` (up
+    /// to 60 s). It also waits for members that are not alive.
+    pub async fn converged(&self, wait: Duration) -> Result<Convergence, ClientError> {
+        self.compare(wait, None).await
+    }
+
+    /// Like [`Self::converged`], but waits only for the live members. The others may have writes
+    /// that the node lacks.
+    pub async fn live_converged(&self, wait: Duration) -> Result<Convergence, ClientError> {
+        self.compare(wait, Some("true")).await
+    }
+
+    async fn compare(
+        &self,
+        wait: Duration,
+        live: Option<&str>,
+    ) -> Result<Convergence, ClientError> {
         let mut call = Call::get("/v1/cluster/convergence")
-            .parameter("wait", &format!("{}ms", wait.as_millis()));
+            .parameter("wait", &format!("{}ms", wait.as_millis()))
+            .optional("live", live);
         call.timeout = Some(wait + WAIT_MARGIN);
-        match self.0.send(call).await {
-            Ok(_) => Ok(Vec::new()),
+        let body: Value = match self.0.send(call).await {
+            Ok(response) => response.json()?,
             Err(ClientError::Problem(problem))
                 if problem.kind == Some(ProblemKind::NotConverged) =>
             {
-                let disagreeing = problem.body["disagreeing"].as_array();
-                Ok(disagreeing
-                    .into_iter()
-                    .flatten()
-                    .map(|member| member["name"].as_str().unwrap_or("?").to_owned())
-                    .collect())
+                problem.body
             }
-            Err(error) => Err(error),
-        }
+            Err(error) => return Err(error),
+        };
+        let names = |list: &str| {
+            let members = body[list].as_array().into_iter().flatten();
+            let names = members.map(|member| member["name"].as_str().unwrap_or("?").to_owned());
+            names.collect()
+        };
+        Ok(Convergence {
+            converged: body["converged"] == true,
+            disagreeing: names("disagreeing"),
+            uncompared: names("uncompared"),
+        })
     }
 
     /// Makes the node that answers leave the cluster for good, after the live members have all of

@@ -63,7 +63,7 @@ pub use batch::{MAX_BATCH, WriteResult};
 pub use bundle::Bundles;
 pub use call::{Condition, Tagged};
 pub use client::Client;
-pub use cluster::Cluster;
+pub use cluster::{Cluster, Convergence};
 pub use contact::PhotoBytes;
 pub use contacts::Contacts;
 pub use counters::{Counter, Counters, Tally};

@@ -1,6 +1,6 @@
 //! The cluster as this node sees it, and the node's own health, log level and metrics.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use grapevine_api::{
     Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LogLevel, Member, Namesakes,
@@ -13,12 +13,24 @@ use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Collection, EntityId, Role, rfc3339};
 use grapevine_store::StoreError;
 use grapevine_telemetry::metrics::Exposition;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Caller, Service, ServiceError};
 
 /// The key that is read to test the store. It need not exist.
 const PROBE_KEY: &str = "readiness";
+
+/// How often a request that waits for convergence looks whether absent members are back.
+const ABSENCE_PERIOD: Duration = Duration::from_millis(100);
+
+/// The members that are not known to hold the same data as this node.
+#[derive(Clone, Debug)]
+pub struct Convergence {
+    /// Live members that hold other data.
+    pub disagreeing: Vec<Member>,
+    /// Members that are not alive.
+    pub uncompared: Vec<Member>,
+}
 
 /// The result of a check: its name, and what is wrong, if something is.
 pub type HealthCheck = (&'static str, Option<String>);
@@ -49,17 +61,55 @@ impl Service {
         })
     }
 
-    /// Waits until all live members hold the same data as this node, at most for `wait`. Returns
-    /// those that do not.
-    pub async fn disagreeing(
+    /// Waits until all members hold the same data as this node, at most for `wait`. With
+    /// `only_live`, it does not wait for members that are not alive.
+    pub async fn convergence(
         &self,
         caller: &Caller,
         wait: Duration,
-    ) -> Result<Vec<Member>, ServiceError> {
+        only_live: bool,
+    ) -> Result<Convergence, ServiceError> {
         caller.check_sees_cluster()?;
-        let converged = self.unless_closing(self.cluster.converged(wait)).await?;
+        let until = Instant::now() + wait;
+        self.unless_closing(async {
+            loop {
+                let convergence = self.compare(until).await;
+                if only_live || convergence.uncompared.is_empty() {
+                    return convergence;
+                }
+                // A comparison costs bytes on every link. So the next one waits for all members.
+                loop {
+                    sleep_until(until.min(Instant::now() + ABSENCE_PERIOD)).await;
+                    if Instant::now() >= until {
+                        return convergence;
+                    }
+                    if self.absent_members().await.is_empty() {
+                        break;
+                    }
+                }
+            }
+        })
+        .await
+    }
+
+    async fn compare(&self, until: Instant) -> Convergence {
+        // A member that comes or goes during the comparison may have had no part in it.
+        let mut absent = self.absent_members().await;
+        let converged = self.cluster.converged(until - Instant::now()).await;
+        absent.extend(self.absent_members().await);
         let disagreeing = converged.err().unwrap_or_default();
-        Ok(disagreeing.into_iter().map(member).collect())
+        let mut uncompared: Vec<Member> = absent.into_values().map(member).collect();
+        uncompared.sort_by(|one, other| one.name.cmp(&other.name));
+        Convergence {
+            disagreeing: disagreeing.into_iter().map(member).collect(),
+            uncompared,
+        }
+    }
+
+    async fn absent_members(&self) -> BTreeMap<ReplicaId, MemberStatus> {
+        let members = self.cluster.members().await.into_iter();
+        let absent = members.filter(|member| !member.alive);
+        absent.map(|member| (member.replica, member)).collect()
     }
 
     /// Removes a member that will not come back.

@@ -44,7 +44,7 @@ pub use address_book::import::{Import, ImportError, ImportFormat, ImportPermit};
 pub use address_book::lists::ContactsRequest;
 pub use bundles::BundleImport;
 pub use caller::{AccessEnded, Caller};
-pub use cluster::HealthCheck;
+pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     Command, ContactCommand, CounterCommand, ExpiryCondition, KEY_COLLECTIONS, KeyOperation,
     KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand, OfflineCommand,

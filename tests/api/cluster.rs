@@ -53,7 +53,7 @@ async fn convergence_names_the_members_that_do_not_agree() {
     let server = TestServer::start().await;
     set_members(&server, vec![member("alpha", true)]);
     let agreed = expect(server.get("/v1/cluster/convergence").await, 200).await;
-    assert_eq!(agreed, json!({"converged": true}));
+    assert_eq!(agreed, json!({"converged": true, "uncompared": []}));
     set_members(&server, vec![member("alpha", true), member("beta", false)]);
     let problem = server.get("/v1/cluster/convergence?wait=500ms").await;
     let problem = expect_problem(problem, 504, None).await;
@@ -82,6 +82,33 @@ async fn convergence_names_the_members_that_do_not_agree() {
         expect_problem(response, 400, Some("wait")).await;
     }
     expect(server.get("/v1/cluster/convergence?wait=0s").await, 504).await;
+}
+
+#[tokio::test]
+async fn convergence_names_the_members_that_could_not_be_compared() {
+    let server = TestServer::start().await;
+    // Its last report agreed, but it may have written since.
+    let away = MemberStatus {
+        alive: false,
+        ..member("ship", true)
+    };
+    set_members(&server, vec![member("alpha", true), away]);
+    let problem = server.get("/v1/cluster/convergence?wait=200ms").await;
+    let problem = expect_problem(problem, 504, None).await;
+    assert_eq!(problem["converged"], false);
+    assert_eq!(problem["uncompared"][0]["name"], "ship");
+    assert_eq!(problem["disagreeing"], json!([]));
+    let live = expect(server.get("/v1/cluster/convergence?live=true").await, 200).await;
+    assert_eq!(live["uncompared"][0]["name"], "ship");
+    let invalid = server.get("/v1/cluster/convergence?live=yes").await;
+    expect_problem(invalid, 400, Some("live")).await;
+
+    let come_back = async {
+        server.wait_for_requests(1).await;
+        set_members(&server, vec![member("alpha", true), member("ship", true)]);
+    };
+    let (waited, ()) = tokio::join!(server.get("/v1/cluster/convergence?wait=30s"), come_back);
+    assert_eq!(expect(waited, 200).await["uncompared"], json!([]));
 }
 
 #[tokio::test]

@@ -187,6 +187,23 @@ async fn cluster_shows_the_members_waits_for_them_and_refuses_to_forget_a_live_o
         "{}",
         error_message(&few)
     );
+
+    second.shutdown().await;
+    crate::support::wait::eventually("the first node is alone", async || {
+        let members = first.cluster().members().await;
+        members.iter().any(|member| !member.alive).then_some(())
+    })
+    .await;
+    let alone = run_on(&at, &["cluster", "wait", "--for", "0"]);
+    assert_eq!(alone.status.code(), Some(1));
+    let message = error_message(&alone);
+    assert!(
+        message.contains("compared: second; with --live"),
+        "{message}"
+    );
+    let live = &json_of(&at, &["cluster", "wait", "--live"])[0];
+    assert_eq!(live["converged"], true);
+    assert_eq!(live["uncompared"][0], "second");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -171,7 +171,7 @@ async fn converge(nodes: &[NodeClient], healed: Instant) -> Option<String> {
     loop {
         let mut seen = Vec::new();
         for node in nodes {
-            let converged = node.get("/v1/cluster/convergence?wait=1s").await;
+            let converged = node.get("/v1/cluster/convergence?wait=1s&live=true").await;
             let cluster = node.get("/v1/cluster").await;
             let members = cluster.as_ref().map(|cluster| {
                 let members = cluster["members"].as_array().into_iter().flatten();

@@ -53,7 +53,8 @@ pub(crate) async fn all_see_all(nodes: &[NodeClient]) {
 pub(crate) async fn all_agree(nodes: &[NodeClient]) {
     for node in nodes {
         until("agreement of all nodes", async || {
-            node.get("/v1/cluster/convergence?wait=5s").await?;
+            node.get("/v1/cluster/convergence?wait=5s&live=true")
+                .await?;
             let cluster = node.get("/v1/cluster").await?;
             let agreeing = alive(&cluster)
                 .filter(|member| member["agrees"] == true)

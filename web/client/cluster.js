@@ -3,7 +3,7 @@ import { GrapevineError } from "./error.js";
 import { idempotent, MIN_BACKOFF_MS, path, sleep } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { AccessToken, ClusterStatus, Lease, Page, Paging } from "./types.js" */
+/** @import { AccessToken, ClusterStatus, Lease, Member, Page, Paging } from "./types.js" */
 
 /** The nodes. */
 export class Cluster {
@@ -15,6 +15,27 @@ export class Cluster {
   /** @returns {Promise<ClusterStatus>} */
   status() {
     return this.#client.request("GET", "/v1/cluster");
+  }
+  /**
+   * Waits until all members have the same data as the node that responds, for at most `wait`
+   * seconds (up to 60). A member that is not alive cannot be compared: then `converged` is false,
+   * unless `live` is set.
+   * @param {{ wait?: number, live?: boolean, signal?: AbortSignal }} [options]
+   * @returns {Promise<{ converged: boolean, disagreeing: Member[], uncompared: Member[] }>}
+   */
+  async converged({ wait = 0, live, signal } = {}) {
+    const query = { wait: `${Math.round(wait * 1_000)}ms`, live };
+    const call = { query, signal, timeoutMs: (wait + 10) * 1_000 };
+    const result = this.#client.request("GET", "/v1/cluster/convergence", call);
+    const {
+      converged,
+      disagreeing = [],
+      uncompared,
+    } = await result.catch((error) => {
+      if (error instanceof GrapevineError && error.kind === "not-converged") return error.problem;
+      throw error;
+    });
+    return { converged, disagreeing, uncompared };
   }
   /** Removes a member that will not come back. @param {string} replica @returns {Promise<void>} */
   remove(replica) {

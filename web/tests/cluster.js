@@ -37,7 +37,7 @@ export class Cluster {
 
   /** Waits until the nodes agree, so that it does not matter which one is asked. */
   async agreed() {
-    const response = await fetch(`${this.nodes[0].url}/v1/cluster/convergence?wait=20s`);
+    const response = await fetch(`${this.nodes[0].url}/v1/cluster/convergence?wait=20s&live=true`);
     const text = await response.text();
     if (!response.ok) throw new Error(text);
   }

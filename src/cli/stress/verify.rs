@@ -103,9 +103,9 @@ async fn agreed(nodes: &[Client], settle: Duration) -> Result<Option<Duration>, 
             let left = settle.saturating_sub(begun.elapsed());
             if node
                 .cluster()
-                .converged(left.min(MAX_WAIT))
+                .live_converged(left.min(MAX_WAIT))
                 .await?
-                .is_empty()
+                .converged
             {
                 break;
             }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use grapevine_api::{ClusterStatus, Converged, LeaveResult, Nothing};
 use grapevine_crdt::ReplicaId;
+use grapevine_service::Convergence;
 use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
@@ -49,35 +50,66 @@ pub(crate) struct ConvergenceQuery {
     #[serde(default)]
     #[param(value_type = String, example = "10s")]
     wait: Wait,
+    /// Succeed if the live members agree, even if others could not be compared.
+    #[param(value_type = Option<bool>, example = true)]
+    live: Option<String>,
 }
 
-/// Check whether all live members agree
+/// Check whether all members agree
+///
+/// A member that is not alive cannot be compared. It may have writes that this node lacks.
 #[utoipa::path(
     get, path = "/v1/cluster/convergence", tag = "cluster", operation_id = "getConvergence",
     params(ConvergenceQuery),
     responses(
         (
-            status = 200, description = "All live members agree", body = Converged,
-            example = json!({"converged": true})
+            status = 200, description = "All members agree; with `live`, all live members",
+            body = Converged, example = json!({"converged": true, "uncompared": []})
         ),
-        (status = 504, description = "`disagreeing` lists the members that do not agree")
+        (
+            status = 504,
+            description = "`disagreeing` lists the live members that do not agree, and \
+                `uncompared` those that are not alive"
+        )
     )
 )]
 pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiResult {
     let wait = request.query.wait.at_most(MAX_CONVERGENCE_WAIT)?;
-    let disagreeing = request
-        .state
-        .disagreeing(&request.caller, wait.unwrap_or_default());
-    let disagreeing = disagreeing.await?;
-    if disagreeing.is_empty() {
-        return json(StatusCode::OK, &Converged { converged: true });
+    let wait = wait.unwrap_or_default();
+    let only_live = request.query.live.as_deref().map_or(Ok(false), str::parse);
+    let only_live =
+        only_live.map_err(|_| Problem::malformed("live", "live must be true or false"))?;
+    let convergence = request.state.convergence(&request.caller, wait, only_live);
+    let Convergence {
+        disagreeing,
+        uncompared,
+    } = convergence.await?;
+    if disagreeing.is_empty() && (only_live || uncompared.is_empty()) {
+        return json(
+            StatusCode::OK,
+            &Converged {
+                converged: true,
+                uncompared,
+            },
+        );
     }
-    let names: Vec<&str> = disagreeing.iter().map(|member| &*member.name).collect();
-    let names = names.join(", ");
-    let detail = format!("these members do not agree with this node: {names}");
+    let reasons = [
+        ("these members do not agree with this node", &disagreeing),
+        (
+            "these members are not alive and could not be compared",
+            &uncompared,
+        ),
+    ];
+    let reasons = reasons.iter().filter(|(_, members)| !members.is_empty());
+    let reasons = reasons.map(|(reason, members)| {
+        let names: Vec<&str> = members.iter().map(|member| &*member.name).collect();
+        format!("{reason}: {}", names.join(", "))
+    });
+    let detail = reasons.collect::<Vec<_>>().join("; ");
     Err(Problem::new(ProblemKind::NotConverged, detail)
         .with("converged", false.into())
-        .with("disagreeing", json!(disagreeing)))
+        .with("disagreeing", json!(disagreeing))
+        .with("uncompared", json!(uncompared)))
 }
 
 /// Remove a lost member

@@ -160,3 +160,16 @@ test("a large value crosses a slow link both ways, and a link that stops is noti
   setTimeout(() => link.set("silent"), 500);
   await assert.rejects(stopped, /no response in time/);
 });
+
+test("convergence names the members that could not be compared", async (t) => {
+  const pair = await Cluster.start(2);
+  t.after(() => pair.close());
+  const { cluster: members } = new Grapevine({ nodes: pair.nodes[0].url });
+  assert.deepEqual(await members.converged({ wait: 20 }), { converged: true, disagreeing: [], uncompared: [] });
+  await pair.nodes[1].kill();
+  await until(async () => (await members.status()).members.some(({ alive }) => !alive), "the node is alone");
+  for (const live of [false, true]) {
+    const { converged, uncompared } = await members.converged({ live });
+    assert.deepEqual([converged, uncompared.map(({ name }) => name)], [live, ["node-2"]]);
+  }
+});
