@@ -378,7 +378,10 @@ async fn every_example_in_the_api_description_works() {
     check(&description, schema, &created, first.name());
     let client = bearing(created["token"].as_str().expect("a token"));
     let mut tried = 0;
-    for operation in operations(&description).into_iter().skip(1) {
+    let mut others = operations(&description).split_off(1);
+    // The cluster converges only without its lost member.
+    others.sort_by_key(|operation| operation.name() != "forgetMember");
+    for operation in others {
         for body in operation.bodies() {
             for with_optional in [false, true] {
                 // These operations work only once.
