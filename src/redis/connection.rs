@@ -18,6 +18,7 @@ use super::{
     pipeline::{CommandIndex, IndexedReply, Pipeline},
     reply::{Protocol, RedisError, Reply},
     table::{Access, Alone, COMMANDS, Command, Run, find},
+    transaction::Transaction,
 };
 
 /// The maximum number of commands that share a read or a commit.
@@ -81,7 +82,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 return close_gracefully(self.stream).await;
             }
             let transaction = self.client.transaction.as_ref();
-            let queued_bytes = transaction.map_or(0, |it| it.buffered_bytes());
+            let queued_bytes = transaction.map_or(0, Transaction::buffered_bytes);
             let is_large = queued_bytes > SMALL_BYTES;
             if self.decoder.buffered_bytes() == 0 && !is_large {
                 deadline = None;
