@@ -42,5 +42,5 @@ pub use sealed_datagram::is_sealed_datagram;
 pub use tcp_fallback::{Carrier, TcpFallback};
 pub use view::{
     Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Health,
-    LeaveError, MemberStatus, NodeStatus, RefusedStatus,
+    LeaveError, MemberStatus, NodeStatus, RefusedStatus, Route, TransferStatus,
 };

@@ -39,17 +39,52 @@ pub struct MemberStatus {
     pub http: String,
     /// The address at which it listens for peers (`host:port`).
     pub peer: String,
-    /// True if gossip or a connection shows that it runs. The answering node is always alive.
+    /// True if connections lead to it, directly or through other members. The answering node is
+    /// always alive.
     pub alive: bool,
     /// True if the root digest that it last sent equals ours.
     pub agrees: bool,
     /// How many of our writes it lacked when it last reported; `None` if it has not reported yet.
     pub lag: Option<u64>,
-    /// The time since its last message; `None` if none came since this node started.
+    /// The time since it was last alive; `None` if it has not been since this node started.
     pub last_heard: Option<Duration>,
     /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` without a
     /// connection to it.
     pub clock_offset_ms: Option<i64>,
+    /// How data gets to it.
+    pub route: Route,
+    /// The progress of sync with it.
+    pub transfer: TransferStatus,
+}
+
+/// How data gets from this node to a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Route {
+    /// No way is known.
+    #[default]
+    Unreachable,
+    /// The member is this node.
+    Local,
+    /// They have a connection.
+    Direct,
+    /// Through the members with these names, the nearest first.
+    Relayed(Vec<String>),
+}
+
+/// The progress of sync with a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TransferStatus {
+    /// The bytes that came over connections to it since the start of this node.
+    pub bytes_in: u64,
+    /// The bytes that went over these connections.
+    pub bytes_out: u64,
+    /// How many of its writes this node lacks; `None` if it has not reported yet.
+    pub missing: Option<u64>,
+    /// The estimated time until both have the same writes; `None` while the backlog does not
+    /// shrink.
+    pub remaining: Option<Duration>,
+    /// True if it is alive, but the backlog has not shrunk for two minutes.
+    pub stalled: bool,
 }
 
 /// A peer that this node refuses.

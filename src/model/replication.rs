@@ -109,7 +109,9 @@ pub struct CommitRecord {
     pub upto: Seq,
     /// The writes of other replicas that the writer held of the contacts that it edited. A receiver
     /// needs them first. Without them, it would show the edit beside values that these writes had
-    /// replaced or hidden, and that other nodes may have garbage-collected.
+    /// replaced or hidden, and that other nodes may have garbage-collected. It also names the
+    /// writer's own earlier writes to these entities, so that a receiver that has them can store
+    /// the cells before the other writes up to `after`.
     pub needs: CausalContext,
     /// The cells as written.
     pub entities: Vec<EntityCells>,
@@ -153,7 +155,8 @@ impl CommitRecord {
                 upto: self.upto,
             });
         }
-        if self.needs.covers(Dot::new(self.replica, Seq::new(1))) {
+        let is_later = |dot: Dot| dot.replica == self.replica && dot.seq > self.after;
+        if self.needs.iter().any(is_later) {
             return Err(Invalid::NeedsItself(self.replica));
         }
         for entity in &self.entities {

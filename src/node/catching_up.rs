@@ -71,7 +71,8 @@ impl CatchUp {
             .incarnations
             .iter()
             .filter(|incarnation| Some(**incarnation) != ours);
-        let linked = |replica| up().any(|report| report.status.replica == replica);
+        let reachable = || reports.iter().filter(|it| it.status.is_reachable());
+        let linked = |replica| reachable().any(|report| report.status.replica == replica);
         let silent = known.gossip.iter().filter(|peer| peer.alive);
         let silent = silent.filter(|peer| !linked(peer.replica)).count();
         let expected = self.has_seeds || others.count() > 0 || !known.read;
@@ -85,13 +86,10 @@ impl CatchUp {
 /// Returns what is still to be fetched from a peer, or `None`.
 fn behind(report: &PeerReport) -> Option<String> {
     let name = report.info.as_ref().map_or("?", |info| info.name.as_str());
-    let has_reported = report
-        .probed
-        .is_some_and(|probed| probed.replied_since(None));
     if report.status.agrees {
         return None;
     }
-    if !has_reported {
+    if !report.status.has_compared {
         return Some(format!("{name} has not reported yet what it holds"));
     }
     let pending = report.status.pending;

@@ -18,7 +18,7 @@ use grapevine_cluster::{
 };
 use tokio::time::sleep;
 
-/// How often the peers are asked again during the wait.
+/// How often the members are compared again during the wait.
 const ASK_PERIOD: Duration = Duration::from_millis(50);
 
 const MEMBER: u8 = 0;
@@ -76,6 +76,7 @@ impl Departure<'_> {
         }
         let _attempt = LeaveAttempt(self.leaving);
         let deadline = Instant::now() + wait;
+        let _polling = self.driver.poll();
         self.wait_for_handover(deadline).await?;
         let Some(replica) = self.view.node().replica else {
             return Err(LeaveError::Alone);
@@ -110,7 +111,6 @@ impl Departure<'_> {
             if Instant::now() >= deadline {
                 return Err(LeaveError::Behind(behind));
             }
-            self.view.probe_peers();
             sleep(ASK_PERIOD).await;
         }
     }

@@ -119,8 +119,6 @@ impl Membership {
         let root = self.store.snapshot().state().root();
         self.gossip.publish(self.replica, root).await;
         let peers = self.gossip.peers().await;
-        let roots = peers.iter().map(|peer| (peer.replica, peer.root));
-        self.driver.gossiped(roots.collect());
         let read_again = last_read.as_ref().is_none_or(|last_read| {
             last_read.root != root && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
         });
@@ -208,11 +206,11 @@ impl Membership {
         self.gossip.advertise(&ours.http, &ours.peer).await;
     }
 
-    /// Returns the members that are alive according to gossip or a connection.
+    /// Returns the members that are alive according to gossip or the reports.
     async fn alive(&self, known: &KnownMembers) -> BTreeSet<ReplicaId> {
         let gossip = known.gossip.iter().filter(|peer| peer.alive);
         let reports = self.driver.peers().await;
-        let up = reports.iter().filter(|report| report.status.up);
+        let up = reports.iter().filter(|report| report.status.is_reachable());
         gossip
             .map(|peer| peer.replica)
             .chain(up.map(|report| report.status.replica))

@@ -363,7 +363,8 @@ async fn enter(member_list: &MemberList, member: &Member) -> Result<ReplicaId, N
 
 fn driver_config(config: &NodeConfig, local: LocalPeer, keyring: Keyring) -> DriverConfig {
     let engine = EngineConfig {
-        probe_period_ms: config.pull_interval_ms,
+        metered: local.metered,
+        report_period_ms: config.pull_interval_ms,
         ..EngineConfig::default()
     };
     DriverConfig {

@@ -7,10 +7,10 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Gossip,
-    GossipPeer, Health, LeaveError, MemberList, MemberListError, MemberStatus, NodeStatus,
-    RefusedStatus,
-    driver::{Driver, LocalPeer, PeerReport, ProbeState},
+    Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Gossip, Health,
+    LeaveError, MemberList, MemberListError, MemberStatus, NodeStatus, RefusedStatus, Route,
+    TransferStatus,
+    driver::{Driver, LocalPeer, PeerReport},
 };
 use grapevine_crdt::ReplicaId;
 use grapevine_model::Root;
@@ -31,8 +31,8 @@ use super::{
     metrics,
 };
 
-/// How often the peers are asked again while a request waits for them to agree.
-const REPROBE_PERIOD: Duration = Duration::from_millis(50);
+/// How often the members are compared again while a request waits for them to agree.
+const CHECK_PERIOD: Duration = Duration::from_millis(50);
 
 /// Adds the metrics of a server.
 pub(super) type ExportMetrics = Box<dyn Fn(&mut Exposition) + Send + Sync>;
@@ -191,26 +191,21 @@ impl ClusterView for View {
         let began = Instant::now();
         let deadline = tokio::time::Instant::from_std(began + wait);
         let (mut changes, mut commits) = (self.driver.changes(), self.store.changes());
-        let before = self.driver.peers().await;
-        let mut probed_at: Option<Instant> = None;
+        let (poll, _polling) = self.driver.poll();
         loop {
             changes.borrow_and_update();
             commits.borrow_and_update();
-            let disagreeing = self.disagreeing(&before).await;
+            let disagreeing = self.disagreeing(poll).await;
             if disagreeing.is_empty() {
                 return Ok(());
             }
             if began.elapsed() >= wait {
                 return Err(disagreeing);
             }
-            if probed_at.is_none_or(|probed_at| probed_at.elapsed() >= REPROBE_PERIOD) {
-                self.driver.probe_all();
-                probed_at = Some(Instant::now());
-            }
             tokio::select! {
                 Ok(()) = changes.changed() => {}
                 Ok(()) = commits.changed() => {}
-                () = sleep(REPROBE_PERIOD) => {}
+                () = sleep(CHECK_PERIOD) => {}
                 () = sleep_until(deadline) => {}
             }
         }
@@ -227,16 +222,13 @@ impl View {
     }
 
     /// Returns the live members that do not hold this node's present data. A member counts as
-    /// agreeing only if it reported the present root digest in reply to a probe that was sent after
-    /// `before` was taken.
-    async fn disagreeing(&self, before: &[PeerReport]) -> Vec<MemberStatus> {
+    /// agreeing only if it reported the present root digest after it had seen `poll`.
+    async fn disagreeing(&self, poll: u64) -> Vec<MemberStatus> {
         let known = Arc::clone(&self.known.borrow());
         let reports = self.driver.peers().await;
-        let root = self.root();
         let agreed = |replica| {
-            probed(&reports, replica).is_some_and(|now| {
-                now.reported_root() == Some(root) && now.replied_since(probed(before, replica))
-            })
+            let mut statuses = reports.iter().map(|report| &report.status);
+            statuses.any(|it| it.replica == replica && it.agrees && it.poll_seen >= Some(poll))
         };
         let ourselves = self.store.replica();
         self.compose(&known, &reports)
@@ -246,36 +238,48 @@ impl View {
             .collect()
     }
 
-    /// Combines the member list, gossip and links into one list, sorted by name. It includes live
+    /// Combines the member list and the reports into one list, sorted by name. It includes connected
     /// nodes that are not on the member list yet.
     fn compose(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
-        let root = self.root();
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
         for (replica, member) in &known.member_list {
             let entry = || silent(*replica, &member.name, &member.http, &member.peer);
             members.entry(*replica).or_insert_with(entry);
         }
-        for peer in known.gossip.iter().filter(|peer| is_alive(peer, reports)) {
-            let entry = || silent(peer.replica, &peer.name, &peer.http, &peer.peer);
-            let member = members.entry(peer.replica).or_insert_with(entry);
-            member.alive = true;
-            member.agrees = peer.root == root;
+        for info in reports.iter().filter_map(|report| report.info.as_ref()) {
+            let entry = || silent(info.replica, &info.name, &info.http, &info.peer);
+            members.entry(info.replica).or_insert_with(entry);
         }
+        let traffic = self.driver.traffic_by_peer();
         for report in reports {
             let status = &report.status;
-            if let Some(info) = &report.info {
-                let entry = || silent(info.replica, &info.name, &info.http, &info.peer);
-                members.entry(info.replica).or_insert_with(entry);
-            }
+            let name = |relay| {
+                members
+                    .get(relay)
+                    .map_or_else(|| relay.to_string(), |it| it.name.clone())
+            };
+            let route = match status.relays.as_deref() {
+                None => Route::Unreachable,
+                Some([]) => Route::Direct,
+                Some(relays) => Route::Relayed(relays.iter().map(name).collect()),
+            };
             let Some(member) = members.get_mut(&status.replica) else {
                 continue;
             };
-            member.alive |= status.up;
-            let reported = report.probed.and_then(|probed| probed.reported_root());
-            member.agrees = reported.map_or(status.agrees, |reported| reported == root);
-            member.lag = status.lag;
+            let traffic = traffic.get(&member.name).copied().unwrap_or_default();
+            member.alive = status.is_reachable();
+            member.agrees = status.agrees;
+            member.lag = status.backlog.map(|backlog| backlog.outgoing);
             member.clock_offset_ms = report.clock_offset_ms;
-            member.last_heard = Some(Duration::from_millis(status.last_heard_ms));
+            member.last_heard = status.last_heard_ms.map(Duration::from_millis);
+            member.route = route;
+            member.transfer = TransferStatus {
+                bytes_in: traffic.bytes_in,
+                bytes_out: traffic.bytes_out,
+                missing: status.backlog.map(|backlog| backlog.incoming),
+                remaining: status.remaining_ms.map(Duration::from_millis),
+                stalled: status.is_stalled,
+            };
         }
         if let Some(replica) = self.store.replica() {
             let LocalPeer {
@@ -287,6 +291,7 @@ impl View {
                 lag: Some(0),
                 last_heard: Some(Duration::ZERO),
                 clock_offset_ms: Some(0),
+                route: Route::Local,
                 ..silent(replica, name, http, peer)
             };
             members.insert(replica, ourselves);
@@ -295,20 +300,6 @@ impl View {
         members.sort_by(|one, other| (&one.name, one.replica).cmp(&(&other.name, other.replica)));
         members
     }
-}
-
-/// Returns true if gossip says that the peer is alive, and no link shows that another incarnation
-/// now uses its address. Gossip needs a second or two to notice that a node has stopped.
-fn is_alive(peer: &GossipPeer, reports: &[PeerReport]) -> bool {
-    let mut infos = reports.iter().filter_map(|report| report.info.as_ref());
-    let replaced = infos.any(|info| info.peer == peer.peer && info.replica != peer.replica);
-    peer.alive && !replaced
-}
-
-fn probed(reports: &[PeerReport], replica: ReplicaId) -> Option<&ProbeState> {
-    let mut reports = reports.iter();
-    let report = reports.find(|report| report.status.replica == replica)?;
-    report.probed.as_ref()
 }
 
 /// Returns the status of a member that has not been heard from.
@@ -323,5 +314,7 @@ fn silent(replica: ReplicaId, name: &str, http: &str, peer: &str) -> MemberStatu
         lag: None,
         last_heard: None,
         clock_offset_ms: None,
+        route: Route::Unreachable,
+        transfer: TransferStatus::default(),
     }
 }

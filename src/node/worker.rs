@@ -171,6 +171,8 @@ pub(super) mod tests {
                 lag: None,
                 last_heard: None,
                 clock_offset_ms: None,
+                route: grapevine_cluster::Route::Direct,
+                transfer: grapevine_cluster::TransferStatus::default(),
             };
             alive.into_iter().map(member).collect()
         }

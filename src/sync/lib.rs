@@ -5,8 +5,10 @@
 
 pub mod engine;
 mod messages;
+mod report;
 
 pub use messages::{
     CompactDelta, CompactFrontier, CompactState, LARGE_FRAME_BYTES, MAX_FRAME_BYTES,
     MAX_LARGE_FRAMES_BYTES, Message, PROTOCOL_VERSION, PeerInfo, Terms,
 };
+pub use report::{CompactCut, MAX_REPORTED, Report};

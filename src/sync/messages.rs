@@ -3,6 +3,9 @@
 //! On the wire, a frame is a length (4 bytes, big-endian, at most [`MAX_FRAME_BYTES`]) and a
 //! [`Message`] encoded with [`codec`](grapevine_util::codec). The first message in each direction
 //! is [`Message::Hello`]. It is not sent again.
+//!
+//! In a message with a page, the entities come first. So a repeated page begins with the same bytes,
+//! and a connection can go on where the last one broke.
 
 use bytes::Bytes;
 use grapevine_crdt::{Rank, ReplicaId, Timestamp};
@@ -13,8 +16,10 @@ use grapevine_model::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::Report;
+
 /// The version of this protocol. Peers with another version are refused.
-pub const PROTOCOL_VERSION: u16 = 6;
+pub const PROTOCOL_VERSION: u16 = 7;
 
 /// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
 /// frame, because an entity is never split. Its size is limited by
@@ -150,8 +155,6 @@ pub enum Message {
         /// receiver then pulls from the sender too. False if the sender had another pull of the
         /// partition, or if this pull is itself the response to such cells at the receiver.
         open: bool,
-        /// True if the sender holds cells now that its vector does not cover.
-        unclaimed: bool,
         /// True if the partition was empty at the sender when the pull began, and has received data
         /// from this pull only. Then it has no old data whose deletion it could have missed.
         fresh: bool,
@@ -164,6 +167,8 @@ pub enum Message {
     },
     /// A page of a delta.
     Delta {
+        /// The page.
+        delta: CompactDelta,
         /// The pull that it answers.
         pull: u64,
         /// The page that it answers.
@@ -172,10 +177,6 @@ pub enum Message {
         partition: PartitionId,
         /// The sender's clock. No timestamp in the page is greater.
         clock: Timestamp,
-        /// True if the sender holds cells of the partition that its vector does not cover.
-        unclaimed: bool,
-        /// The page.
-        delta: CompactDelta,
     },
     /// The vector in the request does not cover the sender's GC frontier. A delta is not enough
     /// then, because it does not show what was garbage-collected.
@@ -224,6 +225,8 @@ pub enum Message {
     },
     /// A page of the whole state of a partition.
     State {
+        /// The page.
+        state: CompactState,
         /// The transfer that it answers.
         pull: u64,
         /// The page that it answers.
@@ -232,8 +235,6 @@ pub enum Message {
         partition: PartitionId,
         /// The sender's clock. No timestamp in the page is greater.
         clock: Timestamp,
-        /// The page.
-        state: CompactState,
     },
     /// Asks for a page of the visible entities of the partition and their hashes. Answered by
     /// [`Self::Listing`].
@@ -249,14 +250,14 @@ pub enum Message {
     },
     /// A page of visible entities, each with its hash.
     Listing {
+        /// The page.
+        listing: ListingPage,
         /// The repair that it answers.
         pull: u64,
         /// The request that it answers.
         page: u32,
         /// The partition.
         partition: PartitionId,
-        /// The page.
-        listing: ListingPage,
     },
     /// Asks for all cells of some entities. Answered by [`Self::Cells`].
     Fetch {
@@ -271,6 +272,8 @@ pub enum Message {
     },
     /// Entities with all their cells.
     Cells {
+        /// The entities, with all their cells, in order.
+        entities: Vec<EntityCells>,
         /// The repair that it answers.
         pull: u64,
         /// The request that it answers.
@@ -282,10 +285,8 @@ pub enum Message {
         /// The number of requested entities that this message answers, from the first one on.
         /// Entities that the sender does not have are included in this number.
         handled: u32,
-        /// The entities, with all their cells, in order.
-        entities: Vec<EntityCells>,
     },
-    /// The sender's newest writes.
+    /// New writes of the sender, or of a member that has no link to the receiver.
     Push {
         /// The sender's clock. No timestamp in the records is greater.
         clock: Timestamp,
@@ -303,5 +304,14 @@ pub enum Message {
     Lease {
         /// The message, encoded.
         message: Bytes,
+    },
+    /// The newest reports of the sender and of other members.
+    Reports(Vec<Report>),
+    /// Asks a member to write a checkpoint. Other nodes pass it on.
+    CheckpointRequest {
+        /// The member.
+        member: ReplicaId,
+        /// How many links it has crossed.
+        hops: u8,
     },
 }

@@ -20,6 +20,8 @@ fn member(name: &str, agrees: bool) -> MemberStatus {
         lag: (!agrees).then_some(3),
         last_heard: agrees.then_some(Duration::from_millis(40)),
         clock_offset_ms: agrees.then_some(-12),
+        route: grapevine_cluster::Route::Direct,
+        transfer: grapevine_cluster::TransferStatus::default(),
     }
 }
 

@@ -253,8 +253,15 @@ async fn a_peer_that_does_not_agree_in_time_is_named() {
     // As soon as eve agrees, the wait ends.
     let agreed = async {
         loop {
-            if let Some(Message::Probe { root }) = eve.next().await {
-                eve.say(&Message::InStep { root });
+            if let Some(Message::Reports(mut reports)) = eve.next().await {
+                reports.retain(|report| report.origin == eve.replica_of_node);
+                for report in &mut reports {
+                    report
+                        .polls_seen
+                        .extend(report.poll.take().map(|it| (report.origin, it)));
+                    (report.origin, report.links) = (replica(7), vec![report.origin]);
+                }
+                eve.say(&Message::Reports(reports));
             }
         }
     };

@@ -86,7 +86,6 @@ fn pull(vector: &VersionVector) -> Message {
         pull: 1,
         page: 0,
         partition: id().partition(),
-        unclaimed: false,
         fresh: false,
         base: CompactVector::whole(vector),
         vector: CompactVector::whole(vector),
@@ -104,14 +103,6 @@ fn lies(eve: ReplicaId, ours: ReplicaId, now: Timestamp) -> Vec<(&'static str, M
     let one = |writer, time| vec![cells(writer, 1, time, b"lie")];
     let two = Root(2);
     vec![
-        (
-            "a write of our incarnation that we never made",
-            push(now, record(ours, 0, 1, one(ours, now))),
-        ),
-        (
-            "a write of a third incarnation",
-            push(now, record(replica(9), 0, 1, one(replica(9), now))),
-        ),
         (
             "a cell of another incarnation than the record",
             push(now, record(eve, 0, 1, one(replica(9), now))),
@@ -163,7 +154,7 @@ fn lies(eve: ReplicaId, ours: ReplicaId, now: Timestamp) -> Vec<(&'static str, M
             push(
                 now,
                 CommitRecord {
-                    needs: [Dot::new(eve, Seq::new(1))].into_iter().collect(),
+                    needs: [Dot::new(eve, Seq::new(2))].into_iter().collect(),
                     ..record(eve, 1, 2, Vec::new())
                 },
             ),
@@ -326,7 +317,6 @@ async fn frames_that_come_twice_late_or_out_of_order_change_nothing() {
         page,
         partition: id().partition(),
         clock: at(2),
-        unclaimed: false,
         delta: CompactDelta {
             entities: vec![cells(writer, 2, at(2), b"second")],
             vector: CompactVector::whole(&vector(&[(writer, 2)])),

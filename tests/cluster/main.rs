@@ -29,6 +29,7 @@ mod scrub;
 mod secret;
 mod session_hops;
 mod session_order;
+mod ship;
 mod slow;
 mod topics;
 mod transport;

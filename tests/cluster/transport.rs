@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::transport::{
-    Connection, Connector, Frame, FrameError, HELLO_MAX_BYTES, Link, LinkConfig, Listener,
+    Connection, Connector, Frame, FrameError, Link, LinkConfig, Listener, MAX_CHUNK_BYTES,
     MemoryNetwork, Role, TcpConnector, TcpTransport, Traffic, admit,
 };
 use grapevine_model::{PARTITIONS, PartitionSummary, Root};
@@ -82,6 +82,23 @@ fn long_summaries(partitions: usize) -> Message {
     }
 }
 
+/// A frame that cannot be compressed.
+fn noise(bytes: usize) -> Frame {
+    let mut message = vec![0; bytes];
+    rand::fill(&mut message[..]);
+    frame(&Message::Lease {
+        message: message.into(),
+    })
+}
+
+/// Runs `work` while `link` reads the acknowledgements that let it send.
+async fn sending<T>(link: &mut Link, work: impl Future<Output = T>) -> T {
+    tokio::select! {
+        done = work => done,
+        ended = link.receiver.receive() => panic!("{ended:?}"),
+    }
+}
+
 fn frame(message: &Message) -> Frame {
     Frame::encode(message).expect("the message is small")
 }
@@ -119,27 +136,26 @@ async fn frames_keep_their_order_in_both_directions((left, right): (Connection, 
     }
 }
 
-async fn a_push_overtakes_queued_replies((left, right): (Connection, Connection)) {
-    // The other side does not read yet, so the writer stops while replies are queued.
-    let left = open(left);
-    let mut replies = 0;
-    while left.sender.reply(frame(&summaries(replies))) {
-        replies += 1;
-    }
-    assert!(left.sender.push(frame(&probe(7))));
-    let mut right = open(right);
-    for _ in 0..replies {
-        let message = next(&mut right).await.expect("the frame is complete");
-        if message == Some(probe(7)) {
-            return;
-        }
-    }
-    panic!("{replies} replies came before the push");
+async fn a_push_overtakes_a_long_page((left, right): (Connection, Connection)) {
+    let (mut left, mut right) = (open(left), open(right));
+    let sender = left.sender.clone();
+    assert!(sender.page(frame(&probe(1))) && sender.page(noise(2_000_000)));
+    let receiving = async {
+        assert_eq!(next(&mut right).await.expect("a frame"), Some(probe(1)));
+        assert!(sender.push(frame(&probe(7))));
+        assert_eq!(next(&mut right).await.expect("a frame"), Some(probe(7)));
+        let page = next(&mut right).await.expect("a frame");
+        assert!(matches!(page, Some(Message::Lease { .. })));
+    };
+    sending(&mut left, receiving).await;
 }
 
 async fn a_frame_over_the_limit_is_refused((mut left, right): (Connection, Connection)) {
+    // A chunk with a zstd frame, whose only block is the length of a frame, not compressed.
     let length = u32::try_from(MAX_FRAME_BYTES + 1).expect("the value fits");
-    let written = left.writing.write_all(&length.to_be_bytes()).await;
+    let header = [0x81, 0, 0, 13, 0x28, 0xb5, 0x2f, 0xfd, 0, 0, 4 << 3, 0, 0];
+    let chunk = [&header[..], &length.to_be_bytes()].concat();
+    let written = left.writing.write_all(&chunk).await;
     written.expect("the connection is open");
     let mut right = open(right);
     let error = next(&mut right).await.expect_err("the frame is too long");
@@ -147,7 +163,7 @@ async fn a_frame_over_the_limit_is_refused((mut left, right): (Connection, Conne
 }
 
 async fn an_unknown_peer_may_only_send_a_small_hello((mut left, right): (Connection, Connection)) {
-    let length = u32::try_from(HELLO_MAX_BYTES + 1).expect("the value fits");
+    let length = u32::try_from(MAX_CHUNK_BYTES + 1).expect("the value fits");
     let written = left.writing.write_all(&length.to_be_bytes()).await;
     written.expect("the connection is open");
     let mut right = Link::open(right, &LinkConfig::default(), Arc::default());
@@ -219,19 +235,17 @@ async fn a_peer_that_does_not_read_takes_bounded_memory((left, right): (Connecti
     };
     let traffic = Arc::new(Traffic::default());
     let left = Link::open(left, &config, Arc::clone(&traffic));
-    let (push, reply) = (frame(&summaries(1)), frame(&summaries(2)));
-    // Enough for any buffer of the operating system: 2 x 20,000 frames of about 9 KiB.
     let mut accepted = 0;
-    for _ in 0..20_000 {
-        accepted += u64::from(left.sender.push(push.clone()));
-        accepted += u64::from(left.sender.reply(reply.clone()));
+    for _ in 0..200 {
+        accepted += u64::from(left.sender.push(noise(9_000)));
+        accepted += u64::from(left.sender.reply(noise(9_000)));
         tokio::task::yield_now().await;
     }
     let dropped = traffic.totals();
     assert!(dropped.pushes_dropped > 0 && dropped.replies_dropped > 0);
     assert_eq!(
         dropped.pushes_dropped + dropped.replies_dropped + accepted,
-        40_000
+        400
     );
     // Accepted frames still arrive complete.
     left.sender.finish();
@@ -249,12 +263,12 @@ async fn a_peer_that_does_not_read_takes_bounded_memory((left, right): (Connecti
 
 async fn a_link_to_a_peer_that_reads_nothing_is_closed((left, right): (Connection, Connection)) {
     let config = LinkConfig {
+        keep_alive_period: Duration::from_millis(5),
         stalled_after: Duration::from_millis(50),
         ..LinkConfig::default()
     };
     let mut left = open_with(left, &config);
-    let large = frame(&summaries(1));
-    while left.sender.reply(large.clone()) {}
+    assert!(left.sender.page(noise(1_000_000)));
     let ended = next(&mut left).await.expect("our side closed the link");
     assert_eq!(ended, None);
     drop(right);
@@ -321,10 +335,11 @@ async fn an_abort_closes_both_sides((left, right): (Connection, Connection)) {
 }
 
 async fn a_frame_of_several_megabytes_arrives_complete((left, right): (Connection, Connection)) {
-    let (left, mut right) = (open(left), open(right));
+    let (mut left, mut right) = (open(left), open(right));
     let large = long_summaries(300_000);
     assert!(left.sender.reply(frame(&large)));
-    assert!(next(&mut right).await.expect("the frame is complete") == Some(large));
+    let received = sending(&mut left, next(&mut right)).await;
+    assert!(received.expect("the frame is complete") == Some(large));
 }
 
 macro_rules! suite {
@@ -350,7 +365,7 @@ macro_rules! suite {
 
 suite!(
     frames_keep_their_order_in_both_directions,
-    a_push_overtakes_queued_replies,
+    a_push_overtakes_a_long_page,
     a_frame_over_the_limit_is_refused,
     an_unknown_peer_may_only_send_a_small_hello,
     an_incomplete_frame_is_an_error,
@@ -380,4 +395,33 @@ async fn an_address_in_memory_has_only_one_listener() {
     drop(listener);
     assert!(network.connector().connect("there").await.is_err());
     assert!(network.listen("there").is_ok());
+}
+
+#[tokio::test]
+async fn a_page_goes_on_where_its_connection_broke() {
+    const BYTES: usize = 1_000_000;
+    let (page, traffic) = (noise(BYTES), Arc::new(Traffic::default()));
+    let mut partial = None;
+    for connections in 1..=20 {
+        let (left, right) = memory().await;
+        // Each connection carries a sixth of the page.
+        let reading = Box::new(right.reading.take(BYTES as u64 / 6));
+        let right = Connection { reading, ..right };
+        let mut right = Link::open(right, &LinkConfig::default(), Arc::clone(&traffic));
+        right.receiver.trust();
+        if let Some(partial) = partial.take() {
+            right.receiver.offer(partial);
+        }
+        let mut left = open(left);
+        assert!(right.sender.page(frame(&probe(1))));
+        assert_eq!(next(&mut left).await.expect("a request"), Some(probe(1)));
+        assert!(left.sender.page(page.clone()));
+        if let Ok(Some(message)) = sending(&mut left, next(&mut right)).await {
+            assert!(frame(&message) == page && connections > 6);
+            assert!(traffic.totals().bytes_in < BYTES as u64 * 3 / 2);
+            return;
+        }
+        partial = right.receiver.into_partial();
+    }
+    panic!("the page does not arrive");
 }

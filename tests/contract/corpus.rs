@@ -200,7 +200,6 @@ async fn write_the_seeds() {
         page,
         partition,
         clock: TIME,
-        unclaimed: false,
         delta: CompactDelta {
             entities: entities.clone(),
             vector: CompactVector::whole(&vector),
@@ -229,7 +228,6 @@ async fn write_the_seeds() {
         partition,
         vector: CompactVector::naming(&HashedVector::new(vector.clone()), [PEER]),
         open: false,
-        unclaimed: false,
         fresh: false,
         base: CompactVector::default(),
         cursor: None,

@@ -318,7 +318,7 @@ fn a_lost_last_push_is_found_by_a_probe() {
     world.write_durably(0, &id, Change::Increment(3));
     assert_eq!(world.intercept(0, 1).len(), 1);
     assert_eq!(world.value(1, &id), 0);
-    let periods = 2 * world.settings.engine.probe_period_ms;
+    let periods = 2 * world.settings.engine.report_period_ms;
     for _ in 0..periods / 100 {
         world.tick(100);
         world.settle();

@@ -57,6 +57,8 @@ fn a_collection_during_a_pull_loses_and_revives_nothing() {
         world.write_durably(0, id, Change::Put(2));
     }
     let before = world.covered(1, partition, 0);
+    world.connect(0, 1);
+    world.poll();
     world.begin_pull(0, 1);
     world.collect_now(0);
     assert!(

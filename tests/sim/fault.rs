@@ -38,6 +38,12 @@ pub(crate) enum Fault {
     TakesWithoutTheRest,
     /// A peer's new report is merged with its old one and does not replace it.
     JoinsReports,
+    /// After an eviction, a node uses a report whose origin had not read of the eviction.
+    TrustsUnsettledReports,
+    /// A node shows a pushed write before the earlier writes to its entity.
+    ShowsPushesTooEarly,
+    /// A node gives up a page that takes long, although its bytes keep arriving.
+    CountsDuration,
     /// A node sends pages to, and accepts pages from, a peer below the GC frontier.
     PullsBelowTheFrontier,
     /// A node accepts pushes from a peer below the GC frontier.
@@ -90,6 +96,8 @@ impl Fault {
             waits_for_absent: fault != Some(Self::CollectsWithoutTheAbsent),
             reads_the_member_list: fault != Some(Self::CollectsBeforeReading),
             replaces_reports: fault != Some(Self::JoinsReports),
+            waits_for_settled: fault != Some(Self::TrustsUnsettledReports),
+            checks_early_pushes: fault != Some(Self::ShowsPushesTooEarly),
             checks_frontier_of_pulls: fault != Some(Self::PullsBelowTheFrontier),
             checks_frontier_of_pushes: fault != Some(Self::PushesBelowTheFrontier),
             rejoins_evicted: fault != Some(Self::ReturnsAsAnybody),

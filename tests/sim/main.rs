@@ -20,6 +20,7 @@ mod directed_past;
 mod fault;
 mod history;
 mod invariants;
+mod links;
 mod member_list;
 mod model_check;
 mod nemesis;

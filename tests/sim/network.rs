@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use grapevine_crdt::ReplicaId;
 use grapevine_sync::{
     Message, PROTOCOL_VERSION, PeerInfo,
-    engine::{Event, check_hello},
+    engine::{Activity, Event, check_hello},
 };
+use grapevine_util::codec;
 use rand::RngExt;
 
 use crate::{
+    fault::Fault,
     member_list::store_id,
     world::{SimEvent, World},
 };
 
 const DIAL_PERIOD_MS: u64 = 100;
-const GOSSIP_PERIOD_MS: u64 = 60;
 const MAX_CLOCK_SKEW_MS: u64 = 60_000;
 
 /// A message in transit between two incarnations.
@@ -32,8 +33,33 @@ pub(crate) struct Packet {
 pub(crate) struct Network {
     /// Nodes on different sides do not reach each other.
     sides: Vec<u8>,
-    /// The time at which the last message of each link arrives.
-    last_ms: BTreeMap<(usize, usize), u64>,
+    /// The time at which the last message of each lane arrives.
+    last_ms: BTreeMap<(usize, usize, Lane), u64>,
+    /// The time until which each lane of a slow link is busy.
+    busy_ms: BTreeMap<(usize, usize, Lane), u64>,
+    /// The number of bytes that were sent over slow links.
+    pub(crate) bytes: u64,
+}
+
+/// As in the transport, a message waits only for those of its lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    Control,
+    Push,
+    Page,
+}
+
+impl Lane {
+    const fn new(message: &Message) -> Self {
+        match message {
+            Message::Push { .. } => Self::Push,
+            Message::Delta { .. }
+            | Message::State { .. }
+            | Message::Listing { .. }
+            | Message::Cells { .. } => Self::Page,
+            _ => Self::Control,
+        }
+    }
 }
 
 impl Network {
@@ -41,6 +67,8 @@ impl Network {
         Self {
             sides: vec![0; nodes],
             last_ms: BTreeMap::new(),
+            busy_ms: BTreeMap::new(),
+            bytes: 0,
         }
     }
 
@@ -73,22 +101,60 @@ impl World {
             return;
         }
         if self.chaos && self.rng.random_range(0..100) < self.settings.duplication {
-            let at_ms = self.arrival_ms(from, to);
+            let at_ms = self.arrival_ms(&packet);
             self.at(at_ms, SimEvent::Arrives(packet.clone()));
         }
-        let at_ms = self.arrival_ms(from, to);
+        let at_ms = self.arrival_ms(&packet);
         self.at(at_ms, SimEvent::Arrives(packet));
     }
 
-    fn arrival_ms(&mut self, from: usize, to: usize) -> u64 {
-        let delay_ms = self.rng.random_range(1..=self.settings.max_delay_ms);
-        let mut at_ms = self.now_ms + delay_ms;
+    fn arrival_ms(&mut self, packet: &Packet) -> u64 {
+        let lane = (packet.from, packet.to, Lane::new(&packet.message));
+        let mut at_ms = self.now_ms;
+        if let Some(bandwidth) = self.settings.bandwidth {
+            let bytes = codec::encode(&packet.message).expect("a message").len() as u64;
+            self.network.bytes += bytes;
+            let busy_ms = self.network.busy_ms.entry(lane).or_default();
+            at_ms = at_ms.max(*busy_ms) + bytes * 1_000 / bandwidth;
+            *busy_ms = at_ms;
+        }
+        at_ms += self
+            .rng
+            .random_range(self.settings.min_delay_ms..=self.settings.max_delay_ms);
         if !self.settings.reorders {
-            let last_ms = self.network.last_ms.entry((from, to)).or_default();
+            let last_ms = self.network.last_ms.entry(lane).or_default();
             at_ms = at_ms.max(*last_ms);
             *last_ms = at_ms;
         }
         at_ms
+    }
+
+    /// Tells a node which of its links are in the middle of a message.
+    pub(crate) fn report_activity(&mut self, to: usize) {
+        if self.settings.bandwidth.is_none() || self.fault == Some(Fault::CountsDuration) {
+            return;
+        }
+        for (peer, from) in self.nodes[to].sees.clone() {
+            let is_busy = |lane| self.network.busy_ms.get(&(from, to, lane)) > Some(&self.now_ms);
+            let activity = Activity {
+                page: is_busy(Lane::Page),
+                push: is_busy(Lane::Push),
+                sending: false,
+            };
+            self.feed(to, Event::Activity(peer, activity));
+        }
+    }
+
+    /// Returns true if two nodes can have a connection at all.
+    pub(crate) fn has_link(&self, one: usize, other: usize) -> bool {
+        let pair = (one.min(other), one.max(other));
+        one != other && !self.settings.missing_links.contains(&pair)
+    }
+
+    /// A node with only one link is metered.
+    pub(crate) fn is_metered(&self, number: usize) -> bool {
+        let links = (0..self.settings.nodes).filter(|other| self.has_link(number, *other));
+        !self.settings.missing_links.is_empty() && links.count() == 1
     }
 
     pub(crate) fn arrives(&mut self, packet: Packet) {
@@ -148,10 +214,14 @@ impl World {
         let (here, there) = (&self.nodes[one], &self.nodes[other]);
         let connected = here.sees.contains_key(&there.incarnation)
             && there.sees.contains_key(&here.incarnation);
-        if connected || !here.up || !there.up || !self.network.reach(one, other) {
+        let reaches = self.has_link(one, other) && self.network.reach(one, other);
+        if connected || !here.up || !there.up || !reaches {
             return;
         }
-        let (ours, theirs) = (self.hello(one), self.hello(other));
+        let (mut ours, mut theirs) = (self.hello(one), self.hello(other));
+        // The engines of all nodes have the same settings, so both ends learn it from the other.
+        ours.metered = self.is_metered(one) || self.is_metered(other);
+        theirs.metered = ours.metered;
         let accepted = check_hello(&ours, &theirs, MAX_CLOCK_SKEW_MS)
             .and_then(|()| check_hello(&theirs, &ours, MAX_CLOCK_SKEW_MS));
         if accepted.is_ok() {
@@ -176,17 +246,5 @@ impl World {
             unix_ms: self.wall_ms(number),
             clock: node.state.clock(),
         }
-    }
-
-    /// A random node hears the root digest of another.
-    pub(crate) fn gossip(&mut self) {
-        let receiver = self.rng.random_range(0..self.nodes.len());
-        let sender = self.rng.random_range(0..self.nodes.len());
-        if self.settings.gossips && receiver != sender {
-            let node = &self.nodes[sender];
-            let event = Event::Gossiped(node.incarnation, node.state.root());
-            self.feed(receiver, event);
-        }
-        self.after(GOSSIP_PERIOD_MS, SimEvent::Gossip);
     }
 }

@@ -11,8 +11,6 @@ use std::{
     time::Instant,
 };
 
-use grapevine_sync::engine::Event;
-
 use crate::{fault::Fault, invariants::Observation, world::World};
 
 const DEFAULT_SEEDS: u64 = 24;
@@ -55,9 +53,7 @@ pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     loop {
         while !world.converged() && world.step(until_ms) {}
         converged_ms = world.now_ms;
-        for number in 0..world.nodes.len() {
-            world.feed(number, Event::ProbeAll);
-        }
+        world.poll();
         let deadline_ms = world.now_ms + MAX_ASKING_MS;
         while !world.convergence_is_known() && world.step(deadline_ms) {}
         // Restarted nodes must add themselves to the member list, and every node must learn of

@@ -75,7 +75,7 @@ pub(crate) fn all_have_the_removal(fault: Option<Fault>) -> (World, EntityId) {
         matches!(what, SimEvent::Arrives(packet)
             if packet.to == 0 && matches!(packet.message, Message::Delta { .. }))
     };
-    world.settle_but(delta_to_us);
+    world.agree_but(delta_to_us);
     world.take_packets(|packet| packet.to == 0);
     world.collect_now(0);
     (world, id)
@@ -443,6 +443,38 @@ fn brought_by_the_evicted(fault: Option<Fault>) -> (World, EntityId) {
 fn bundles_of_evicted_nodes_have_to_be_refused() {
     let alone = [("note", 7)];
     assert_needed(Fault::ImportsFromTheEvicted, brought_by_the_evicted, &alone);
+}
+
+/// Node 0 evicts node 2, and gets the reports of node 1 only through node 3. Node 1 has stored the
+/// eviction but not read it. After its report, it accepts an edit from node 2. Then a week passes.
+fn accepted_after_the_report(fault: Option<Fault>) -> (World, EntityId) {
+    let (mut world, id) = with_a_contact(4, fault);
+    world.cut_off(&[2]);
+    world.disconnect_both(0, 1);
+    world.write_durably(2, &id, Change::Set("note", 7));
+    world.write_durably(0, &id, Change::Remove);
+    world.evict_for_long(0, &[2]);
+    world.agree();
+    for number in [0, 3] {
+        world.keep_member_list(number);
+    }
+    world.agree();
+    world.cut_off(&[1, 2]);
+    world.connect(1, 2);
+    world.agree();
+    world.now_ms += 7 * 24 * 3_600_000;
+    world.collect_now(0);
+    (world, id)
+}
+
+#[test]
+fn a_relayed_report_counts_only_if_its_origin_kept_the_evicted_out() {
+    let whole = [("name", 1), ("note", 7)];
+    assert_needed(
+        Fault::TrustsUnsettledReports,
+        accepted_after_the_report,
+        &whole,
+    );
 }
 
 /// Node 1 gets a bundle that was made for node 2, which holds more.

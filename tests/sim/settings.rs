@@ -1,5 +1,7 @@
 //! The settings of a run, drawn from its seed.
 
+use std::collections::BTreeSet;
+
 use grapevine_store::DeltaBudget;
 use grapevine_sync::engine::{EngineConfig, Rules};
 use rand::{Rng, RngExt};
@@ -17,6 +19,7 @@ pub(crate) struct Settings {
     pub(crate) write_period_ms: u64,
     /// The longest time between two faults.
     pub(crate) nemesis_period_ms: u64,
+    pub(crate) min_delay_ms: u64,
     pub(crate) max_delay_ms: u64,
     pub(crate) max_sync_ms: u64,
     /// The percentage of messages that are lost.
@@ -25,7 +28,11 @@ pub(crate) struct Settings {
     pub(crate) duplication: u32,
     /// Whether a message may overtake another on its link.
     pub(crate) reorders: bool,
-    pub(crate) gossips: bool,
+    /// The speed of each link, in bytes per second.
+    pub(crate) bandwidth: Option<u64>,
+    /// The pairs of nodes that never have a connection, the smaller number first. The other links
+    /// connect all nodes.
+    pub(crate) missing_links: BTreeSet<(usize, usize)>,
     /// The number of offline clients.
     pub(crate) offline_clients: usize,
     /// Whether nodes keep a member list and collect garbage.
@@ -41,17 +48,20 @@ pub(crate) struct Settings {
 impl Settings {
     pub(crate) fn draw(rng: &mut dyn Rng) -> Self {
         let chaos = rng.random_bool(0.5);
+        let nodes = rng.random_range(3..=7);
         Self {
-            nodes: rng.random_range(3..=7),
+            nodes,
             chaos_ms: CHAOS_MS,
             write_period_ms: rng.random_range(10..=120),
             nemesis_period_ms: rng.random_range(300..=3_000),
+            min_delay_ms: 1,
             max_delay_ms: rng.random_range(2..=120),
             max_sync_ms: rng.random_range(1..=40),
             loss: if chaos { rng.random_range(0..=20) } else { 0 },
             duplication: if chaos { rng.random_range(0..=20) } else { 0 },
             reorders: chaos,
-            gossips: rng.random_bool(0.7),
+            bandwidth: (rng.random_bool(0.3)).then(|| rng.random_range(16_000..=250_000)),
+            missing_links: draw_missing_links(rng, nodes),
             offline_clients: rng.random_range(0..=3),
             collects: true,
             disturbs: rng.random_bool(0.5),
@@ -62,8 +72,12 @@ impl Settings {
             },
             engine: EngineConfig {
                 store: Uuid::nil(),
-                probe_period_ms: rng.random_range(200..=1_000),
-                pull_abandoned_after_ms: 1_500,
+                metered: false,
+                report_period_ms: rng.random_range(200..=1_000),
+                metered_period_ms: 3_000,
+                // In half of the runs, no periodic message hides a mistake.
+                refresh_period_ms: if chaos { 3_000 } else { 600_000 },
+                stalled_after_ms: 1_500,
                 max_pulls_per_peer: rng.random_range(1..=64),
                 max_pulls: rng.random_range(2..=128),
                 max_parked_records: rng.random_range(0..=64),
@@ -82,12 +96,14 @@ impl Settings {
             chaos_ms: 0,
             write_period_ms: 1,
             nemesis_period_ms: 1,
+            min_delay_ms: 1,
             max_delay_ms: 1,
             max_sync_ms: 1,
             loss: 0,
             duplication: 0,
             reorders: false,
-            gossips: false,
+            bandwidth: None,
+            missing_links: BTreeSet::new(),
             offline_clients: 0,
             collects: false,
             disturbs: false,
@@ -102,4 +118,18 @@ impl Settings {
             },
         }
     }
+}
+
+/// In half of the runs, all nodes have links to each other. In the others, the links are a random
+/// tree and a few more.
+fn draw_missing_links(rng: &mut dyn Rng, nodes: usize) -> BTreeSet<(usize, usize)> {
+    let mut missing = BTreeSet::new();
+    if rng.random_bool(0.5) {
+        for node in 1..nodes {
+            let parent = rng.random_range(0..node);
+            let others = (0..node).filter(|other| *other != parent && rng.random_bool(0.8));
+            missing.extend(others.map(|other| (other, node)));
+        }
+    }
+    missing
 }

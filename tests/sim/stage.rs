@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Longer than a pull may stall, and longer than the pause between two collections.
-const LONG_MS: u64 = 11_000;
+const LONG_MS: u64 = 21_000;
 
 /// The number of rounds of probes after which all nodes agree.
 const ROUNDS: usize = 8;
@@ -54,6 +54,8 @@ impl World {
             }
             self.settle();
         }
+        self.poll();
+        self.settle();
     }
 
     /// Lets all nodes probe each other, and runs every event that follows, except those that
@@ -62,6 +64,8 @@ impl World {
         for number in 0..self.nodes.len() {
             self.feed(number, Event::ProbeAll);
         }
+        self.settle_but(&keeps);
+        self.poll();
         self.settle_but(keeps);
     }
 
@@ -92,7 +96,6 @@ impl World {
         self.agree();
         // Reports from before every node knew the evictions do not count.
         self.read_member_lists();
-        self.now_ms += LONG_MS;
         self.agree();
         self.keep_member_list(number);
         self.collect_now(number);

@@ -10,7 +10,9 @@ use grapevine_model::{CellName, Claim, Collection, EntityId, Frontier, Op, Rejoi
 use grapevine_store::{compare_listing, read_delta, read_entities, read_listing, read_state};
 use grapevine_sync::{
     Message,
-    engine::{Command, Comparison, Engine, EngineConfig, Event, Now, PullRequest, Request},
+    engine::{
+        Backlog, Command, Comparison, Engine, EngineConfig, Event, Now, PullRequest, Request,
+    },
 };
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 
@@ -57,7 +59,6 @@ pub(crate) enum SimEvent {
     Nemesis,
     Restart(usize),
     Join,
-    Gossip,
 }
 
 pub(crate) struct World {
@@ -165,7 +166,6 @@ impl World {
         self.start_offline_clients();
         let nemesis = self.rng.random_range(0..=self.settings.nemesis_period_ms);
         self.after(nemesis, SimEvent::Nemesis);
-        self.after(10, SimEvent::Gossip);
     }
 
     pub(crate) fn after(&mut self, delay_ms: u64, sim_event: SimEvent) {
@@ -235,8 +235,7 @@ impl World {
             | SimEvent::Dial
             | SimEvent::Nemesis
             | SimEvent::Restart(_)
-            | SimEvent::Join
-            | SimEvent::Gossip => true,
+            | SimEvent::Join => true,
         });
         removed_packets
     }
@@ -244,6 +243,7 @@ impl World {
     fn run_event(&mut self, sim_event: SimEvent) {
         match sim_event {
             SimEvent::Tick(number) => {
+                self.report_activity(number);
                 self.feed(number, Event::Tick);
                 let jitter = self.rng.random_range(0..TICK_PERIOD_MS / 2);
                 self.after(TICK_PERIOD_MS - jitter, SimEvent::Tick(number));
@@ -282,7 +282,6 @@ impl World {
                 self.print_trace(|| "the network is healed".to_owned());
                 self.network.join();
             }
-            SimEvent::Gossip => self.gossip(),
         }
     }
 
@@ -404,6 +403,7 @@ impl World {
                 let run = self.nodes[number].run;
                 self.after(1, SimEvent::Compares(number, run, comparison));
             }
+            Command::Checkpoint => {}
             Command::Warn(warning) => self.complaints.push(warning),
         }
     }
@@ -578,14 +578,25 @@ impl World {
             })
     }
 
+    /// Every node asks all members for a new report.
+    pub(crate) fn poll(&mut self) {
+        self.serial += 1;
+        let poll = self.serial;
+        for number in 0..self.nodes.len() {
+            self.feed(number, Event::Poll(poll));
+        }
+    }
+
     /// Returns true if every node knows that all others hold the same data.
     pub(crate) fn convergence_is_known(&self) -> bool {
         self.nodes.iter().enumerate().all(|(number, node)| {
             let view = NodeView(&node.state, node.incarnation);
             let peers = node.engine.peers(&view, self.now(number));
-            let up: Vec<_> = peers.iter().filter(|peer| peer.up).collect();
+            let up: Vec<_> = peers.iter().filter(|it| it.is_reachable()).collect();
             up.len() + 1 == self.nodes.len()
-                && up.iter().all(|peer| peer.agrees && peer.lag == Some(0))
+                && up
+                    .iter()
+                    .all(|peer| peer.agrees && peer.backlog == Some(Backlog::default()))
         })
     }
 }

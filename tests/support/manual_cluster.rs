@@ -134,6 +134,8 @@ impl ManualCluster {
             lag: None,
             last_heard: None,
             clock_offset_ms: None,
+            route: grapevine_cluster::Route::Direct,
+            transfer: grapevine_cluster::TransferStatus::default(),
         });
         let clock = self.clock.clone();
         let checkpoints =

@@ -35,6 +35,9 @@ pub struct DriverConfig {
     pub engine: EngineConfig,
     /// The limits of each link.
     pub link: LinkConfig,
+    /// The time between two keep-alives on a link with a metered end. It is shorter than the time
+    /// after which NAT routers forget a connection. Such a link ends after three times this silence.
+    pub metered_keep_alive_period: Duration,
     /// The timeout for connecting.
     pub connect_timeout: Duration,
     /// The timeout for each part of the handshake: proving the secret, and introducing oneself.
@@ -57,8 +60,9 @@ impl DriverConfig {
             max_clock_skew_ms,
             engine: EngineConfig::default(),
             link: LinkConfig::default(),
-            connect_timeout: Duration::from_secs(5),
-            handshake_timeout: Duration::from_secs(5),
+            metered_keep_alive_period: Duration::from_secs(30),
+            connect_timeout: Duration::from_secs(15),
+            handshake_timeout: Duration::from_secs(30),
             min_redial_period: Duration::from_millis(100),
             max_redial_period: Duration::from_secs(5),
             scrub_pause: None,

@@ -21,6 +21,8 @@ pub struct DriverTotals {
     pub pages_dropped: u64,
     /// Probes sent.
     pub probes: u64,
+    /// Responses to probes that had the summaries of all partitions.
+    pub summaries: u64,
     /// Pages requested from peers.
     pub pulls: u64,
     /// Operations from peers that the store committed.

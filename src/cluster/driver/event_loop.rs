@@ -1,10 +1,10 @@
 //! The event loop: the one task that owns the engine.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     net::SocketAddr,
-    sync::Arc,
-    time::Duration,
+    sync::{Arc, atomic::Ordering},
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -12,8 +12,8 @@ use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{CommitRecord, PartitionId, PartitionState, PartitionSummary, Root};
 use grapevine_store::Snapshot;
 use grapevine_sync::{
-    Message,
-    engine::{Command, Engine, Event, EvictedStores, View},
+    Message, Report,
+    engine::{Activity, Command, Engine, Event, EvictedStores, View},
 };
 use rand::rngs::StdRng;
 use tokio::{
@@ -25,8 +25,7 @@ use super::{
     DriverHealth, PeerReport,
     apply::PendingOp,
     clocks::base_ms,
-    peers::Peers,
-    probes::ProbeState,
+    peers::{Closed, Peers},
     serve::PageRequest,
     shared::{Inbound, MemoryPermits, Shared},
     tasks::{Task, TaskQueue},
@@ -35,6 +34,9 @@ use crate::transport::{Frame, FrameError};
 
 /// The time between two tick events for the engine.
 const TICK_PERIOD: Duration = Duration::from_millis(50);
+
+/// The time between two checks for members whose sync has stalled.
+const STALL_CHECK_PERIOD: Duration = Duration::from_secs(10);
 
 /// Clocks are measured again only if ours moved by at least this much, in milliseconds.
 const LEAST_MOVE_MS: u64 = 1_000;
@@ -51,7 +53,9 @@ const MAX_COMMITS_WAITING: usize = 512;
 pub(super) enum Control {
     Peers(oneshot::Sender<Vec<PeerReport>>),
     ProbeAll,
-    Gossiped(Vec<(ReplicaId, Root)>),
+    RequestCheckpoint(ReplicaId),
+    ExportReports(oneshot::Sender<Vec<Report>>),
+    ImportReports(Vec<Report>),
     Carry(SocketAddr, Bytes),
     MemberList(MemberListRead),
     HorizonRose,
@@ -94,10 +98,7 @@ pub(super) struct EventLoop {
     pub(super) requests: mpsc::Sender<PageRequest>,
     /// The background tasks of the engine that read the store.
     pub(super) tasks: TaskQueue,
-    /// For each peer that is up, its probes and replies.
-    pub(super) probed: BTreeMap<ReplicaId, ProbeState>,
-    /// Counts how often peers came up.
-    pub(super) epochs: u64,
+    pub(super) stalls_checked: Instant,
     /// Increases with every change in the state of peers.
     pub(super) changes: watch::Sender<u64>,
     pub(super) commands: Vec<Command>,
@@ -107,6 +108,7 @@ pub(super) struct EventLoop {
 
 /// The view of the local store that the engine gets.
 struct StoreView {
+    is_importing: bool,
     snapshot: Arc<Snapshot>,
     replica: Option<ReplicaId>,
 }
@@ -127,6 +129,10 @@ impl View for StoreView {
     fn replica(&self) -> Option<ReplicaId> {
         self.replica
     }
+
+    fn is_importing(&self) -> bool {
+        self.is_importing
+    }
 }
 
 impl EventLoop {
@@ -138,7 +144,7 @@ impl EventLoop {
         let shared = Arc::clone(&self.shared);
         let steps = self.steps.clone();
         loop {
-            if self.probed.is_empty() {
+            if self.peers.is_empty() {
                 self.commits = None;
             }
             let committed = async { self.commits.as_mut()?.recv().await };
@@ -176,7 +182,33 @@ impl EventLoop {
         for event in self.tasks.take_deferred() {
             self.step(event, None);
         }
+        for (replica, activity, is_behind) in self.peers.take_activity() {
+            if activity != Activity::default() {
+                self.step(Event::Activity(replica, activity), None);
+            }
+            if is_behind {
+                self.step(Event::Lost(replica), None);
+            }
+        }
+        if self.shared.polls.any() {
+            let number = self.shared.last_poll.load(Ordering::SeqCst);
+            self.step(Event::Poll(number), None);
+        }
         self.step(Event::Tick, None);
+        if self.stalls_checked.elapsed() >= STALL_CHECK_PERIOD {
+            self.stalls_checked = Instant::now();
+            self.warn_of_stalls();
+        }
+    }
+
+    fn warn_of_stalls(&self) {
+        for PeerReport { info, status, .. } in self.reports() {
+            let replica = status.replica;
+            if status.is_stalled && self.shared.warnings.is_due(&format!("stalled {replica}")) {
+                let (peer, backlog) = (info.map(|info| info.name), status.backlog);
+                tracing::warn!(peer, %replica, ?backlog, "sync with a member has stalled");
+            }
+        }
     }
 
     /// Measures the clocks of peers again if ours was changed after the links came up.
@@ -238,11 +270,12 @@ impl EventLoop {
             Control::HorizonRose => self.step(Event::HorizonRose, None),
             Control::Carry(to, message) => self.carry(to, message),
             Control::ProbeAll => self.step(Event::ProbeAll, None),
-            Control::Gossiped(roots) => {
-                for (replica, root) in roots {
-                    self.step(Event::Gossiped(replica, root), None);
-                }
+            Control::RequestCheckpoint(member) => self.step(Event::RequestCheckpoint(member), None),
+            Control::ExportReports(reply) => {
+                let (view, now) = (self.view(), self.shared.now());
+                let _receiver_gone = reply.send(self.engine.export_reports(now, &view));
             }
+            Control::ImportReports(reports) => self.step(Event::Reports(reports), None),
         }
     }
 
@@ -252,7 +285,6 @@ impl EventLoop {
             .into_iter()
             .map(|status| PeerReport {
                 info: self.peers.info(status.replica).cloned(),
-                probed: self.probed.get(&status.replica).copied(),
                 clock_offset_ms: self
                     .peers
                     .info(status.replica)
@@ -275,6 +307,10 @@ impl EventLoop {
             } => {
                 let event = Event::PeerUp(info.clone());
                 let (name, replica) = (info.name.clone(), info.replica);
+                for replaced in self.peers.replaced_by(&info) {
+                    self.peers.disconnect(replaced);
+                    self.step(Event::PeerDown(replaced), None);
+                }
                 if self
                     .peers
                     .open(link, ours, base_ms, sealed_with, info, sender)
@@ -282,9 +318,6 @@ impl EventLoop {
                     // The engine reads the store after this, so the peer hears of every commit.
                     self.commits
                         .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
-                    self.epochs += 1;
-                    let probed = ProbeState::new(self.epochs);
-                    self.probed.insert(replica, probed);
                     tracing::info!(peer = name, %replica, "a peer is connected");
                     self.step(event, None);
                     self.peers_changed();
@@ -309,23 +342,21 @@ impl EventLoop {
                 {
                     sender.resume_pushes();
                 }
-                let reported = self
-                    .probed
-                    .get_mut(&replica)
-                    .is_some_and(|probed| probed.record_received(&message));
+                let reported = matches!(message, Message::Reports(_));
                 self.step(Event::Received(replica, message), Some(&memory));
                 if reported {
                     self.changes.send_modify(|number| *number += 1);
                 }
             }
-            Inbound::Down(link) => {
-                if let Some(replica) = self.peers.close(link) {
+            Inbound::Down(link) => match self.peers.close(link) {
+                Some(Closed::LastLink(replica)) => {
                     tracing::info!(%replica, "a peer is disconnected");
                     self.step(Event::PeerDown(replica), None);
-                    self.probed.remove(&replica);
                     self.peers_changed();
                 }
-            }
+                Some(Closed::SendingLink(replica)) => self.step(Event::Lost(replica), None),
+                None => {}
+            },
         }
     }
 
@@ -336,6 +367,8 @@ impl EventLoop {
 
     fn view(&self) -> StoreView {
         StoreView {
+            // An import that ends before the snapshot is in it.
+            is_importing: self.shared.imports.any(),
             snapshot: self.shared.store.snapshot(),
             replica: self.shared.store.replica(),
         }
@@ -404,27 +437,25 @@ impl EventLoop {
                 self.submit(Task::Collect { partition, stable });
             }
             Command::Compare(comparison) => self.submit(Task::Compare(comparison)),
+            Command::Checkpoint => self.shared.checkpoint_requests.notify_one(),
             Command::Warn(warning) => self.shared.warn(&warning),
         }
     }
 
-    fn send(&mut self, replica: ReplicaId, message: &Message) {
+    fn send(&self, replica: ReplicaId, message: &Message) {
         let Some(sender) = self.peers.sender(replica) else {
             return;
         };
         match Frame::encode(message) {
-            Ok(frame) => {
-                let taken = sender.reply(frame);
-                if let Some(probed) = self.probed.get_mut(&replica) {
-                    probed.record_sent(message, taken);
-                }
-            }
+            Ok(frame) => _ = sender.reply(frame),
             Err(error) => self.shared.warn(&format!("cannot send a message: {error}")),
         }
         if let Message::Pull { .. } = message {
             self.shared.counters().pulls += 1;
         } else if let Message::Probe { .. } = message {
             self.shared.counters().probes += 1;
+        } else if let Message::Summaries { .. } = message {
+            self.shared.counters().summaries += 1;
         }
     }
 
@@ -474,7 +505,6 @@ impl EventLoop {
             "disconnected the peer {name} ({replica}): {reason}"
         ));
         self.peers.disconnect(replica);
-        self.probed.remove(&replica);
         self.peers_changed();
     }
 }

@@ -4,35 +4,40 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     convert::Infallible,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Instant,
 };
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use grapevine_crdt::{ReplicaId, VersionVector};
-use grapevine_model::{Collection, EntityId, Horizon, PartitionId, Root};
+use grapevine_model::{Collection, EntityId, Horizon, PartitionId};
 use grapevine_store::{Edit, Store};
 use grapevine_sync::{
-    PeerInfo,
+    PeerInfo, Report,
     engine::{
         Divergence, Engine, EngineConfig, EvictionId, GcProgress, MAX_CLOCK_AHEAD_MS, PeerStatus,
     },
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use rand::{SeedableRng, rngs::StdRng};
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    DriverConfig, DriverTotals, LocalPeer, MAX_CARRIED_BYTES, ProbeState, accept,
+    DriverConfig, DriverTotals, Guard, LocalPeer, MAX_CARRIED_BYTES, accept,
     accounts::TrafficStats,
     apply,
     carried::MAX_CARRIED_WAITING,
     clocks::Clocks,
     dialer::{self, Addresses},
     event_loop::{Control, EventLoop, MemberListRead, Sources},
+    guards::Guards,
     lease_links::MAX_LEASE_LINKS_WAITING,
+    partials::PartialPages,
     peers::Peers,
     scrub, serve,
     session::MAX_ROOM_OF_ALL_BYTES,
@@ -56,8 +61,6 @@ const MAX_CONTROL_WAITING: usize = 256;
 pub struct PeerReport {
     /// Its introduction; `None` while it is down.
     pub info: Option<PeerInfo>,
-    /// The probes sent to it and its replies; `None` while it is down.
-    pub probed: Option<ProbeState>,
     /// How far its clock is ahead of ours (negative: behind), in milliseconds; `None` while it is
     /// down.
     pub clock_offset_ms: Option<i64>,
@@ -136,6 +139,11 @@ impl Driver {
             returned: watch::Sender::new(BTreeSet::new()),
             horizon: ArcSwap::default(),
             stable: watch::Sender::default(),
+            partials: PartialPages::default(),
+            last_poll: AtomicU64::new(0),
+            polls: Guards::default(),
+            imports: Guards::default(),
+            checkpoint_requests: Notify::new(),
             stopping: CancellationToken::new(),
             stopped: CancellationToken::new(),
         });
@@ -151,8 +159,7 @@ impl Driver {
             backlog: VecDeque::new(),
             requests: serve::start(&shared, &tasks),
             tasks: work,
-            probed: BTreeMap::new(),
-            epochs: 0,
+            stalls_checked: Instant::now(),
             changes: changes_sender,
             commands: Vec::new(),
             clock_is_off: false,
@@ -203,9 +210,40 @@ impl Driver {
         });
     }
 
-    /// Passes on the root digests that gossip reports. Dropped if the driver is busy.
-    pub fn gossiped(&self, roots: Vec<(ReplicaId, Root)>) {
-        let _busy = self.control.try_send(Control::Gossiped(roots));
+    /// Asks all members for new reports, until the guard is dropped. A member has answered when its
+    /// [`PeerStatus::poll_seen`] is at least the returned number.
+    pub fn poll(&self) -> (u64, Guard) {
+        let number = self.shared.last_poll.fetch_add(1, Ordering::SeqCst) + 1;
+        (number, self.shared.polls.enter())
+    }
+
+    /// Asks a member to write a checkpoint. The request may get lost.
+    pub fn request_checkpoint(&self, member: ReplicaId) {
+        let _busy = self.control.try_send(Control::RequestCheckpoint(member));
+    }
+
+    /// Waits until a member asks this node for a checkpoint. Cancel safe.
+    pub async fn checkpoint_requested(&self) {
+        self.shared.checkpoint_requests.notified().await;
+    }
+
+    /// Returns a new report of this node and the newest ones of the other members, for a bundle.
+    /// Empty once the driver has stopped.
+    pub async fn export_reports(&self) -> Vec<Report> {
+        let (reply, reports) = oneshot::channel();
+        let _stopped = self.control.send(Control::ExportReports(reply)).await;
+        reports.await.unwrap_or_default()
+    }
+
+    /// Takes the reports of an imported bundle.
+    pub async fn import_reports(&self, reports: Vec<Report>) {
+        let _stopped = self.control.send(Control::ImportReports(reports)).await;
+    }
+
+    /// Says that a bundle is being imported, until the guard is dropped. The import must check for
+    /// evictions after this call. Meanwhile, the reports of this node are not settled.
+    pub fn importing(&self) -> Guard {
+        self.shared.imports.enter()
     }
 
     /// Returns how this node introduces itself to peers.
@@ -258,8 +296,8 @@ impl Driver {
         let _busy = self.control.try_send(Control::ProbeAll);
     }
 
-    /// Returns the state of all peers that were up since the start. Empty once the driver has
-    /// stopped.
+    /// Returns the state of all nodes that were up since the start or have reported. Empty once the
+    /// driver has stopped.
     pub async fn peers(&self) -> Vec<PeerReport> {
         let (reply, reports) = oneshot::channel();
         if self.control.send(Control::Peers(reply)).await.is_err() {
@@ -339,8 +377,7 @@ impl Driver {
         })
     }
 
-    /// Returns a counter that changes whenever a peer connects, disconnects, or reports its root
-    /// digest.
+    /// Returns a counter that changes whenever a peer connects, disconnects, or sends reports.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::ReplicaId;
 use grapevine_secret::{Fingerprint, Keyring};
-use grapevine_sync::PeerInfo;
+use grapevine_sync::{PeerInfo, engine::Activity};
 
 use super::shared::{LinkId, UpPeers};
 use crate::transport::LinkSender;
@@ -25,6 +25,15 @@ struct OpenLink {
 struct Peer {
     info: PeerInfo,
     links: Vec<LinkId>,
+}
+
+/// What the end of a link means for its peer.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Closed {
+    /// The peer is down.
+    LastLink(ReplicaId),
+    /// The peer has another link, but frames to it were lost.
+    SendingLink(ReplicaId),
 }
 
 /// The open links. A peer is up while it has one.
@@ -68,16 +77,43 @@ impl Peers {
         first
     }
 
-    /// Removes a link. Returns the peer if this was its last link.
-    pub(super) fn close(&mut self, link: LinkId) -> Option<ReplicaId> {
+    /// Removes a link. Returns `None` if no frames were sent over it.
+    pub(super) fn close(&mut self, link: LinkId) -> Option<Closed> {
         let open = self.links.remove(&link)?;
         let peer = self.peers.get_mut(&open.peer)?;
+        let was_sending = peer.links.first() == Some(&link);
         peer.links.retain(|other| *other != link);
         if !peer.links.is_empty() {
-            return None;
+            return was_sending.then_some(Closed::SendingLink(open.peer));
         }
         self.peers.remove(&open.peer);
-        Some(open.peer)
+        Some(Closed::LastLink(open.peer))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.peers.is_empty()
+    }
+
+    /// Returns the peers whose links are dead because `new` has connected. A metered node has only
+    /// one connection, and the silence of its old one would be noticed late.
+    pub(super) fn replaced_by(&self, new: &PeerInfo) -> Vec<ReplicaId> {
+        let infos = self.peers.values().map(|peer| &peer.info);
+        let same =
+            infos.filter(|old| new.metered && (old.store, &old.name) == (new.store, &new.name));
+        same.map(|old| old.replica).collect()
+    }
+
+    /// Returns for each link its peer, its activity since the last call, and whether the peer has
+    /// missed pushes.
+    pub(super) fn take_activity(&self) -> Vec<(ReplicaId, Activity, bool)> {
+        let take = |open: &OpenLink| {
+            (
+                open.peer,
+                open.sender.take_activity(),
+                open.sender.take_behind(),
+            )
+        };
+        self.links.values().map(take).collect()
     }
 
     /// Breaks off every link to a peer.

@@ -29,8 +29,8 @@ const LIST_BUDGET: DeltaBudget = DeltaBudget {
     bytes: 256 * 1024,
 };
 
-/// Maximum number of requests that wait. Others are dropped, and the peer repeats them after its
-/// pull has timed out.
+/// Maximum number of requests that wait. Others are dropped, and the peer repeats them when its
+/// pull has stalled.
 const MAX_REQUESTS_WAITING: usize = 4_096;
 
 /// Maximum number of pages that are read at the same time.
@@ -77,7 +77,7 @@ fn respond(shared: &Shared, page_request: PageRequest) -> Option<(PartitionId, V
     match read_page(shared, request, &mut damaged) {
         Ok(frame) => {
             shared.counters().pages_served += 1;
-            sender.reply(frame);
+            sender.page(frame);
         }
         Err(error) => {
             shared.counters().pages_dropped += 1;

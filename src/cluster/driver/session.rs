@@ -140,6 +140,15 @@ pub(super) async fn run(
     drop(waiting);
     shared.counters().handshakes += 1;
     receiver.trust();
+    if ours.metered || theirs.metered {
+        let period = shared.config.metered_keep_alive_period;
+        sender.set_keep_alive_period(period);
+        receiver.end_after(3 * period);
+    }
+    let store = theirs.store;
+    if let Some(partial) = shared.partials.take(store) {
+        receiver.offer(partial);
+    }
     let since = Instant::now();
     let peer = theirs.replica;
     let name = theirs.name.clone();
@@ -168,6 +177,9 @@ pub(super) async fn run(
         }
     }
     sender.break_off();
+    if let Some(partial) = receiver.into_partial() {
+        shared.partials.insert(store, partial);
+    }
     SessionEnd::Closed {
         peer,
         lasted: since.elapsed(),
@@ -208,7 +220,7 @@ pub(super) async fn establish(
     role: Role,
     purpose: Purpose,
 ) -> Result<Handshake, HandshakeError> {
-    let config = &shared.config;
+    let (config, began) = (&shared.config, Instant::now());
     let admission = admit(connection, role, &config.keyring, &config.local.cluster);
     let admitted = timeout(config.handshake_timeout, admission)
         .await
@@ -221,7 +233,7 @@ pub(super) async fn establish(
         mut receiver,
         remote,
     } = link;
-    let introductions = exchange_hello(shared, &sender, &mut receiver, purpose).await?;
+    let introductions = exchange_hello(shared, &sender, &mut receiver, purpose, began).await?;
     let (ours, theirs, purpose, base_ms) = introductions;
     shared.accounts.name(&traffic, &theirs.name);
     Ok(Handshake {
@@ -286,7 +298,7 @@ fn refuse_stranger(shared: &Shared, address: &str, reason: &str) {
 /// Returns true if the peer sent invalid data, and false if the connection failed.
 fn is_peer_fault(error: &FrameError) -> bool {
     match error {
-        FrameError::TooLarge { .. } | FrameError::Garbage(_) => true,
+        FrameError::TooLarge { .. } | FrameError::Garbage(_) | FrameError::Chunk(_) => true,
         FrameError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
         FrameError::Torn | FrameError::Silent(_) | FrameError::Stalled(_) => false,
     }
@@ -297,6 +309,7 @@ async fn exchange_hello(
     sender: &LinkSender,
     receiver: &mut LinkReceiver,
     purpose: Purpose,
+    began: Instant,
 ) -> Result<(PeerInfo, PeerInfo, Purpose, i64), HandshakeError> {
     let local_hello = shared.hello().ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
@@ -308,13 +321,16 @@ async fn exchange_hello(
         .await
         .map_err(|_| HandshakeError::Silent)??;
     let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
-    let (theirs, purpose) = match message {
+    let (mut theirs, purpose) = match message {
         Message::Hello(theirs) => (theirs, purpose),
         Message::LeaseHello(theirs) => (theirs, Purpose::Leases),
         _ => return Err(HandshakeError::NoHello),
     };
-    // The clocks are compared as they are now. The peer may have answered slowly.
+    // The peer read its clock at some moment of the handshake. As far as a slow link explains that
+    // its time looks old, its clock is not behind.
     let now = shared.now();
+    let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    theirs.unix_ms += now.unix_ms.saturating_sub(theirs.unix_ms).min(took_ms);
     let ours = PeerInfo {
         unix_ms: now.unix_ms,
         ..local_hello
@@ -330,6 +346,9 @@ async fn exchange_hello(
     shared.clocks.heard(&theirs, checked.as_ref().err(), now);
     if let Err(refusal) = checked {
         log_refusal(shared, &theirs, &refusal);
+        // Our introduction tells the peer the reason, so it must be sent before the link ends.
+        sender.finish();
+        let _already_refused = linger(receiver).await;
         return Err(refusal.into());
     }
     Ok((ours, theirs, purpose, base_ms(now)))

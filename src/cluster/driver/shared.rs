@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
     time::Instant,
 };
 
@@ -18,12 +18,12 @@ use grapevine_sync::{
     engine::{EvictionId, Now},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, clocks::Clocks,
-    handshakes::Handshakes, strangers::Strangers,
+    DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, clocks::Clocks, guards::Guards,
+    handshakes::Handshakes, partials::PartialPages, strangers::Strangers,
 };
 use crate::transport::{Link, LinkSender};
 
@@ -92,6 +92,14 @@ pub(super) struct Shared {
     pub(super) horizon: ArcSwap<Horizon>,
     /// For each partition, the writes that were causally stable at its last garbage collection.
     pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
+    pub(super) partials: PartialPages,
+    /// The number of the newest poll, and the callers that wait for a poll.
+    pub(super) last_poll: AtomicU64,
+    pub(super) polls: Guards,
+    /// The running imports of bundles.
+    pub(super) imports: Guards,
+    /// Notified when another member asks for a checkpoint.
+    pub(super) checkpoint_requests: Notify,
     /// Cancelled when no new links and no new work may begin.
     pub(super) stopping: CancellationToken,
     /// Cancelled when the event loop has sent its last message.

@@ -27,6 +27,9 @@ pub enum FrameError {
     /// The bytes are not a message.
     #[error("a frame is not a valid message: {0}")]
     Garbage(#[from] CodecError),
+    /// A chunk is invalid, for this reason.
+    #[error("a chunk is invalid: {0}")]
+    Chunk(&'static str),
     /// The peer sent nothing for too long.
     #[error("the peer sent nothing for {0:?}")]
     Silent(Duration),
@@ -73,12 +76,13 @@ impl Frame {
 }
 
 /// Reads the length at the start of `received`. Returns `None` until its bytes have arrived.
-pub(super) fn announced(received: &[u8], limit: usize) -> Result<Option<usize>, FrameError> {
+pub(super) fn announced(received: &[u8]) -> Result<Option<usize>, FrameError> {
     let Some((length, _)) = received.split_first_chunk::<LENGTH_BYTES>() else {
         return Ok(None);
     };
     let bytes = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
-    if bytes > limit {
+    if bytes > MAX_FRAME_BYTES {
+        let limit = MAX_FRAME_BYTES;
         return Err(FrameError::TooLarge { bytes, limit });
     }
     Ok(Some(bytes))

@@ -1,56 +1,37 @@
 //! A link: a connection with a task that writes frames and a receiver that reads them.
 
 use std::{
-    ops::AddAssign,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use bytes::{Buf, BytesMut};
-use grapevine_sync::{LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout},
-};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use grapevine_sync::{MAX_LARGE_FRAMES_BYTES, engine::Activity};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
-use super::{
-    Connection, Frame, FrameError, LENGTH_BYTES, ReadHalf, WriteHalf,
-    frame::{announced, decode},
-    outbox::{Bounds, Outbox, PushOutcome},
-};
-
-/// Maximum number of bytes of the first frame of a connection, while the peer is still unknown: 64
-/// KiB.
-pub const HELLO_MAX_BYTES: usize = 64 * 1024;
-
-/// How many bytes are read or written at once. The buffer of an incoming frame also grows by this
-/// much at a time.
-const CHUNK_BYTES: usize = 64 * 1024;
-
-/// How long a large frame may take to arrive. Other links may wait for its memory.
-const LARGE_FRAME_WITHIN: Duration = Duration::from_secs(10 * 60);
+use super::{Connection, Frame, LinkReceiver, Traffic, chunk::Lane, outbox::Outbox, writer};
 
 /// The limits of a link.
 #[derive(Clone, Debug)]
 pub struct LinkConfig {
-    /// After this time without a frame to send, the link sends a keep-alive.
+    /// After this time without anything to send, the link sends a keep-alive.
     pub keep_alive_period: Duration,
     /// A peer that sent nothing for this long is disconnected.
     pub silent_after: Duration,
-    /// A peer that read no byte for this long is disconnected.
+    /// A peer that sends keep-alives but reads nothing, or does not go on with a large frame, is
+    /// disconnected after this time.
     pub stalled_after: Duration,
     /// Maximum number of pushes in the queue.
     pub max_push_frames: usize,
     /// Maximum number of bytes of pushes in the queue.
     pub max_push_bytes: usize,
-    /// Maximum number of replies in the queue.
+    /// Maximum number of pages in the queue, and of other replies.
     pub max_reply_frames: usize,
-    /// Maximum number of bytes of replies in the queue.
+    /// Maximum number of bytes of pages in the queue, and of other replies.
     pub max_reply_bytes: usize,
-    /// The memory for incoming frames of more than [`LARGE_FRAME_BYTES`]. All links whose settings
-    /// are clones of each other share it.
+    /// The memory for incoming frames of more than
+    /// [`LARGE_FRAME_BYTES`](grapevine_sync::LARGE_FRAME_BYTES). All links whose settings are clones
+    /// of each other share it.
     pub large: Arc<Semaphore>,
 }
 
@@ -59,7 +40,7 @@ impl Default for LinkConfig {
         Self {
             keep_alive_period: Duration::from_secs(3),
             silent_after: Duration::from_secs(12),
-            stalled_after: Duration::from_secs(12),
+            stalled_after: Duration::from_secs(5 * 60),
             max_push_frames: 4_096,
             max_push_bytes: 8 * 1024 * 1024,
             max_reply_frames: 4_096,
@@ -69,388 +50,132 @@ impl Default for LinkConfig {
     }
 }
 
-/// Counts of what links sent and received, since the start of the node.
-#[derive(Debug, Default)]
-pub struct Traffic(Mutex<TrafficTotals>);
-
-/// [`Traffic`] at one moment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TrafficTotals {
-    /// Bytes received, lengths and keep-alives included.
-    pub bytes_in: u64,
-    /// Bytes sent, lengths and keep-alives included.
-    pub bytes_out: u64,
-    /// Messages received.
-    pub frames_in: u64,
-    /// Messages sent.
-    pub frames_out: u64,
-    /// Pushes that were dropped because their lane was full or the peer was behind.
-    pub pushes_dropped: u64,
-    /// How often a peer fell behind.
-    pub fell_behind: u64,
-    /// Replies that were dropped because their lane was full.
-    pub replies_dropped: u64,
-}
-
-impl AddAssign for TrafficTotals {
-    fn add_assign(&mut self, more: Self) {
-        self.bytes_in += more.bytes_in;
-        self.bytes_out += more.bytes_out;
-        self.frames_in += more.frames_in;
-        self.frames_out += more.frames_out;
-        self.pushes_dropped += more.pushes_dropped;
-        self.fell_behind += more.fell_behind;
-        self.replies_dropped += more.replies_dropped;
-    }
-}
-
-impl Traffic {
-    #[cfg(test)]
-    pub(crate) fn received(&self, bytes: usize) {
-        add(&mut self.counts().bytes_in, bytes);
-    }
-
-    /// Returns the current counts.
-    #[must_use]
-    pub fn totals(&self) -> TrafficTotals {
-        *self.counts()
-    }
-
-    fn counts(&self) -> MutexGuard<'_, TrafficTotals> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn add(count: &mut u64, amount: usize) {
-    *count += u64::try_from(amount).unwrap_or(u64::MAX);
-}
-
 /// A connection that carries frames.
 #[derive(Debug)]
 pub struct Link {
     /// Sends frames.
     pub sender: LinkSender,
-    /// Receives frames.
+    /// Receives frames. It also reads the acknowledgements without which the sender stops.
     pub receiver: LinkReceiver,
     /// The address of the other side, for logs.
     pub remote: String,
 }
 
-/// The sending side of a link. Cheap to clone. No method waits.
-#[derive(Clone, Debug)]
-pub struct LinkSender {
-    outbox: Arc<Outbox>,
-    broken: CancellationToken,
-    traffic: Arc<Traffic>,
-}
-
-/// The receiving side of a link. Dropping it closes the link.
-pub struct LinkReceiver {
-    reading: ReadHalf,
-    buffer: BytesMut,
-    limit: usize,
-    silent_after: Duration,
-    large: Arc<Semaphore>,
-    /// The memory reserved for the large frame that is arriving, and the time of the reservation.
-    permit: Option<(OwnedSemaphorePermit, Instant)>,
-    broken: CancellationToken,
-    traffic: Arc<Traffic>,
-    _breaks: DropGuard,
-}
-
-/// A message and its size.
+/// What the two sides and the writing task of a link share.
 #[derive(Debug)]
-pub struct Received {
-    /// The message.
-    pub message: Message,
-    /// The size of its frame without the length.
-    pub bytes: usize,
+pub(super) struct LinkState {
+    pub(super) outbox: Outbox,
+    pub(super) broken: CancellationToken,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) stalled_after: Duration,
+    activity: Mutex<Activity>,
 }
+
+impl LinkState {
+    pub(super) fn activity(&self) -> MutexGuard<'_, Activity> {
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The sending side of a link. Cheap to clone. Only [`Self::ended`] waits.
+#[derive(Clone, Debug)]
+pub struct LinkSender(Arc<LinkState>);
 
 impl Link {
-    /// Starts the writing task of `connection`. Received frames are limited to [`HELLO_MAX_BYTES`]
-    /// until [`LinkReceiver::trust`].
+    /// Starts the writing task of `connection`. Only short frames are received until
+    /// [`LinkReceiver::trust`].
     #[must_use]
     pub fn open(connection: Connection, config: &LinkConfig, traffic: Arc<Traffic>) -> Self {
-        let Connection {
-            reading,
-            writing,
-            remote,
-        } = connection;
-        let outbox = Arc::new(Outbox::new(
-            Bounds {
-                frames: config.max_push_frames,
-                bytes: config.max_push_bytes,
-            },
-            Bounds {
-                frames: config.max_reply_frames,
-                bytes: config.max_reply_bytes,
-            },
-        ));
-        let broken = CancellationToken::new();
-        let writer = Writer {
-            writing,
-            outbox: Arc::clone(&outbox),
-            keep_alive_period: config.keep_alive_period,
+        let state = Arc::new(LinkState {
+            outbox: Outbox::new(config),
+            broken: CancellationToken::new(),
+            traffic,
             stalled_after: config.stalled_after,
-            traffic: Arc::clone(&traffic),
-        };
-        tokio::spawn(writer.run(broken.clone()));
+            activity: Mutex::default(),
+        });
+        tokio::spawn(writer::run(connection.writing, Arc::clone(&state)));
         Self {
-            sender: LinkSender {
-                outbox,
-                broken: broken.clone(),
-                traffic: Arc::clone(&traffic),
-            },
-            receiver: LinkReceiver {
-                reading,
-                buffer: BytesMut::new(),
-                limit: HELLO_MAX_BYTES,
-                silent_after: config.silent_after,
-                large: Arc::clone(&config.large),
-                permit: None,
-                broken: broken.clone(),
-                traffic,
-                _breaks: broken.drop_guard(),
-            },
-            remote,
+            receiver: LinkReceiver::new(connection.reading, config, Arc::clone(&state)),
+            sender: LinkSender(state),
+            remote: connection.remote,
         }
     }
 }
 
+#[expect(
+    clippy::must_use_candidate,
+    reason = "a sender may ignore that a frame is lost"
+)]
 impl LinkSender {
-    /// Queues a push, which goes before all replies. Returns false if it was dropped. If the lane
-    /// is full, the peer falls behind, and all further pushes are dropped until
-    /// [`Self::resume_pushes`].
+    /// Queues a push. Returns false if it was dropped. If the link is too slow for the pushes, the
+    /// peer falls behind, and all further pushes are dropped until [`Self::resume_pushes`].
     pub fn push(&self, frame: Frame) -> bool {
-        match self.outbox.push(frame) {
-            PushOutcome::Taken => return true,
-            PushOutcome::FellBehind => {
-                add(&mut self.traffic.counts().fell_behind, 1);
-                add(&mut self.traffic.counts().pushes_dropped, 1);
-            }
-            PushOutcome::Dropped => add(&mut self.traffic.counts().pushes_dropped, 1),
-        }
-        false
+        self.0.outbox.push(frame, &self.0.traffic)
+    }
+
+    /// Queues a control message. Returns false if its lane was full and it was dropped.
+    pub fn reply(&self, frame: Frame) -> bool {
+        self.put(Lane::Control, frame)
+    }
+
+    /// Queues a page. Returns false if its lane was full and it was dropped.
+    pub fn page(&self, frame: Frame) -> bool {
+        self.put(Lane::Page, frame)
+    }
+
+    fn put(&self, lane: Lane, frame: Frame) -> bool {
+        let taken = self.0.outbox.put(lane, frame);
+        self.0.traffic.counts().replies_dropped += u64::from(!taken);
+        taken
     }
 
     /// Notes that the peer has asked for what it lacks, or has the same data. It gets pushes again
     /// once the queued ones are sent.
     pub fn resume_pushes(&self) {
-        self.outbox.resume_pushes();
+        self.0.outbox.resume_pushes();
     }
 
-    /// Returns the number of bytes in the queue.
-    #[must_use]
+    /// Returns true once each time the peer has missed pushes and does not know it yet.
+    pub fn take_behind(&self) -> bool {
+        self.0.outbox.take_behind()
+    }
+
+    /// Returns what the link has done since the last call.
+    pub fn take_activity(&self) -> Activity {
+        let is_waiting = self.waiting_bytes() > 0;
+        let mut current = self.0.activity();
+        let activity = *current;
+        (current.page, current.sending) = (false, false);
+        Activity {
+            sending: activity.sending && is_waiting,
+            ..activity
+        }
+    }
+
+    /// Returns the number of bytes in the queues.
     pub fn waiting_bytes(&self) -> usize {
-        self.outbox.bytes()
+        self.0.outbox.bytes()
     }
 
-    /// Queues a reply. Returns false if the lane was full and the reply was dropped.
-    pub fn reply(&self, frame: Frame) -> bool {
-        let taken = self.outbox.reply(frame);
-        add(
-            &mut self.traffic.counts().replies_dropped,
-            usize::from(!taken),
-        );
-        taken
+    /// Sends a keep-alive after `period` without anything to send.
+    pub fn set_keep_alive_period(&self, period: Duration) {
+        self.0.outbox.set_keep_alive_period(period);
     }
 
     /// Accepts no more frames. The queued ones are still sent, then this direction is closed.
     /// Receiving goes on.
     pub fn finish(&self) {
-        self.outbox.finish();
+        self.0.outbox.finish();
     }
 
     /// Waits until the link has ended.
     pub async fn ended(&self) {
-        self.broken.cancelled().await;
+        self.0.broken.cancelled().await;
     }
 
     /// Closes both directions at once.
     pub fn break_off(&self) {
-        self.outbox.finish();
-        self.broken.cancel();
-    }
-}
-
-impl LinkReceiver {
-    /// Accepts frames of up to [`MAX_FRAME_BYTES`] from now on, because the peer is known.
-    pub const fn trust(&mut self) {
-        self.limit = MAX_FRAME_BYTES;
-    }
-
-    /// Ends the link when nothing arrives for `silence`.
-    pub(crate) const fn end_after(&mut self, silence: Duration) {
-        self.silent_after = silence;
-    }
-
-    /// Returns the next message, or `None` if the peer closed its side between two frames or the
-    /// link was broken off. After an error, no more messages follow.
-    ///
-    /// Cancel safe.
-    pub async fn receive(&mut self) -> Result<Option<Received>, FrameError> {
-        loop {
-            if let Some(received) = self.take_message()? {
-                return Ok(Some(received));
-            }
-            if !self.acquire_permit().await? {
-                return Ok(None);
-            }
-            self.buffer.reserve(CHUNK_BYTES);
-            let room = self.reading.read_buf(&mut self.buffer);
-            let read = tokio::select! {
-                () = self.broken.cancelled() => return Ok(None),
-                read = timeout(self.silent_after, room) => read,
-            };
-            let read = read.map_err(|_| FrameError::Silent(self.silent_after))??;
-            add(&mut self.traffic.counts().bytes_in, read);
-            if read == 0 {
-                return if self.buffer.is_empty() {
-                    Ok(None)
-                } else {
-                    Err(FrameError::Torn)
-                };
-            }
-        }
-    }
-
-    /// If the next frame is large, waits until there is memory for it. Returns false if the link
-    /// was broken off.
-    async fn acquire_permit(&mut self) -> Result<bool, FrameError> {
-        let coming = announced(&self.buffer, self.limit)?;
-        let Some(bytes) = coming.filter(|bytes| *bytes > LARGE_FRAME_BYTES) else {
-            if self.permit.take().is_some() {
-                // Frees the memory of the large frame.
-                self.buffer = BytesMut::from(&self.buffer[..]);
-            }
-            return Ok(true);
-        };
-        if let Some((_, since)) = &self.permit {
-            if since.elapsed() > LARGE_FRAME_WITHIN {
-                return Err(FrameError::Silent(LARGE_FRAME_WITHIN));
-            }
-            return Ok(true);
-        }
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let permit = Arc::clone(&self.large).acquire_many_owned(bytes);
-        let permit = self.broken.run_until_cancelled(permit).await;
-        self.permit = permit
-            .and_then(Result::ok)
-            .map(|permit| (permit, Instant::now()));
-        Ok(self.permit.is_some())
-    }
-
-    /// Takes the message at the start of the buffer, if all of it has arrived.
-    fn take_message(&mut self) -> Result<Option<Received>, FrameError> {
-        while let Some(bytes) = announced(&self.buffer, self.limit)? {
-            if bytes == 0 {
-                self.buffer.advance(LENGTH_BYTES);
-                continue;
-            }
-            let Some(body) = self.buffer.get(LENGTH_BYTES..LENGTH_BYTES + bytes) else {
-                return Ok(None);
-            };
-            let message = decode(body)?;
-            self.buffer.advance(LENGTH_BYTES + bytes);
-            add(&mut self.traffic.counts().frames_in, 1);
-            return Ok(Some(Received { message, bytes }));
-        }
-        Ok(None)
-    }
-}
-
-impl std::fmt::Debug for LinkReceiver {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LinkReceiver")
-            .field("limit", &self.limit)
-            .finish_non_exhaustive()
-    }
-}
-
-/// The writing task of a link.
-struct Writer {
-    writing: WriteHalf,
-    outbox: Arc<Outbox>,
-    keep_alive_period: Duration,
-    stalled_after: Duration,
-    traffic: Arc<Traffic>,
-}
-
-impl Writer {
-    /// Writes until the outbox is finished and empty, or the link is broken off. A failed write
-    /// breaks off the link.
-    async fn run(mut self, broken: CancellationToken) {
-        let result = tokio::select! {
-            () = broken.cancelled() => Ok(()),
-            result = self.write_all() => result,
-        };
-        self.outbox.finish();
-        if let Err(error) = result {
-            tracing::debug!(%error, "cannot write to a link");
-            broken.cancel();
-        }
-        if broken.is_cancelled() {
-            return;
-        }
-        let ended = timeout(self.stalled_after, self.writing.shutdown()).await;
-        if !matches!(ended, Ok(Ok(()))) {
-            broken.cancel();
-        }
-    }
-
-    /// Writes small queued frames together.
-    async fn write_all(&mut self) -> Result<(), FrameError> {
-        let mut batch = Vec::with_capacity(CHUNK_BYTES);
-        let mut ahead = None;
-        loop {
-            let frame = match ahead.take() {
-                Some(frame) => frame,
-                None => match timeout(self.keep_alive_period, self.outbox.next()).await {
-                    Ok(Some(frame)) => frame,
-                    Ok(None) => return Ok(()),
-                    Err(_idle) => {
-                        self.write(Frame::keep_alive().bytes()).await?;
-                        continue;
-                    }
-                },
-            };
-            let mut frames = 1;
-            batch.clear();
-            batch.extend_from_slice(&frame.bytes()[..frame.bytes().len().min(CHUNK_BYTES)]);
-            let rest = &frame.bytes()[batch.len()..];
-            while rest.is_empty()
-                && let Some(frame) = self.outbox.try_next()
-            {
-                if batch.len() + frame.bytes().len() > CHUNK_BYTES {
-                    ahead = Some(frame);
-                    break;
-                }
-                batch.extend_from_slice(frame.bytes());
-                frames += 1;
-            }
-            self.write(&batch).await?;
-            self.write(rest).await?;
-            add(&mut self.traffic.counts().frames_out, frames);
-        }
-    }
-
-    /// Writes all of `bytes`. Each partial write has a timeout.
-    async fn write(&mut self, mut bytes: &[u8]) -> Result<(), FrameError> {
-        while !bytes.is_empty() {
-            let chunk = &bytes[..bytes.len().min(CHUNK_BYTES)];
-            let written = timeout(self.stalled_after, self.writing.write(chunk))
-                .await
-                .map_err(|_| FrameError::Stalled(self.stalled_after))??;
-            if written == 0 {
-                return Err(FrameError::Torn);
-            }
-            add(&mut self.traffic.counts().bytes_out, written);
-            bytes = &bytes[written..];
-        }
-        timeout(self.stalled_after, self.writing.flush())
-            .await
-            .map_err(|_| FrameError::Stalled(self.stalled_after))??;
-        Ok(())
+        self.0.outbox.finish();
+        self.0.broken.cancel();
     }
 }

@@ -3,15 +3,18 @@
 //! A [`Connector`] and a [`Listener`] return [`Connection`]s, which are two byte streams: over TCP
 //! for nodes ([`TcpConnector`], [`TcpTransport`]), in memory for tests ([`MemoryNetwork`]). The
 //! layers above are the same for both. [`Link::open`] returns a [`LinkSender`] and a
-//! [`LinkReceiver`]. The sender has two bounded lanes, one for pushes and one for replies, and a
-//! task that writes them. Pushes go first. The receiver returns one [`Message`] after another.
+//! [`LinkReceiver`]. The sender has three bounded lanes (`outbox`): for control messages, for
+//! pushes and for pages. A task (`writer`) sends them in turns, in compressed chunks (`chunk`,
+//! `compression`), and only as fast as the peer receives them (`window`). The `receiver` returns one
+//! [`Message`] after another. A page that a broken connection cut off goes on (`partial`).
 //!
 //! Before that, [`admit`] does the handshake. Both sides send their protocol version and, with a
 //! cluster secret, prove that they have it. From then on all bytes are encrypted (`sealed`), which
 //! the layers above do not notice.
 //!
-//! On the wire, a frame is a length (4 bytes, big-endian) and that many bytes of a message encoded
-//! with `codec`. An empty frame is a keep-alive.
+//! A frame is a length (4 bytes, big-endian) and that many bytes of a message encoded with `codec`.
+//! The frames of one lane keep their order. Every deadline counts silence, so a slow link is never
+//! closed while bytes arrive.
 //!
 //! Invariants: no memory is allocated for bytes that have not arrived. A frame is delivered
 //! complete or not at all. Any input gives a message or a [`FrameError`], never a panic. If a peer
@@ -23,22 +26,31 @@
 //! [`Message`]: grapevine_sync::Message
 
 mod admission;
+mod chunk;
+mod compression;
 mod frame;
 mod link;
 mod memory;
 mod outbox;
+mod partial;
 mod preface;
+mod receiver;
 mod sealed;
 mod stream;
 mod tcp;
+mod traffic;
+mod window;
+mod writer;
 
 pub use admission::{AdmissionError, AdmittedConnection, HANDSHAKE_MESSAGE_BYTES, Role, admit};
+pub use chunk::MAX_CHUNK_BYTES;
 pub use frame::{Frame, FrameError, LENGTH_BYTES};
-pub use link::{
-    HELLO_MAX_BYTES, Link, LinkConfig, LinkReceiver, LinkSender, Received, Traffic, TrafficTotals,
-};
+pub use link::{Link, LinkConfig, LinkSender};
 pub use memory::{MemoryConnector, MemoryListener, MemoryNetwork};
+pub use partial::{MAX_PARTIAL_BYTES, PartialPage};
 pub use preface::PREFACE_BYTES;
+pub use receiver::{LinkReceiver, Received};
 pub use sealed::MAX_PLAIN_BYTES;
 pub use stream::{Connection, Connector, Listener, ReadHalf, WriteHalf};
 pub use tcp::{TcpConnector, TcpTransport};
+pub use traffic::{Traffic, TrafficTotals};

@@ -80,6 +80,18 @@ impl HashedVector {
         self.vector.join(&other.vector);
     }
 
+    /// Returns a copy in which these entries replace those of their replicas, which must differ from
+    /// each other. Hashes only these entries.
+    #[must_use]
+    pub fn with(&self, entries: &[(ReplicaId, Seq)]) -> Self {
+        let replaced = entries.iter().map(|(it, _)| (*it, self.vector.get(*it)));
+        let rest = self.hash.wrapping_sub(sum(replaced));
+        Self {
+            vector: self.vector.with(entries.iter().copied()),
+            hash: rest.wrapping_add(sum(entries.iter().copied())),
+        }
+    }
+
     /// Shares memory with `other`, a vector that is kept beside this one.
     pub fn share_settled(&mut self, other: &VersionVector) {
         self.vector.share_settled(other);

@@ -471,9 +471,9 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
 /// Returns the writes that a peer must have before it may apply a write of `replica` to this
 /// entity. `stored` is the entity before the write.
 ///
-/// Only entities with conflicts, increments or changed lifetimes need this:
-/// several cells together determine what such an entity shows, and
-/// an edit replaces the cells that its writer had seen.
+/// These are its own earlier writes. Entities with conflicts, increments or changed lifetimes also
+/// need those of other replicas: several cells together determine what such an entity shows, and an
+/// edit replaces the cells that its writer had seen.
 fn dependencies(
     id: &EntityId,
     stored: &Entity,
@@ -485,9 +485,8 @@ fn dependencies(
         .chain(cells.iter().map(|it| (&it.field, &it.cell)));
     let has_parts =
         all.any(|(key, cell)| key.attribute().is_some() && matches!(cell.value, Value::Part(_)));
-    if !id.collection().rules().keeps_conflicts && !has_parts {
-        return CausalContext::default();
-    }
-    let others = stored.cells().map(|(_, cell)| cell.dot);
-    others.filter(|dot| dot.replica != replica).collect()
+    let needs_all = id.collection().rules().keeps_conflicts || has_parts;
+    let dots = stored.cells().map(|(_, cell)| cell.dot);
+    dots.filter(|dot| needs_all || dot.replica == replica)
+        .collect()
 }

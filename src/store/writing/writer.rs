@@ -15,6 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use grapevine_crdt::Dot;
 use grapevine_model::{Claim, CommitRecord, EntityId};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -465,7 +466,9 @@ fn records(group: CommitGroup, local: &[bool]) -> Arc<[CommitRecord]> {
         {
             Some(run) => {
                 run.upto = upto;
-                run.needs.merge(&needs);
+                let is_inside = |dot: &Dot| dot.replica == replica && dot.seq > run.after;
+                let outside = needs.iter().filter(|dot| !is_inside(dot));
+                run.needs.merge(&outside.collect());
                 run.entities.extend(op.entities);
             }
             None => runs.push(CommitRecord {

@@ -3,11 +3,10 @@
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{CompactVector, Cursor, HashedVector, PartitionId, PartitionSummary, Root};
 use rand::Rng;
-use uuid::Uuid;
 
 use super::{
-    Command, Divergence, EngineConfig, Event, FetchRequest, ListRequest, Now, PeerStatus,
-    PullRequest, Request, View,
+    Activity, Command, Divergence, EngineConfig, Event, FetchRequest, KnownVector, ListRequest,
+    Now, PullRequest, Request, View,
     divergence::Divergences,
     evictions::{Evictions, Relation},
     gc::GcState,
@@ -16,11 +15,14 @@ use super::{
     pulls::Pulls,
     push,
     rejoin::RejoinSession,
+    relay::RelayState,
     repair::RepairSession,
+    reports::Reports,
     tickets::Tickets,
+    topology::Topology,
     validate::{self, Violation},
 };
-use crate::{Message, Terms};
+use crate::{Message, PeerInfo, Terms};
 
 /// The state of sync between this node and its peers.
 #[derive(Debug)]
@@ -29,8 +31,12 @@ pub struct Engine {
     pub(super) peers: Peers,
     pub(super) pulls: Pulls,
     pub(super) probes: Probes,
+    pub(super) reports: Reports,
+    pub(super) topology: Topology,
     pub(super) gc: GcState,
     pub(super) rejoining: Option<RejoinSession>,
+    /// The rejoin whose connection was lost. It goes on unless other data arrives before.
+    pub(super) interrupted_rejoin: Option<RejoinSession>,
     /// After a failed rejoin, none begins before this time.
     pub(super) rejoin_not_before_ms: u64,
     pub(super) repairing: Option<RepairSession>,
@@ -52,12 +58,11 @@ impl Step<'_> {
     }
 }
 
-/// What a peer reports about itself when it asks for a page.
-struct PullReport {
+/// What a peer says about itself when it asks for a page.
+struct PullFields {
     vector: CompactVector,
     base: CompactVector,
     open: bool,
-    unclaimed: bool,
     fresh: bool,
     terms: Terms,
 }
@@ -71,8 +76,11 @@ impl Engine {
             peers: Peers::default(),
             pulls: Pulls::default(),
             probes: Probes::default(),
+            reports: Reports::default(),
+            topology: Topology::default(),
             gc: GcState::default(),
             rejoining: None,
+            interrupted_rejoin: None,
             rejoin_not_before_ms: 0,
             repairing: None,
             divergences: Divergences::default(),
@@ -96,7 +104,7 @@ impl Engine {
             commands,
         };
         match event {
-            Event::PeerUp(info) => self.peer_up(step, info.replica, info.store),
+            Event::PeerUp(info) => self.peer_up(step, &info),
             Event::PeerDown(peer) => self.peer_down(step, peer),
             Event::Received(peer, message) => self.received(step, peer, message),
             Event::Committed(records) => {
@@ -107,20 +115,28 @@ impl Engine {
             }
             Event::Applied(ticket, outcome) => self.applied(step, ticket, outcome),
             Event::ApplyFailed(ticket) => self.apply_failed(step, ticket),
-            Event::Gossiped(peer, root) => self.gossiped(step, peer, root),
-            Event::ProbeAll => {
-                for peer in self.peers.all_up() {
-                    self.probe(step, peer);
+            Event::Activity(peer, activity) => self.record_activity(now, peer, activity),
+            Event::Lost(replica) => {
+                if let Some(peer) = self.peers.up(replica) {
+                    peer.relay = RelayState::new();
                 }
+                self.probe(step, replica);
             }
+            Event::ProbeAll => self.probe_all(step),
+            Event::Poll(number) => self.poll(step, number),
+            Event::Reports(reports) => self.import_reports(step, reports),
+            Event::RequestCheckpoint(member) => self.request_checkpoint(step, member, 0),
             Event::MemberList {
                 members,
                 evicted,
                 read,
                 alone,
             } => {
-                self.note_evictions(step, &evicted, &read);
+                let has_new = !self.evictions.knows_all(&evicted);
                 self.update_evictions(step.view, &members, evicted);
+                if has_new {
+                    self.exclude_evicted(&read);
+                }
                 self.member_list(members, read, alone);
             }
             Event::HorizonRose => self.gc.rescan(),
@@ -128,12 +144,6 @@ impl Engine {
             Event::Compared(repair, ids) => self.compared(step, repair, ids),
             Event::Tick => self.tick(step, rng),
         }
-    }
-
-    /// Returns the state of each peer that was up since the start, ordered by replica id.
-    #[must_use]
-    pub fn peers(&self, view: &dyn View, now: Now) -> Vec<PeerStatus> {
-        self.peers.statuses(view, now)
     }
 
     /// Returns the complete partitions that differ from a peer's copy although both have the same
@@ -150,38 +160,52 @@ impl Engine {
         peer: ReplicaId,
         partition: PartitionId,
         vector: HashedVector,
-        unclaimed: bool,
     ) {
-        let replaces = self.config.rules.replaces_reports;
         if let Some(peer) = self.peers.up(peer) {
-            if replaces {
-                peer.record_vector(partition, vector, step.view, step.now, unclaimed);
-            } else {
-                peer.record_joined_vector(partition, vector, step.view, step.now, unclaimed);
-            }
+            let ours = step.view.partition(partition);
+            peer.record_vector(partition, KnownVector::new(vector, ours));
         }
     }
 
-    fn peer_up(&mut self, step: &mut Step<'_>, peer: ReplicaId, store: Uuid) {
-        self.forget_work(peer);
-        let forgets = self.config.rules.replaces_reports;
-        self.peers.connect(peer, store, step.now, forgets);
+    fn peer_up(&mut self, step: &mut Step<'_>, info: &PeerInfo) {
+        let peer = info.replica;
+        self.forget_work(step.now, peer);
+        let is_metered = info.metered || self.config.metered;
+        self.peers.connect(peer, info.store, is_metered, step.now);
+        if let Some(stored) = self.reports.stored.get_mut(&peer) {
+            stored.is_outdated = self.config.rules.replaces_reports;
+        }
+        self.links_changed(step);
         self.probe(step, peer);
         self.fill(step);
     }
 
     fn peer_down(&mut self, step: &mut Step<'_>, peer: ReplicaId) {
-        self.forget_work(peer);
+        self.forget_work(step.now, peer);
+        self.links_changed(step);
         self.fill(step);
     }
 
     /// Drops all work with a peer, because its frames may have been lost with the connection.
-    fn forget_work(&mut self, peer: ReplicaId) {
-        self.pulls.interrupt(peer);
-        self.forget_rejoin(peer);
+    fn forget_work(&mut self, now: Now, peer: ReplicaId) {
+        self.pulls.interrupt(|pull| pull.peer == peer);
+        self.interrupt_rejoin(peer);
         self.forget_repair(peer);
         self.divergences.forget_peer(peer);
-        self.peers.disconnect(peer);
+        self.peers.disconnect(peer, now);
+    }
+
+    /// Records what the link to a peer does. While bytes of a page arrive, no transfer from the
+    /// peer is stalled, because the other pages may wait behind that one.
+    fn record_activity(&mut self, now: Now, replica: ReplicaId, activity: Activity) {
+        let Some(peer) = self.peers.up(replica) else {
+            return;
+        };
+        peer.is_pushing |= activity.push;
+        peer.has_moved |= activity.page || activity.sending;
+        if activity.page {
+            peer.page_bytes_ms = now.monotonic_ms;
+        }
     }
 
     fn received(&mut self, step: &mut Step<'_>, sender: ReplicaId, message: Message) {
@@ -189,10 +213,13 @@ impl Engine {
             return;
         };
         peer.last_heard_ms = step.now.monotonic_ms;
+        peer.is_unresponsive = false;
         let taken = self.take(step, sender, message);
         if let Err(violation) = taken {
-            self.forget_work(sender);
+            self.forget_work(step.now, sender);
+            self.links_changed(step);
             self.pulls.forget_interrupted_from(sender);
+            self.interrupted_rejoin = None;
             if matches!(violation, Violation::OurWrites(_)) {
                 step.commands.push(Command::NewIncarnation);
             }
@@ -217,7 +244,11 @@ impl Engine {
             Message::Gossip { .. } | Message::Lease { .. } => {}
             Message::Probe { root } => self.probed(step, sender, root),
             Message::InStep { root } => {
-                self.record_root(step, sender, root);
+                self.record_comparison(step, sender, root);
+            }
+            Message::Reports(reports) => self.receive_reports(step, sender, reports)?,
+            Message::CheckpointRequest { member, hops } => {
+                self.request_checkpoint(step, member, hops);
             }
             Message::Summaries { root, partitions } => {
                 self.summaries(step, sender, root, &partitions)?;
@@ -228,17 +259,15 @@ impl Engine {
                 partition,
                 vector,
                 open,
-                unclaimed,
                 fresh,
                 base,
                 cursor,
                 terms,
             } => {
-                let reported = PullReport {
+                let reported = PullFields {
                     vector,
                     base,
                     open,
-                    unclaimed,
                     fresh,
                     terms,
                 };
@@ -249,11 +278,10 @@ impl Engine {
                 page,
                 partition,
                 clock,
-                unclaimed,
                 delta,
             } => {
                 let name = (pull, page, partition);
-                self.page(step, sender, name, clock, unclaimed, delta)?;
+                self.page(step, sender, name, clock, delta)?;
             }
             Message::Push { clock, records } => push::take(self, step, sender, clock, records)?,
             Message::Behind {
@@ -338,11 +366,16 @@ impl Engine {
     }
 
     /// Records a peer's root digest. Returns true if it equals ours.
-    fn record_root(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) -> bool {
+    pub(super) fn record_root(
+        &mut self,
+        step: &mut Step<'_>,
+        sender: ReplicaId,
+        root: Root,
+    ) -> bool {
         let Some(peer) = self.peers.up(sender) else {
             return false;
         };
-        let agrees = peer.record_root(root, step.view, step.now);
+        let agrees = peer.record_root(root, step.view);
         if agrees {
             self.met();
             self.divergences.forget_peer(sender);
@@ -351,8 +384,23 @@ impl Engine {
         agrees
     }
 
+    /// Records the response to a probe. Returns true if its root digest equals ours.
+    fn record_comparison(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) -> bool {
+        if let Some(peer) = self.peers.up(sender)
+            && !std::mem::replace(&mut peer.has_compared, true)
+            && let Some(probed_ms) = peer.probed_ms
+        {
+            peer.window
+                .record_response(step.now.monotonic_ms - probed_ms);
+        }
+        self.record_root(step, sender, root)
+    }
+
     /// Answers a probe.
     fn probed(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) {
+        if let Some(peer) = self.peers.up(sender) {
+            peer.served_ms = None;
+        }
         let ours = step.view.root();
         let response = if self.record_root(step, sender, root) {
             Message::InStep { root: ours }
@@ -376,7 +424,7 @@ impl Engine {
         partitions: &[PartitionSummary],
     ) -> Result<(), Violation> {
         validate::summaries(root, partitions)?;
-        if self.record_root(step, sender, root) {
+        if self.record_comparison(step, sender, root) {
             return Ok(());
         }
         let relation = self.relation(sender);
@@ -389,7 +437,7 @@ impl Engine {
         for (partition, theirs) in PartitionId::all().zip(partitions) {
             let ours = step.view.summary(partition);
             if ours.vector_hash == theirs.vector_hash {
-                peer.record_ours(partition, step.view, step.now, theirs.open);
+                peer.record_vector(partition, KnownVector::Ours(step.view.partition(partition)));
                 if relation != Relation::Normal {
                     continue;
                 }
@@ -421,7 +469,7 @@ impl Engine {
         sender: ReplicaId,
         name: (u64, u32, PartitionId),
         cursor: Option<Cursor>,
-        reported: &PullReport,
+        reported: &PullFields,
     ) -> Result<(), Violation> {
         let (pull, page, partition) = name;
         let peer_partition = (sender, partition);
@@ -448,6 +496,7 @@ impl Engine {
         let Some(peer) = self.peers.up(sender) else {
             return Ok(());
         };
+        peer.served_ms = Some(step.now.monotonic_ms);
         if !reported.terms.seen {
             if !ours.vector.includes(vector.vector()) {
                 peer.schedule_pull(partition, PullReason::Ahead);
@@ -470,7 +519,7 @@ impl Engine {
         };
         let fresh = reported.fresh && vector.vector().is_empty();
         let lacks = Self::lacks_our_frontier(step.view, partition, vector.vector());
-        self.record_vector(step, sender, partition, vector, reported.unclaimed);
+        self.record_vector(step, sender, partition, vector);
         let checks = self.config.rules.checks_frontier_of_pulls;
         let apart = !self.exchanges(sender, partition);
         if !fresh && (apart || (lacks && checks)) {
@@ -483,12 +532,15 @@ impl Engine {
     }
 
     fn tick(&mut self, step: &mut Step<'_>, rng: &mut dyn Rng) {
-        self.abandon_stalled(step.now);
-        self.abandon_stalled_rejoin(step.now);
-        self.abandon_stalled_repair(step.now);
+        self.interrupt_stalled(step);
+        self.report(step);
+        self.reconcile(step);
         self.fill(step);
         self.recheck(step);
         self.collect(step);
         self.probe_random(step, rng);
+        for peer in self.peers.iter_up() {
+            peer.is_pushing = false;
+        }
     }
 }

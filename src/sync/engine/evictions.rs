@@ -122,13 +122,12 @@ impl Evictions {
         if us == peer {
             return Relation::Normal;
         }
-        // Two stores that the same member evicted also rejoin from other members: one of the two
-        // may have gone on without the other before that.
-        match (self.is_outside(ours), self.is_outside(theirs)) {
-            (true, true) => Relation::BothRejoin,
-            (true, false) => Relation::WeRejoin,
-            (false, false) if first => Relation::WeRejoin,
-            (false, true | false) => Relation::PeerRejoins,
+        // If a member that is not evicted went on without one of the two, both rejoin from members.
+        // Either may lack what that member has collected, or may have gone on without the other.
+        match (self.is_outside(ours) || self.is_outside(theirs), first) {
+            (true, _) => Relation::BothRejoin,
+            (false, true) => Relation::WeRejoin,
+            (false, false) => Relation::PeerRejoins,
         }
     }
 }
@@ -173,17 +172,22 @@ impl Engine {
         self.evictions.between(self.config.store, store, first)
     }
 
-    /// Returns true if this node goes first among the connected stores that were evicted by evicted
+    /// Returns true if this node goes first among the reachable stores that were evicted by evicted
     /// stores only. Only one may go first. If two returned to different peers at the same time,
     /// both would count as members, and neither would have seen the data that the other brings.
-    fn goes_first(&mut self) -> bool {
+    /// For the same reason, none goes first while a store that is not evicted is reachable.
+    fn goes_first(&self) -> bool {
         let us = self.config.store;
         if !self.evictions.is_inside(us) {
             return false;
         }
-        self.peers.all_up().into_iter().all(|replica| {
-            let store = self.peers.up(replica).map(|peer| peer.store);
-            store.is_none_or(|store| us <= store || !self.evictions.is_inside(store))
+        self.topology.reachable().all(|replica| {
+            let reported = self.reports.stored.get(&replica).map(|it| it.report.store);
+            let store = reported.or_else(|| self.peers.get(replica).map(|peer| peer.store));
+            store.is_some_and(|store| {
+                self.evictions.is_evicted(store)
+                    && (us <= store || !self.evictions.is_inside(store))
+            })
         })
     }
 
@@ -335,7 +339,7 @@ mod tests {
         assert_eq!(both(&one, 2, 3), SECOND);
         // Store 3 has evicted one of the stores that evicted it.
         let one = evictions(&[(3, &[1]), (2, &[3])]);
-        assert_eq!(both(&one, 2, 3), SECOND);
+        assert_eq!(both(&one, 2, 3), BOTH_REJOIN);
         assert_eq!(both(&one, 1, 2), SECOND);
         // Two stores that were away, together or alone.
         for by in [1, 2] {
@@ -354,5 +358,6 @@ mod tests {
         let halves = evictions(&[(2, &[3]), (3, &[1]), (4, &[1])]);
         assert_eq!(both(&halves, 1, 2), SECOND);
         assert_eq!(both(&halves, 1, 3), SECOND);
+        assert_eq!(both(&halves, 2, 3), BOTH_REJOIN);
     }
 }

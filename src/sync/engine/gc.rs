@@ -1,8 +1,8 @@
 //! Garbage collection: decides when deleted data can go for good, and which members block that.
 //!
 //! A removal, a tombstone or a hidden entity is collected once no edit can arrive any more whose
-//! writer had not seen it. A *report* is the newest version vector of a partition that a member has
-//! sent. Two conditions must hold:
+//! writer had not seen it. Each member's newest [`Report`](crate::Report) says what it had, whether it
+//! came directly, through other members or in a bundle. Its age does not matter. Two conditions must hold:
 //!
 //! - The report of *every* member covers the deletion. So whatever a member writes after its report
 //!   has seen it.
@@ -20,14 +20,15 @@
 //!   what this node had when the cycle began, and waits until the member list of that moment is
 //!   read.
 //! - **Evicted members must be kept out.** Collection does not wait for them, so the other members
-//!   must refuse their old data. After an eviction, a report counts only if its sender had known of
-//!   the eviction for some time. This time is the limit for a stalled pull. Within it, data that
-//!   was on its way has arrived, and the sender's engine has learned what its store received.
+//!   must refuse their old data. After an eviction, a report counts only if its origin had the
+//!   eviction and was *settled*: it had read its member list, and all data that it had accepted
+//!   before was stored. So the report covers all that the origin will ever get from the evicted
+//!   store. No timeout is involved.
 //! - **Reports must be complete.** A report does not count if its sender had cells that its vector
 //!   did not cover.
 //!
 //! The last report of an absent member stays valid, but newer deletions wait for the member. So the
-//! status shows it as blocking. It also shows a connected member that has lacked our writes for a
+//! status shows it as blocking. It also shows a reachable member that has lacked our writes for a
 //! while.
 //!
 //! Invariants: only one partition is collected at a time. Nothing is collected before this node has
@@ -43,14 +44,16 @@ use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{PARTITIONS, PartitionId, PartitionState};
 
 use super::{
-    BlockCause, BlockedBy, Command, EvictedStores, GcProgress, Now, View,
+    BlockCause, BlockedBy, Command, GcProgress, KnownVector, Now, Ticket, View,
     core::{Engine, Step},
-    report::Report,
+    evictions::Relation,
+    relay::Urgency,
+    reports::StoredReport,
 };
 
-/// A connected member is reported as behind if it lacks writes that this node has had for this
-/// long. It can take twice as long to notice.
-const BEHIND_AFTER_MS: u64 = 20_000;
+/// A reachable member is reported as behind if it lacks writes that this node has had for this
+/// long. A metered link keeps reports back for a minute. It can take twice as long to notice.
+pub(super) const BEHIND_AFTER_MS: u64 = 90_000;
 
 /// All partitions at one moment.
 type Partitions = Vec<Arc<PartitionState>>;
@@ -64,8 +67,8 @@ pub(super) struct GcState {
     read: VersionVector,
     /// The version vector of that partition when the newest eviction was first read.
     evictions: VersionVector,
-    /// For each member that has received these evictions, the time when we learned that.
-    warned: BTreeMap<ReplicaId, u64>,
+    /// The first operation after that. Earlier ones may have data from an evicted store.
+    after_evictions: Ticket,
     /// The members on the member list. `None` until it is read for the first time.
     members: Option<Arc<BTreeSet<ReplicaId>>>,
     /// True if this node has no seeds, so it need not meet a member before it collects.
@@ -103,7 +106,7 @@ impl Default for GcState {
             member_list: PartitionId::member_list(),
             read: VersionVector::default(),
             evictions: VersionVector::default(),
-            warned: BTreeMap::new(),
+            after_evictions: Ticket(0),
             members: None,
             alone: false,
             met: false,
@@ -133,6 +136,10 @@ impl GcState {
             .flat_map(|members| members.iter().copied())
     }
 
+    pub(super) fn is_member(&self, replica: ReplicaId) -> bool {
+        (self.members.as_ref()).is_some_and(|members| members.contains(&replica))
+    }
+
     /// Keeps a copy of the partitions from time to time.
     fn remember(&mut self, snapshot: &Partitions, now_ms: u64) {
         if self.past_snapshots[0].is_none() || now_ms >= self.past_snapshot_ms + BEHIND_AFTER_MS {
@@ -151,54 +158,47 @@ impl Engine {
         read: VersionVector,
         alone: bool,
     ) {
+        if self.gc.read != read {
+            self.schedule_relay(Urgency::Routine);
+            for peer in self.peers.iter_up() {
+                peer.reconciliation.retry_soon();
+            }
+        }
         self.gc.members = Some(members);
         self.gc.read = read;
         self.gc.alone = alone;
     }
 
-    /// Checks the member list for new evictions. After a new one, a report counts only if its
-    /// sender knows of it.
-    pub(super) fn note_evictions(
-        &mut self,
-        step: &Step<'_>,
-        evicted: &EvictedStores,
-        read: &VersionVector,
-    ) {
-        if !self.evictions.knows_all(evicted) {
-            self.gc.evictions.clone_from(read);
-            self.gc.warned.clear();
-        }
-        self.note_warned(step.now);
-    }
-
-    /// Records which members have received all evictions that we know.
-    pub(super) fn note_warned(&mut self, now: Now) {
-        let Some(members) = self.gc.members.clone() else {
-            return;
-        };
-        let up = self.peers.all_up();
-        for member in members.iter().chain(&up) {
-            let report = self.peers.report(*member, self.gc.member_list);
-            let reported = report.vector();
-            let knows = reported.is_some_and(|reported| reported.includes(&self.gc.evictions));
-            if !knows {
-                self.gc.warned.remove(member);
-            } else if !self.gc.warned.contains_key(member) {
-                self.gc.warned.insert(*member, now.monotonic_ms);
+    /// Handles a new eviction, which the member list showed at the vector `read`. From now on, a
+    /// report counts only if its origin has settled with it.
+    pub(super) fn exclude_evicted(&mut self, read: &VersionVector) {
+        self.gc.evictions.clone_from(read);
+        self.gc.after_evictions = self.tickets.next();
+        self.interrupted_rejoin = None;
+        for replica in self.peers.all_up() {
+            if self.relation(replica) != Relation::Normal {
+                self.abandon_transfers(replica);
             }
         }
     }
 
-    /// Returns true if the member had refused data from evicted members for long enough when it
-    /// sent this report.
-    fn excludes_evicted(&self, member: ReplicaId, report: &Report) -> bool {
-        if self.gc.evictions.is_empty() || !self.config.rules.rejoins_evicted {
-            return true;
-        }
-        let since = self.gc.warned.get(&member);
-        since.is_some_and(|since_ms| {
-            report.reported_ms >= since_ms.saturating_add(self.config.pull_abandoned_after_ms)
-        })
+    /// Returns true if this node refuses data from every store that its member list shows as
+    /// evicted, and has stored all that it accepted from them before.
+    pub(super) fn is_settled(&self, view: &dyn View) -> bool {
+        let stored = view.partition(self.gc.member_list);
+        self.gc.read.includes(&stored.vector)
+            && self.tickets.have_ended_before(self.gc.after_evictions)
+            && !view.is_importing()
+    }
+
+    /// Returns true if a report covers all that its origin will get from the evicted stores.
+    fn excludes_evicted(&self, stored: &StoredReport, vectors: &[KnownVector]) -> bool {
+        let rules = self.config.rules;
+        let member_list = vectors[self.gc.member_list.index()].vector();
+        let is_settled = stored.report.settled || !rules.waits_for_settled;
+        self.gc.evictions.is_empty()
+            || !rules.rejoins_evicted
+            || (is_settled && member_list.includes(&self.gc.evictions))
     }
 
     /// Records that a partition was received completely. If it is that of the member list, this
@@ -242,7 +242,6 @@ impl Engine {
         if self.gc.next == 0 && now_ms < self.gc.due_ms {
             return;
         }
-        self.note_warned(step.now);
         let Some(members) = self.gc.members.clone() else {
             return;
         };
@@ -261,6 +260,7 @@ impl Engine {
         if self.gc.next == 0 {
             self.gc.due_ms = now_ms + self.config.collect_period_ms;
             self.gc.remember(&snapshot, now_ms);
+            self.maintain_reports(step);
         }
         while self.gc.next < PARTITIONS {
             let number = u8::try_from(self.gc.next).expect("there are 256 partitions");
@@ -291,6 +291,7 @@ impl Engine {
             self.gc.done.insert(partition, before);
             self.gc.in_flight = Some(partition);
             self.pulls.forget_interrupted(partition);
+            self.forget_interrupted_rejoin(partition);
             step.commands.push(Command::Collect { partition, stable });
             self.gc.snapshot = Some(snapshot);
             return;
@@ -303,7 +304,7 @@ impl Engine {
         let found = std::mem::take(&mut self.gc.found);
         let since = |replica: &ReplicaId| {
             let before = self.gc.blocked.get(replica);
-            let away_ms = self.peers.away_since(*replica).unwrap_or(now_ms);
+            let away_ms = self.away_since(*replica).unwrap_or(now_ms);
             before.map_or(away_ms, |(_, since_ms)| *since_ms)
         };
         let blocked = found
@@ -336,29 +337,38 @@ impl Engine {
         let rules = self.config.rules;
         let mut stable = at_start.vector.clone();
         let mut clear = true;
-        // Connected nodes that are not on the member list yet count too.
-        let up = self.peers.all_up();
-        let others: BTreeSet<&ReplicaId> = members.iter().chain(&up).collect();
-        for member in others {
+        // Reachable nodes that are not on the member list yet count too.
+        let reachable = self.topology.reachable();
+        let others: BTreeSet<ReplicaId> = members.iter().copied().chain(reachable).collect();
+        for member in &others {
             if Some(*member) == view.replica() {
                 continue;
             }
-            let report = self.peers.report(*member, partition);
-            let knows_more = !self.knows_member_list_of(*member);
-            let why = match report.vector() {
+            let stored = self.reports.stored.get(member);
+            let report = stored.and_then(|stored| Some((stored, stored.current_vectors()?)));
+            // It may know members that we do not know.
+            let is_ahead = |vectors: &[KnownVector]| {
+                !(self.gc.read).includes(vectors[self.gc.member_list.index()].vector())
+                    || !state.vector.includes(vectors[partition.index()].vector())
+            };
+            let why = match report {
                 None if !rules.waits_for_absent => continue,
                 None => Some(BlockCause::Silent),
-                Some(_) if report.unclaimed => Some(BlockCause::Open),
-                Some(_) if rules.covers_reports && knows_more => Some(BlockCause::Ahead),
-                Some(_) if !self.excludes_evicted(*member, report) => Some(BlockCause::Unwarned),
-                Some(vector) if rules.covers_reports && !state.vector.includes(vector) => {
+                Some((stored, _)) if stored.report.cut.open().contains(&partition) => {
+                    Some(BlockCause::Open)
+                }
+                Some((_, vectors)) if rules.covers_reports && is_ahead(vectors) => {
                     Some(BlockCause::Ahead)
                 }
-                Some(vector) => {
+                Some((stored, vectors)) if !self.excludes_evicted(stored, vectors) => {
+                    Some(BlockCause::Unwarned)
+                }
+                Some((_, vectors)) => {
+                    let vector = vectors[partition.index()].vector();
                     stable = stable.meet(vector);
                     let lacks = |state: &Arc<PartitionState>| !vector.includes(&state.vector);
                     let past_snapshots = self.gc.past_snapshots[1].as_ref();
-                    let (lacks, why) = if up.contains(member) {
+                    let (lacks, why) = if self.topology.is_reachable(*member) {
                         let past_snapshots = past_snapshots.map(|all| &all[partition.index()]);
                         (past_snapshots.is_some_and(lacks), BlockCause::Behind)
                     } else {
@@ -379,13 +389,6 @@ impl Engine {
             }
         }
         clear.then_some(stable)
-    }
-
-    /// Returns true if we have read everything of the member list that this member has reported.
-    fn knows_member_list_of(&self, member: ReplicaId) -> bool {
-        let report = self.peers.report(member, self.gc.member_list);
-        let reported = report.vector();
-        reported.is_some_and(|reported| self.gc.read.includes(reported))
     }
 
     /// Returns the progress of garbage collection, and the members that block it.

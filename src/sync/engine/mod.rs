@@ -1,8 +1,9 @@
 //! The sync engine: a pure state machine. Events go in, commands come out. Time, randomness and a
 //! view of the local store are passed in. The same engine runs under tokio and in the simulator.
 //!
-//! `core` dispatches events. `peer` keeps the state of each peer, and `report` what it reported of
-//! its partitions. `probes` decides when to compare, and `pulls` what to fetch. `pull` is the state
+//! `core` dispatches events, and `peer` keeps the state of each peer. `reports` has what each member
+//! says of itself, `relay` passes that on, `topology` finds the routes, and `progress` estimates the
+//! backlogs. `reconcile` and `probes` decide when to compare, and `pulls` what to fetch. `pull` is the state
 //! of one fetch, and `push` handles writes that arrive unasked. `gc` decides when garbage can be
 //! collected, `frontier` finds peers that are behind the GC frontier, and `rejoin` brings such a
 //! node up to date. `evictions` tracks evicted stores. `divergence` and `repair` handle partitions
@@ -21,18 +22,24 @@ mod evictions;
 mod frontier;
 mod gc;
 mod hello;
+mod known_vector;
 mod peer;
 mod probes;
+mod progress;
 mod pull;
+mod pull_window;
 mod pulls;
 mod push;
+mod reconcile;
 mod rejoin;
+mod relay;
 mod repair;
-mod report;
+mod reports;
 mod request;
 mod rules;
 mod status;
 mod tickets;
+mod topology;
 mod types;
 mod validate;
 mod vector_encoding;
@@ -45,15 +52,19 @@ pub use self::core::Engine;
 pub(crate) use divergence::MIN_REPAIR_RETRY_MS;
 pub use evictions::{EvictedStores, EvictionId};
 pub use hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
+pub use known_vector::Backlog;
+pub(crate) use known_vector::KnownVector;
 #[cfg(test)]
 pub(crate) use peer::MAX_PEERS_REMEMBERED;
 #[cfg(test)]
 pub(crate) use probes::RECHECK_PERIOD_MS;
+pub use progress::STALLED_AFTER_MS;
 pub use pull::MAX_PAGES_APPLYING;
 pub use rejoin::{MAX_REJOIN_BYTES, REJOIN_RETRY_MS};
 pub use repair::MAX_ENTRIES_LISTED;
+pub use reports::POLL_ENDS_AFTER_MS;
 pub use request::{Comparison, FetchRequest, ListRequest, PullRequest, Request, StateRequest};
 pub use rules::Rules;
 pub use status::{BlockCause, BlockedBy, Divergence, GcProgress, PeerStatus};
-pub use types::{Command, EngineConfig, Event, Now, Ticket, View};
+pub use types::{Activity, Command, EngineConfig, Event, Now, Ticket, View};
 pub use vector_encoding::{MAX_ATTEMPTS, VectorEncoding};

@@ -1,21 +1,16 @@
-//! The state of each peer: whether it is up, what it last reported, and what to fetch from it.
+//! The state of each peer: whether it is up, which vectors it has sent, and what to fetch from it.
 //!
-//! Invariants: a report contains no more than the peer itself reported since it last came up. It
-//! stays while the peer is down, because an incarnation does not lose data. Nothing is pending,
-//! pulled or parked for a peer that is down. The number of remembered peers that are down is
-//! bounded.
+//! Invariants: a peer that is down has no state but the time at which it went down. The number of
+//! remembered peers that are down is bounded.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{
-    CommitRecord, Frontier, HashedVector, PARTITIONS, PartitionId, PartitionSummary, Root,
-};
+use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
+use grapevine_model::{CommitRecord, Frontier, PARTITIONS, PartitionId, PartitionSummary, Root};
 use uuid::Uuid;
 
 use super::{
-    Now, PeerStatus, View,
-    report::{Report, ReportedVector},
+    KnownVector, Now, View, pull_window::PullWindow, reconcile::Reconciliation, relay::RelayState,
 };
 
 /// How many peers are remembered after they went down. The one that was silent for longest is
@@ -49,16 +44,39 @@ impl PullReason {
 
 /// The state of a peer.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub(super) struct Peer {
     pub(super) up: bool,
     /// The id of its store. All incarnations share it.
     pub(super) store: Uuid,
+    /// True if the bytes on the link to it cost money.
+    pub(super) is_metered: bool,
+    /// The last root digest that it sent.
     pub(super) root: Option<Root>,
+    /// The time of its last message, or at which it went down.
     pub(super) last_heard_ms: u64,
+    /// True if a transfer has stalled and nothing has arrived since. More requests would only wait
+    /// in the connection, and their pages would come when nobody expects them.
+    pub(super) is_unresponsive: bool,
+    /// True if a long push is arriving at this tick.
+    pub(super) is_pushing: bool,
+    /// When bytes of a page last arrived.
+    pub(super) page_bytes_ms: u64,
+    /// True if data has moved on the link since its progress was last measured.
+    pub(super) has_moved: bool,
+    /// When it last requested a page, unless it has probed since.
+    pub(super) served_ms: Option<u64>,
+    /// True once it has answered a probe.
+    pub(super) has_compared: bool,
     /// The time of the last probe since it came up.
     pub(super) probed_ms: Option<u64>,
     /// True if it must be probed after all pulls from it have ended.
     pub(super) recheck: bool,
+    /// The number of such probes since the last agreement or useful transfer.
+    pub(super) rechecks: u32,
+    pub(super) window: PullWindow,
+    pub(super) relay: RelayState,
+    pub(super) reconciliation: Reconciliation,
     /// The partitions to pull as soon as the limits allow it.
     pub(super) pending: BTreeMap<PartitionId, PullReason>,
     /// The running pulls, by partition.
@@ -69,97 +87,48 @@ pub(super) struct Peer {
     /// The partitions that must be rejoined before deltas can be exchanged with this peer, each
     /// with the peer's GC frontier.
     pub(super) rejoins: BTreeMap<PartitionId, Frontier>,
-    reports: Vec<Report>,
-    /// For each partition, the last of our GC frontiers that a report of the peer covered since it
-    /// came up.
+    /// For each partition, the last vector that it sent in an exchange. Garbage collection does not
+    /// use these, but whole reports.
+    vectors: Vec<Option<KnownVector>>,
+    /// For each partition, the last of our GC frontiers that a vector of the peer covered.
     cleared: BTreeMap<PartitionId, Arc<Frontier>>,
 }
 
 impl Peer {
-    /// A peer that has reported nothing yet.
-    fn unknown() -> Self {
-        Self {
-            reports: vec![Report::NOTHING; PARTITIONS],
-            ..Self::default()
-        }
+    /// Returns the last vector of `partition` that the peer sent in an exchange.
+    pub(super) fn vector(&self, partition: PartitionId) -> Option<&KnownVector> {
+        self.vectors.get(partition.index())?.as_ref()
     }
 
-    pub(super) fn report(&self, partition: PartitionId) -> &Report {
-        &self.reports[partition.index()]
-    }
-
-    /// Records that the peer has the same writes in `partition` as this node has now.
-    pub(super) fn record_ours(
-        &mut self,
-        partition: PartitionId,
-        view: &dyn View,
-        now: Now,
-        unclaimed: bool,
-    ) {
-        self.reports[partition.index()] = Report {
-            reported: ReportedVector::Ours(view.partition(partition)),
-            unclaimed,
-            reported_ms: now.monotonic_ms,
-        };
-    }
-
-    /// Records that the peer has the writes that `vector` covers.
-    pub(super) fn record_vector(
-        &mut self,
-        partition: PartitionId,
-        mut vector: HashedVector,
-        view: &dyn View,
-        now: Now,
-        unclaimed: bool,
-    ) {
-        let ours = view.partition(partition);
-        let reported = if ours.vector == *vector.vector() {
-            ReportedVector::Ours(ours)
-        } else {
-            // The vector is kept for each peer and partition and compared often, so it shares
-            // memory with ours.
-            vector.share_settled(&ours.vector);
-            ReportedVector::Vector(vector)
-        };
-        self.reports[partition.index()] = Report {
-            reported,
-            unclaimed,
-            reported_ms: now.monotonic_ms,
-        };
-    }
-
-    /// Like [`Self::record_vector`], but joins the vector with the earlier report. This is wrong.
-    /// Simulations use it to show why.
-    pub(super) fn record_joined_vector(
-        &mut self,
-        partition: PartitionId,
-        mut vector: HashedVector,
-        view: &dyn View,
-        now: Now,
-        unclaimed: bool,
-    ) {
-        if let Some(before) = self.report(partition).hashed() {
-            vector.join(&before);
-        }
-        self.record_vector(partition, vector, view, now, unclaimed);
+    /// Records that the peer has these writes of `partition`.
+    pub(super) fn record_vector(&mut self, partition: PartitionId, vector: KnownVector) {
+        self.vectors.resize(PARTITIONS, None);
+        self.vectors[partition.index()] = Some(vector);
     }
 
     /// Records the peer's root digest. If it equals ours, the peer has the same writes. Returns
     /// true in this case.
-    pub(super) fn record_root(&mut self, root: Root, view: &dyn View, now: Now) -> bool {
+    pub(super) fn record_root(&mut self, root: Root, view: &dyn View) -> bool {
         self.root = Some(root);
         let agrees = root == view.root();
         if agrees {
-            for partition in PartitionId::all() {
-                self.record_ours(partition, view, now, view.summary(partition).open);
-            }
+            self.rechecks = 0;
+            self.vectors.clear();
+            let ours = |partition| Some(KnownVector::Ours(view.partition(partition)));
+            self.vectors.extend(PartitionId::all().map(ours));
         }
         agrees
     }
 
-    /// Returns true if a report of the peer has covered our GC frontier of `partition` since the
-    /// peer came up. This stays true, because an incarnation does not lose data.
-    pub(super) fn clears(&mut self, partition: PartitionId, frontier: &Arc<Frontier>) -> bool {
+    /// Returns true if a vector of the peer has covered our GC frontier of `partition` since the
+    /// peer came up. This stays true, because an incarnation does not lose data. `reported` is the
+    /// vector in its report.
+    pub(super) fn clears(
+        &mut self,
+        partition: PartitionId,
+        frontier: &Arc<Frontier>,
+        reported: Option<&VersionVector>,
+    ) -> bool {
         if frontier.is_empty() {
             return true;
         }
@@ -167,12 +136,18 @@ impl Peer {
         if checked.is_some_and(|checked| Arc::ptr_eq(checked, frontier)) {
             return true;
         }
-        let reported = self.report(partition).vector();
-        let clears = reported.is_some_and(|vector| vector.includes(&frontier.vector));
+        let exchanged = self.vector(partition).map(KnownVector::vector);
+        let mut vectors = exchanged.into_iter().chain(reported);
+        let clears = vectors.any(|vector| vector.includes(&frontier.vector));
         if clears {
             self.cleared.insert(partition, Arc::clone(frontier));
         }
         clears
+    }
+
+    /// Returns the number of partitions that this node fetches from the peer, or has to fetch.
+    pub(super) fn transfers(&self) -> usize {
+        self.pending.len() + self.pulls.len() + self.rejoins.len()
     }
 
     pub(super) fn schedule_pull(&mut self, partition: PartitionId, reason: PullReason) {
@@ -183,28 +158,6 @@ impl Peer {
         let current = self.pending.entry(partition).or_insert(reason);
         if reason.weight() >= current.weight() {
             *current = reason;
-        }
-    }
-
-    fn lag(&self, view: &dyn View) -> Option<u64> {
-        PartitionId::all()
-            .zip(&self.reports)
-            .try_fold(0_u64, |lag, (partition, report)| {
-                let ours = view.partition(partition);
-                let behind = report.vector()?.lag_behind(&ours.vector);
-                Some(lag.saturating_add(behind))
-            })
-    }
-
-    fn status(&self, replica: ReplicaId, view: &dyn View, now: Now) -> PeerStatus {
-        let agrees = self.root == Some(view.root());
-        PeerStatus {
-            replica,
-            up: self.up,
-            agrees,
-            lag: if agrees { Some(0) } else { self.lag(view) },
-            pending: self.pending.len() + self.pulls.len() + self.rejoins.len(),
-            last_heard_ms: now.monotonic_ms.saturating_sub(self.last_heard_ms),
         }
     }
 }
@@ -265,29 +218,38 @@ impl Peers {
         self.0.get_mut(&replica)
     }
 
-    /// Marks a peer as up. Forgets its earlier reports, because they may no longer be true: its
-    /// machine may have been restored from a backup, for example.
-    pub(super) fn connect(&mut self, replica: ReplicaId, store: Uuid, now: Now, forgets: bool) {
-        let peer = self.0.entry(replica).or_insert_with(Peer::unknown);
-        peer.up = true;
-        peer.store = store;
-        if forgets {
-            peer.reports.fill(Report::NOTHING);
-            peer.cleared.clear();
-        }
-        peer.last_heard_ms = now.monotonic_ms;
+    /// Returns the peer, up or not.
+    pub(super) fn get(&self, replica: ReplicaId) -> Option<&Peer> {
+        self.0.get(&replica)
     }
 
-    /// Marks a peer as down and drops all work with it. Its reports stay.
-    pub(super) fn disconnect(&mut self, replica: ReplicaId) {
-        if let Some(peer) = self.0.get_mut(&replica) {
-            peer.up = false;
-            peer.probed_ms = None;
-            peer.recheck = false;
-            peer.pending.clear();
-            peer.pulls.clear();
-            peer.rejoins.clear();
-            peer.parked = ParkedPushes::default();
+    pub(super) fn is_up(&self, replica: ReplicaId) -> bool {
+        self.get(replica).is_some_and(|peer| peer.up)
+    }
+
+    /// Marks a peer as up. Forgets its earlier vectors, because they may no longer be true: its
+    /// machine may have gone back to a snapshot, for example.
+    pub(super) fn connect(&mut self, replica: ReplicaId, store: Uuid, is_metered: bool, now: Now) {
+        let peer = self.0.entry(replica).or_default();
+        *peer = Peer {
+            up: true,
+            store,
+            is_metered,
+            last_heard_ms: now.monotonic_ms,
+            pushes_applying: peer.pushes_applying,
+            relay: RelayState::new(),
+            ..Peer::default()
+        };
+    }
+
+    /// Marks a peer as down and drops all work with it.
+    pub(super) fn disconnect(&mut self, replica: ReplicaId, now: Now) {
+        if let Some(peer) = self.up(replica) {
+            *peer = Peer {
+                last_heard_ms: now.monotonic_ms,
+                pushes_applying: peer.pushes_applying,
+                ..Peer::default()
+            };
         }
         let down = self.0.iter().filter(|(_, peer)| !peer.up);
         if down.clone().count() > MAX_PEERS_REMEMBERED {
@@ -304,24 +266,21 @@ impl Peers {
         up.map(|(replica, _)| *replica).collect()
     }
 
-    /// Returns the peer's last report on `partition` since the start of this node, whether the peer
-    /// is up or not.
-    pub(super) fn report(&self, replica: ReplicaId, partition: PartitionId) -> &Report {
-        let peer = self.0.get(&replica);
-        peer.map_or(&Report::NOTHING, |peer| peer.report(partition))
+    pub(super) fn iter_up(&mut self) -> impl Iterator<Item = &mut Peer> {
+        self.0.values_mut().filter(|peer| peer.up)
     }
 
-    /// Returns the time of the last message from a peer that is down. `None` if it is up, or was
-    /// never up since the start of this node.
-    pub(super) fn away_since(&self, replica: ReplicaId) -> Option<u64> {
-        let peer = self.0.get(&replica).filter(|peer| !peer.up);
-        peer.map(|peer| peer.last_heard_ms)
+    /// Returns the peers, up or not.
+    pub(super) fn all(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        self.0.keys().copied()
     }
 
-    pub(super) fn statuses(&self, view: &dyn View, now: Now) -> Vec<PeerStatus> {
-        self.0
-            .iter()
-            .map(|(replica, peer)| peer.status(*replica, view, now))
-            .collect()
+    /// Returns the last vector of `partition` that a peer sent in an exchange.
+    pub(super) fn vector(
+        &self,
+        replica: ReplicaId,
+        partition: PartitionId,
+    ) -> Option<&KnownVector> {
+        self.get(replica)?.vector(partition)
     }
 }

@@ -1,19 +1,28 @@
-//! Decides when to probe a peer: after connecting, at random intervals, when gossip shows another
-//! root digest, and once all data that this node wanted from it has arrived.
+//! Decides when to probe a peer: after connecting, after a pull that brought something, when a
+//! report does not show where a difference is (`reconcile`), and rarely at random.
+//!
+//! A probe that finds a difference costs the summaries of all partitions. So nodes that get their
+//! writes by pushes do not probe each other.
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::Root;
 use rand::{Rng, RngExt};
 
 use super::{
     Now,
     core::{Engine, Step},
+    peer::Peer,
 };
 use crate::Message;
 
 /// After a pull, a peer is probed again only if its last probe is at least this old, in
 /// milliseconds.
 pub(crate) const RECHECK_PERIOD_MS: u64 = 100;
+
+/// That pause doubles at most this often while the probes lead to nothing.
+const MAX_DOUBLINGS: u32 = 6;
+
+/// On a slow link, probes are at least this many round trips apart.
+const ROUND_TRIPS_PER_PROBE: u64 = 4;
 
 /// The time of the next random probe.
 #[derive(Debug, Default)]
@@ -31,16 +40,13 @@ impl Engine {
         }
     }
 
-    /// Handles a root digest from gossip. It may be old, so a peer that was just probed is not
-    /// probed again.
-    pub(super) fn gossiped(&mut self, step: &mut Step<'_>, peer: ReplicaId, root: Root) {
-        let period_ms = self.config.probe_period_ms;
-        let Some(known) = self.peers.known(peer) else {
-            return;
-        };
-        let differs = !known.record_root(root, step.view, step.now);
-        if differs && known.up && !probed_within(known.probed_ms, period_ms, step.now) {
-            self.probe(step, peer);
+    /// Probes every peer, or soon if the link is slow and was just probed.
+    pub(super) fn probe_all(&mut self, step: &mut Step<'_>) {
+        for replica in self.peers.all_up() {
+            match self.peers.up(replica) {
+                Some(peer) if probed_within(peer, 0, step.now) => peer.recheck = true,
+                Some(_) | None => self.probe(step, replica),
+            }
         }
     }
 
@@ -48,36 +54,40 @@ impl Engine {
     /// that they agree.
     pub(super) fn recheck(&mut self, step: &mut Step<'_>) {
         for replica in self.peers.all_up() {
-            let due = self.peers.up(replica).is_some_and(|peer| {
-                peer.recheck
-                    && peer.pending.is_empty()
-                    && peer.pulls.is_empty()
-                    && !probed_within(peer.probed_ms, RECHECK_PERIOD_MS, step.now)
-            });
-            if due {
+            let is_rejoining = self.is_rejoining_from(replica);
+            let Some(peer) = self.peers.up(replica) else {
+                continue;
+            };
+            let pause_ms = RECHECK_PERIOD_MS << peer.rechecks.min(MAX_DOUBLINGS);
+            let is_idle = peer.transfers() == 0 && !is_rejoining;
+            if peer.recheck && is_idle && !probed_within(peer, pause_ms, step.now) {
+                peer.rechecks += 1;
                 self.probe(step, replica);
             }
         }
     }
 
-    /// Probes a random peer about every `probe_period_ms`. The real interval is random: 75% to 125%
-    /// of that time.
+    /// Probes a random peer about once in a refresh period. Only this finds a damaged partition in
+    /// a cluster that never rests. Metered links are left out.
     pub(super) fn probe_random(&mut self, step: &mut Step<'_>, rng: &mut dyn Rng) {
         let now_ms = step.now.monotonic_ms;
         if self.probes.next_ms.is_some_and(|next_ms| now_ms < next_ms) {
             return;
         }
-        let period_ms = self.config.probe_period_ms;
+        let period_ms = self.config.refresh_period_ms;
         let jitter_ms = rng.random_range(0..=period_ms / 2);
         let first = self.probes.next_ms.is_none();
         self.probes.next_ms = Some(now_ms + period_ms - period_ms / 4 + jitter_ms);
-        let peers = self.peers.all_up();
+        let mut peers = self.peers.all_up();
+        peers.retain(|peer| self.peers.get(*peer).is_some_and(|peer| !peer.is_metered));
         if !first && !peers.is_empty() {
             self.probe(step, peers[rng.random_range(0..peers.len())]);
         }
     }
 }
 
-fn probed_within(probed_ms: Option<u64>, period_ms: u64, now: Now) -> bool {
-    probed_ms.is_some_and(|probed_ms| now.monotonic_ms < probed_ms.saturating_add(period_ms))
+fn probed_within(peer: &Peer, pause_ms: u64, now: Now) -> bool {
+    let pause_ms = pause_ms.max(ROUND_TRIPS_PER_PROBE * peer.window.round_trip_ms());
+    let is_recent = |probed_ms: u64| now.monotonic_ms < probed_ms.saturating_add(pause_ms);
+    peer.probed_ms.is_some_and(is_recent)
 }

@@ -57,7 +57,9 @@ pub(super) struct Pull {
     pub(super) partition: PartitionId,
     /// True if this node had no data of the partition when the pull began.
     pub(super) fresh: bool,
-    /// The time of its last progress.
+    /// When the last page was requested.
+    pub(super) requested_ms: u64,
+    /// The time of that request, or of the last page that the peer had to send before.
     progress_ms: u64,
     /// The writes that need not be sent in this pass.
     base: HashedVector,
@@ -92,6 +94,7 @@ impl Pull {
             id,
             peer,
             partition,
+            requested_ms: now.monotonic_ms,
             progress_ms: now.monotonic_ms,
             base: ours.hashed(),
             first: None,
@@ -115,10 +118,17 @@ impl Pull {
             && self.next_page.checked_sub(1) == Some(page)
     }
 
-    /// Returns true if the peer has not answered for too long. A pull that waits for our own store
-    /// is not stalled.
-    pub(super) const fn is_stalled(&self, now_ms: u64, limit_ms: u64) -> bool {
-        self.awaiting && now_ms >= self.progress_ms.saturating_add(limit_ms)
+    /// Returns since when the pull has waited for the peer. `None` while it waits for our own store.
+    pub(super) fn waiting_since_ms(&self) -> Option<u64> {
+        self.awaiting.then_some(self.progress_ms)
+    }
+
+    /// Records that the peer has answered another request, which was sent at `requested_ms`. The
+    /// peer answers in order, so this is progress for all later requests.
+    pub(super) const fn record_other_page(&mut self, requested_ms: u64, now_ms: u64) {
+        if self.requested_ms >= requested_ms {
+            self.progress_ms = now_ms;
+        }
     }
 
     pub(super) const fn base(&self) -> &HashedVector {
@@ -148,8 +158,7 @@ impl Pull {
     }
 
     /// Continues after a reconnect to the same incarnation of the peer. Repeats the last request.
-    pub(super) const fn resume(&mut self, now: Now) {
-        self.progress_ms = now.monotonic_ms;
+    pub(super) const fn resume(&mut self) {
         if self.awaiting {
             self.awaiting = false;
             self.next_page = self.next_page.saturating_sub(1);
@@ -163,11 +172,9 @@ impl Pull {
         page: DeltaPage,
         vector: HashedVector,
         announced: Timestamp,
-        now_ms: u64,
     ) -> Option<Op> {
         self.awaiting = false;
         self.encoding.reset();
-        self.progress_ms = now_ms;
         self.newest = vector;
         let (vector, stamp) = self
             .first
@@ -200,9 +207,8 @@ impl Pull {
     }
 
     /// Records that a page is durable.
-    pub(super) const fn applied(&mut self, now_ms: u64) {
+    pub(super) const fn applied(&mut self) {
         self.applying = self.applying.saturating_sub(1);
-        self.progress_ms = now_ms;
     }
 
     /// Returns the next action. `ours` is our vector.
@@ -241,7 +247,9 @@ impl Pull {
     }
 
     /// Counts a request for the next page, or a repeated one, and returns the number of the page.
-    pub(super) const fn request_page(&mut self) -> u32 {
+    pub(super) const fn request_page(&mut self, now: Now) -> u32 {
+        self.requested_ms = now.monotonic_ms;
+        self.progress_ms = now.monotonic_ms;
         let page = self.next_page;
         self.next_page = page.saturating_add(1);
         self.awaiting = true;

@@ -1,24 +1,25 @@
 //! The running pulls, and which one begins next.
 //!
 //! Invariants: there is at most one pull of a partition from a peer, at most `max_pulls_per_peer`
-//! from one peer, and `max_pulls` in all. A partition whose summary differs is not pulled from two
-//! peers at the same time. Otherwise a node that lacks much would get all of it from every peer.
+//! from one peer, and `max_pulls` in all. On a slow link, the pull window allows fewer. A partition is
+//! not pulled from two peers at the same time, because a node that lacks much would get all of it
+//! from every peer. Only the gap before a pushed write waits neither for that nor for the window.
 //!
-//! A pull whose connection was lost goes on after a reconnect to the same incarnation of the peer.
+//! A pull that stalled or lost its connection goes on after a reconnect to the same incarnation of the peer.
 //! The stamps of its pages are checked as if a response had only been late. If another pull or a
 //! rejoin of the partition began in the meantime, the interrupted pull does not go on, because it
 //! does not know which data the other one brought.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{DeltaPage, PartitionId};
+use grapevine_model::{DeltaPage, PARTITIONS, PartitionId};
 
 use super::{
-    Now, View,
+    View,
     core::{Engine, Step},
     frontier::may_absorb,
-    peer::{Peer, PullReason},
+    peer::{ParkedPushes, Peer, PullReason},
     pull::{Action, Pull},
     push,
     tickets::Purpose,
@@ -39,9 +40,9 @@ pub(super) struct Pulls {
 }
 
 impl Pulls {
-    /// Interrupts the pulls from a peer whose connection was lost.
-    pub(super) fn interrupt(&mut self, peer: ReplicaId) {
-        for pull in self.in_flight.values().filter(|pull| pull.peer == peer) {
+    /// Interrupts the pulls that `selects` accepts.
+    pub(super) fn interrupt(&mut self, selects: impl Fn(&Pull) -> bool) {
+        for pull in self.in_flight.values().filter(|pull| selects(pull)) {
             let alone = self
                 .in_flight
                 .values()
@@ -50,7 +51,7 @@ impl Pulls {
                 self.interrupted.insert(pull.partition, pull.clone());
             }
         }
-        self.in_flight.retain(|_, pull| pull.peer != peer);
+        self.in_flight.retain(|_, pull| !selects(pull));
     }
 
     /// Drops the interrupted pulls from a peer.
@@ -84,6 +85,28 @@ impl Pulls {
         self.in_flight
             .values()
             .any(|pull| pull.partition == partition)
+    }
+
+    /// Returns the pending partition that is pulled next from a peer.
+    fn next_pending(&self, peer: &Peer) -> Option<PartitionId> {
+        let member_list = PartitionId::member_list();
+        let mut pending = peer.pending.iter();
+        let gap = pending.find(|(_, reason)| **reason == PullReason::Gap);
+        let urgent = peer.pending.get_key_value(&member_list).or(gap);
+        if let Some((partition, _)) = urgent {
+            return Some(*partition);
+        }
+        if peer.pending.is_empty() || peer.pulls.len() >= peer.window.pulls() {
+            return None;
+        }
+        let mut is_pulled = [false; PARTITIONS];
+        for pull in self.in_flight.values() {
+            is_pulled[pull.partition.index()] = true;
+        }
+        let mut free = peer.pending.keys().filter(|it| !is_pulled[it.index()]);
+        // The peer may not have to send the beginning of its page again.
+        let resumed = free.clone().find(|it| self.interrupted.contains_key(it));
+        resumed.or_else(|| free.next()).copied()
     }
 }
 
@@ -119,7 +142,7 @@ impl Engine {
             let Some(peer) = self.peers.up(replica) else {
                 return false;
             };
-            if peer.pulls.len() >= limit {
+            if peer.pulls.len() >= limit || peer.is_unresponsive {
                 return false;
             }
             let member_list = PartitionId::member_list();
@@ -128,8 +151,9 @@ impl Engine {
                 // this peer.
                 return false;
             }
-            let next = peer.pending.remove_entry(&member_list);
-            let Some((partition, reason)) = next.or_else(|| peer.pending.pop_first()) else {
+            let next = self.pulls.next_pending(peer);
+            let Some((partition, reason)) = next.and_then(|it| peer.pending.remove_entry(&it))
+            else {
                 return false;
             };
             let holds_nothing = self.holds_nothing(step.view, partition);
@@ -151,7 +175,7 @@ impl Engine {
             // Two pulls into an empty partition could each bring what the other peer has
             // garbage-collected.
             let alone = !elsewhere || !ours.vector.is_empty();
-            if !gains(step.view, peer, partition, reason, elsewhere) {
+            if !gains(step.view, peer, partition, reason) {
                 continue;
             }
             if !alone {
@@ -163,7 +187,7 @@ impl Engine {
                 interrupted.filter(|interrupted| interrupted.peer == replica && !elsewhere)
             {
                 let id = interrupted.id;
-                interrupted.resume(step.now);
+                interrupted.resume();
                 peer.pulls.insert(partition, id);
                 self.pulls.in_flight.insert(id, interrupted);
                 self.advance_pull(step, id);
@@ -193,13 +217,14 @@ impl Engine {
         sender: ReplicaId,
         (id, number, partition): (u64, u32, PartitionId),
         announced: Timestamp,
-        unclaimed: bool,
         compact: CompactDelta,
     ) -> Result<(), Violation> {
         let Some(pull) = self.pulls.awaited(sender, (id, number, partition)) else {
             return Ok(());
         };
         let holds_nothing = pull.fresh && step.view.partition(partition).vector.is_empty();
+        let requested_ms = pull.requested_ms;
+        self.record_page(step, sender, requested_ms);
         if !self.may_pull(sender, partition, holds_nothing) {
             self.abandon(id);
             return Ok(());
@@ -232,12 +257,12 @@ impl Engine {
         // A peer that is behind our GC frontier would bring back what was collected here.
         let lacks = Self::lacks_our_frontier(step.view, partition, &page.vector);
         if lacks && self.config.rules.checks_frontier_of_pulls {
-            self.record_vector(step, sender, partition, vector, unclaimed);
+            self.record_vector(step, sender, partition, vector);
             self.give_up(id);
             return Ok(());
         }
-        let op = pull.take(page, vector.clone(), announced, step.now.monotonic_ms);
-        self.record_vector(step, sender, partition, vector, unclaimed);
+        let op = pull.take(page, vector.clone(), announced);
+        self.record_vector(step, sender, partition, vector);
         if let Some(op) = op {
             self.apply(step, Purpose::Page(id, partition), op, announced);
         }
@@ -245,10 +270,24 @@ impl Engine {
         Ok(())
     }
 
+    /// Records that a peer has answered a request for a page that was sent at `requested_ms`.
+    fn record_page(&mut self, step: &Step<'_>, sender: ReplicaId, requested_ms: u64) {
+        let now_ms = step.now.monotonic_ms;
+        if let Some(peer) = self.peers.up(sender) {
+            let took_ms = now_ms.saturating_sub(requested_ms);
+            peer.window
+                .record_page(took_ms, self.config.max_pulls_per_peer);
+        }
+        let pulls = self.pulls.in_flight.values_mut();
+        for pull in pulls.filter(|pull| pull.peer == sender) {
+            pull.record_other_page(requested_ms, now_ms);
+        }
+    }
+
     /// Records that a page of a pull is durable.
     pub(super) fn page_applied(&mut self, step: &mut Step<'_>, id: u64) {
         if let Some(pull) = self.pulls.in_flight.get_mut(&id) {
-            pull.applied(step.now.monotonic_ms);
+            pull.applied();
             self.advance_pull(step, id);
         } else if let Some(pull) = self
             .pulls
@@ -256,7 +295,7 @@ impl Engine {
             .values_mut()
             .find(|pull| pull.id == id)
         {
-            pull.applied(step.now.monotonic_ms);
+            pull.applied();
         }
     }
 
@@ -279,7 +318,7 @@ impl Engine {
             Action::Claim(op, announced) => {
                 self.apply(step, Purpose::Claim(id, partition), op, announced);
             }
-            Action::Complete => self.completed(step, id),
+            Action::Complete => self.completed(step, id, false),
             Action::GiveUp => self.abandon(id),
         }
     }
@@ -289,7 +328,7 @@ impl Engine {
         let Some(pull) = self.pulls.in_flight.get_mut(&id) else {
             return;
         };
-        let page = pull.request_page();
+        let page = pull.request_page(step.now);
         let peer_partition = (pull.peer, pull.partition);
         let mut encoding = std::mem::take(&mut pull.encoding);
         let (base, cursor, fresh) = (pull.base().clone(), pull.cursor(), pull.fresh);
@@ -303,7 +342,6 @@ impl Engine {
             partition: peer_partition.1,
             vector,
             open: encoding.open,
-            unclaimed: ours.unclaimed > 0,
             fresh: fresh && ours.vector.is_empty(),
             base,
             cursor,
@@ -316,7 +354,8 @@ impl Engine {
     }
 
     /// Ends a pull whose writes are all claimed, and applies the pushes that waited for it.
-    pub(super) fn completed(&mut self, step: &mut Step<'_>, id: u64) {
+    /// `has_gained` is false if it brought nothing new.
+    pub(super) fn completed(&mut self, step: &mut Step<'_>, id: u64, has_gained: bool) {
         let Some(pull) = self.pulls.in_flight.remove(&id) else {
             return;
         };
@@ -324,7 +363,10 @@ impl Engine {
             return;
         };
         peer.pulls.remove(&pull.partition);
-        peer.recheck = true;
+        if has_gained {
+            peer.recheck = true;
+            peer.rechecks = 0;
+        }
         let parked = peer.parked.take(pull.partition);
         push::unpark(self, step, pull.peer, parked);
         self.recheck(step);
@@ -354,44 +396,74 @@ impl Engine {
         }
     }
 
-    pub(super) fn abandon_stalled(&mut self, now: Now) {
-        let limit_ms = self.config.pull_abandoned_after_ms;
-        let stalled: Vec<u64> = self
-            .pulls
-            .in_flight
-            .values()
-            .filter(|pull| pull.is_stalled(now.monotonic_ms, limit_ms))
-            .map(|pull| pull.id)
-            .collect();
-        for id in stalled {
-            self.abandon(id);
+    /// Ends every transfer with a peer. None of them goes on later.
+    pub(super) fn abandon_transfers(&mut self, replica: ReplicaId) {
+        self.pulls.in_flight.retain(|_, pull| pull.peer != replica);
+        self.pulls.forget_interrupted_from(replica);
+        self.interrupt_rejoin(replica);
+        self.interrupted_rejoin = None;
+        self.forget_repair(replica);
+        if let Some(peer) = self.peers.up(replica) {
+            peer.pulls.clear();
+            peer.parked = ParkedPushes::default();
+            peer.recheck = true;
+        }
+    }
+
+    /// Interrupts the transfers whose request or page was lost. The next probe resumes them.
+    pub(super) fn interrupt_stalled(&mut self, step: &mut Step<'_>) {
+        let (now_ms, limit_ms) = (step.now.monotonic_ms, self.config.stalled_after_ms);
+        let is_over = |since_ms: u64| now_ms >= since_ms.saturating_add(limit_ms);
+        let peers = &self.peers;
+        let is_stalled = |(replica, since_ms): (ReplicaId, u64)| {
+            let peer = peers.get(replica);
+            is_over(since_ms.max(peer.map_or(0, |peer| peer.page_bytes_ms)))
+        };
+        let waits = |pull: &Pull| Some((pull.peer, pull.waiting_since_ms()?));
+        let pulls = self.pulls.in_flight.values();
+        let pulls = pulls.filter(|pull| waits(pull).is_some_and(is_stalled));
+        let pulls: Vec<_> = pulls.map(|pull| (pull.peer, pull.partition)).collect();
+        let rejoin = self.rejoin_waits().filter(|waits| is_stalled(*waits));
+        let repair = self.repair_waits().filter(|waits| is_stalled(*waits));
+        let mut stalled = BTreeSet::new();
+        self.pulls
+            .interrupt(|pull| pulls.contains(&(pull.peer, pull.partition)));
+        for (replica, partition) in pulls {
+            if let Some(peer) = self.peers.up(replica) {
+                peer.pulls.remove(&partition);
+                peer.parked.take(partition);
+            }
+            stalled.insert(replica);
+        }
+        if let Some((replica, _)) = rejoin {
+            self.interrupt_rejoin(replica);
+            stalled.insert(replica);
+        }
+        if let Some((replica, _)) = repair {
+            self.forget_repair(replica);
+            stalled.insert(replica);
+        }
+        for replica in stalled {
+            if let Some(peer) = self.peers.up(replica) {
+                peer.is_unresponsive = is_over(peer.last_heard_ms);
+            }
+            self.probe(step, replica);
         }
     }
 }
 
 /// Returns true if a pending pull can still bring something.
-fn gains(
-    view: &dyn View,
-    peer: &mut Peer,
-    partition: PartitionId,
-    reason: PullReason,
-    elsewhere: bool,
-) -> bool {
-    let differs = match reason {
-        PullReason::Gap => return true,
+fn gains(view: &dyn View, peer: &Peer, partition: PartitionId, reason: PullReason) -> bool {
+    match reason {
+        PullReason::Gap | PullReason::Open => true,
         PullReason::Ahead => {
-            let ours = view.partition(partition);
-            let reported = peer.report(partition).vector();
-            return reported.is_none_or(|reported| !ours.vector.includes(reported));
+            let (ours, theirs) = (view.partition(partition), peer.vector(partition));
+            theirs.is_none_or(|theirs| !ours.vector.includes(theirs.vector()))
         }
         PullReason::Differs(theirs) => {
             let ours = view.summary(partition);
             let same_vector = ours.vector_hash == theirs.vector_hash;
             ours != theirs && (!same_vector || ours.open || theirs.open)
         }
-        PullReason::Open => true,
-    };
-    // Another peer is already sending this partition. A later probe finds what is still missing.
-    peer.recheck |= differs && elsewhere;
-    differs && !elsewhere
+    }
 }

@@ -6,11 +6,18 @@
 //! pull probably brings the writes before them. Records from a peer that may be behind our GC
 //! frontier are ignored. The partition is pulled instead, and the pull shows whether the peer is
 //! behind.
+//!
+//! A new write must not wait for a long catch-up. So its partition is pulled first. If the write
+//! depends on nothing that is missing here, its cells are also stored at once, without a claim, like
+//! a page with one entity.
+//!
+//! A stored record is forwarded to the peers that have no link to its writer (`topology`).
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{CommitRecord, Outcome, PartitionId};
+use grapevine_model::{Claim, CommitRecord, Op, Outcome, PartitionId};
 
 use super::{
+    Command,
     core::{Engine, Step},
     peer::PullReason,
     tickets::Purpose,
@@ -24,19 +31,52 @@ pub(super) fn take(
     announced: Timestamp,
     records: Vec<CommitRecord>,
 ) -> Result<(), Violation> {
-    validate::push(sender, announced, &records, step.now)?;
+    validate::push(announced, &records, step.view, step.now)?;
     let limit = engine.config.max_parked_records;
     for record in records {
-        let Some(peer) = engine.peers.up(sender) else {
-            return Ok(());
-        };
-        if peer.pulls.contains_key(&record.partition) {
-            peer.recheck |= !peer.parked.park(announced, record, limit);
-        } else {
+        let partition = record.partition;
+        let stored = step.view.partition(partition).vector.get(record.replica);
+        if let Some(peer) = engine.peers.up(sender)
+            && stored < record.after
+            && peer.pending.contains_key(&partition)
+        {
+            peer.schedule_pull(partition, PullReason::Gap);
+            engine.fill(step);
+        }
+        let peer = engine.peers.up(sender);
+        if !peer.is_some_and(|peer| peer.pulls.contains_key(&partition)) {
             apply(engine, step, sender, announced, record);
+            continue;
+        }
+        apply_early(engine, step, sender, announced, &record);
+        if let Some(peer) = engine.peers.up(sender) {
+            peer.recheck |= !peer.parked.park(announced, record, limit);
         }
     }
     Ok(())
+}
+
+/// Stores the cells of a record whose partition is being pulled from its sender.
+fn apply_early(
+    engine: &mut Engine,
+    step: &mut Step<'_>,
+    sender: ReplicaId,
+    announced: Timestamp,
+    record: &CommitRecord,
+) {
+    let (partition, ours) = (record.partition, step.view.partition(record.partition));
+    let is_complete = record.needs.iter().all(|dot| ours.vector.covers(dot));
+    if (is_complete || !engine.config.rules.checks_early_pushes)
+        && !engine.is_rejoining(partition)
+        && accepts(engine, step, sender, record)
+    {
+        let op = Op {
+            partition,
+            entities: record.entities.clone(),
+            claim: Claim::Nothing,
+        };
+        engine.apply(step, Purpose::EarlyPush(sender, partition), op, announced);
+    }
 }
 
 /// Applies the pushes that waited for the end of a pull.
@@ -66,29 +106,54 @@ fn apply(
         }
         return;
     }
-    if !engine.exchanges(sender, partition) {
+    if !accepts(engine, step, sender, &record) {
         return;
     }
-    let ours = step.view.partition(partition);
-    if ours.vector.get(record.replica) >= record.upto {
-        return;
+    if !engine.topology.forwards_to(record.replica).is_empty() {
+        let ticket = engine.tickets.next();
+        engine.tickets.forwarded.insert(ticket, record.clone());
     }
-    let limit = engine.config.max_pushes_applying;
-    let checks = engine.config.rules.checks_frontier_of_pushes;
-    let Some(peer) = engine.peers.up(sender) else {
-        return;
-    };
-    if checks && !peer.clears(partition, &ours.frontier) {
-        peer.schedule_pull(partition, PullReason::Gap);
-        return;
-    }
-    if peer.pushes_applying >= limit {
-        peer.recheck = true;
-        return;
-    }
-    peer.pushes_applying += 1;
     let purpose = Purpose::Push(sender, partition);
     engine.apply(step, purpose, record.into_op(), announced);
+}
+
+/// Returns true if a record is new and may be stored. It then counts until [`ended`].
+fn accepts(engine: &mut Engine, step: &Step<'_>, sender: ReplicaId, record: &CommitRecord) -> bool {
+    let (partition, ours) = (record.partition, step.view.partition(record.partition));
+    if !engine.exchanges(sender, partition) || ours.vector.get(record.replica) >= record.upto {
+        return false;
+    }
+    let Some(peer) = engine.peers.up(sender) else {
+        return false;
+    };
+    let reported = engine.reports.stored.get(&sender);
+    let reported =
+        reported.and_then(|stored| Some(stored.current_vectors()?[partition.index()].vector()));
+    let checks = engine.config.rules.checks_frontier_of_pushes;
+    if checks && !peer.clears(partition, &ours.frontier, reported) {
+        peer.schedule_pull(partition, PullReason::Gap);
+        return false;
+    }
+    if peer.pushes_applying >= engine.config.max_pushes_applying {
+        peer.recheck = true;
+        return false;
+    }
+    peer.pushes_applying += 1;
+    true
+}
+
+/// Forwards a stored record to the peers that get the pushes of its writer from this node.
+pub(super) fn forward(
+    engine: &mut Engine,
+    step: &mut Step<'_>,
+    sender: ReplicaId,
+    record: CommitRecord,
+) {
+    let mut peers = engine.topology.forwards_to(record.replica).to_vec();
+    peers.retain(|peer| *peer != sender);
+    if !peers.is_empty() {
+        step.commands.push(Command::Push(peers, [record].into()));
+    }
 }
 
 /// Handles the result of a pushed record.
@@ -98,7 +163,7 @@ pub(super) fn applied(
     partition: PartitionId,
     outcome: Outcome,
 ) {
-    failed(engine, sender);
+    ended(engine, sender);
     match outcome {
         Outcome::Applied | Outcome::Covered => {}
         Outcome::Gap => {
@@ -109,8 +174,9 @@ pub(super) fn applied(
     }
 }
 
-/// Handles a record that could not be stored. The next probe finds what is missing.
-pub(super) fn failed(engine: &mut Engine, sender: ReplicaId) {
+/// Records that a record no longer waits for the store. If it could not be stored, the peer's report
+/// shows what is missing.
+pub(super) fn ended(engine: &mut Engine, sender: ReplicaId) {
     if let Some(peer) = engine.peers.known(sender) {
         peer.pushes_applying = peer.pushes_applying.saturating_sub(1);
     }

@@ -17,7 +17,8 @@
 //!
 //! Invariants: a node does one rejoin at a time, because the dots of a whole partition are in
 //! memory, and later in one row of the write-ahead log. They take at most [`MAX_REJOIN_BYTES`].
-//! After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
+//! A rejoin that lost its connection goes on with the same peer, unless other data of the partition
+//! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
 
 use grapevine_crdt::{FieldCell, FieldKey, ReplicaId, Timestamp, Value};
 use grapevine_model::{
@@ -70,8 +71,8 @@ pub(super) struct RejoinSession {
     /// True if the page that was requested last has not arrived yet.
     awaiting: bool,
     encoding: RequestEncoding,
-    /// The time of its last progress.
-    progress_ms: u64,
+    /// When the last page was requested.
+    requested_ms: u64,
     cursor: Option<EntityId>,
     /// The vector of the first page.
     vector: Option<HashedVector>,
@@ -95,10 +96,6 @@ impl RejoinSession {
             && self.peer == peer
             && self.partition == partition
             && self.next_page.checked_sub(1) == Some(page)
-    }
-
-    const fn is_stalled(&self, now: Now, limit_ms: u64) -> bool {
-        self.awaiting && now.monotonic_ms >= self.progress_ms.saturating_add(limit_ms)
     }
 
     /// Checks that a page is a valid response to the last request.
@@ -138,11 +135,9 @@ impl RejoinSession {
         page: StatePage,
         vector: HashedVector,
         announced: Timestamp,
-        now: Now,
     ) -> Vec<EntityCells> {
         self.awaiting = false;
         self.encoding.reset();
-        self.progress_ms = now.monotonic_ms;
         self.announced = self.announced.max(announced);
         self.vector.get_or_insert(vector);
         self.cursor.clone_from(&page.next);
@@ -220,6 +215,10 @@ impl Engine {
             .is_some_and(|rejoining| rejoining.partition == partition)
     }
 
+    pub(super) fn is_rejoining_from(&self, peer: ReplicaId) -> bool {
+        (self.rejoining.as_ref()).is_some_and(|rejoining| rejoining.peer == peer)
+    }
+
     /// Returns true if the rejoin with this id has an eviction as its cause.
     pub(super) fn rejoin_returns(&self, id: u64) -> bool {
         self.rejoining
@@ -254,7 +253,7 @@ impl Engine {
         let ours = step.view.partition(partition);
         let goes_first = vector.vector().includes(&ours.frontier.vector)
             || step.view.replica().is_some_and(|us| us < sender);
-        self.record_vector(step, sender, partition, vector, true);
+        self.record_vector(step, sender, partition, vector);
         if goes_first && let Some(peer) = self.peers.up(sender) {
             peer.rejoins.insert(partition, theirs);
         }
@@ -297,6 +296,14 @@ impl Engine {
                     continue;
                 }
                 self.pulls.forget_interrupted(partition);
+                let is_same = |it: &mut RejoinSession| {
+                    (it.peer, it.partition, it.cause) == (replica, partition, cause)
+                };
+                self.rejoining = self.interrupted_rejoin.take_if(is_same);
+                if self.rejoining.is_some() {
+                    self.advance_rejoin(step);
+                    return;
+                }
                 self.rejoining = Some(RejoinSession {
                     id: self.pulls.name(),
                     peer: replica,
@@ -304,7 +311,7 @@ impl Engine {
                     next_page: 0,
                     awaiting: false,
                     encoding: RequestEncoding::default(),
-                    progress_ms: step.now.monotonic_ms,
+                    requested_ms: step.now.monotonic_ms,
                     cursor: None,
                     vector: None,
                     cell_names: Vec::new(),
@@ -323,8 +330,13 @@ impl Engine {
     }
 
     fn next_rejoin(&mut self, replica: ReplicaId) -> Option<(PartitionId, Frontier)> {
-        let peer = self.peers.up(replica)?;
-        let next = peer.rejoins.pop_first()?;
+        let peer = self
+            .peers
+            .up(replica)
+            .filter(|peer| !peer.is_unresponsive)?;
+        let interrupted = self.interrupted_rejoin.as_ref();
+        let interrupted = interrupted.and_then(|it| peer.rejoins.remove_entry(&it.partition));
+        let next = interrupted.or_else(|| peer.rejoins.pop_first())?;
         peer.recheck = true;
         Some(next)
     }
@@ -355,6 +367,7 @@ impl Engine {
         let page = rejoining.next_page;
         rejoining.next_page = page.saturating_add(1);
         rejoining.awaiting = true;
+        rejoining.requested_ms = step.now.monotonic_ms;
         let message = Message::RejoinPull {
             pull: rejoining.id,
             page,
@@ -399,7 +412,7 @@ impl Engine {
             next: compact.next,
         };
         rejoining.check(&page, announced, step)?;
-        let cells = rejoining.take(page, vector, announced, step.now);
+        let cells = rejoining.take(page, vector, announced);
         if rejoining.bytes > MAX_REJOIN_BYTES {
             let reason = format!("cannot rejoin partition {partition}: it is too large");
             step.commands.push(super::Command::Warn(reason));
@@ -427,8 +440,10 @@ impl Engine {
             && rejoining.id == id
         {
             rejoining.applying = rejoining.applying.saturating_sub(1);
-            rejoining.progress_ms = step.now.monotonic_ms;
             self.advance_rejoin(step);
+        } else if let Some(interrupted) = self.interrupted_rejoin.as_mut().filter(|it| it.id == id)
+        {
+            interrupted.applying = interrupted.applying.saturating_sub(1);
         }
     }
 
@@ -464,26 +479,40 @@ impl Engine {
         };
         if let Some(peer) = self.peers.up(ended.peer) {
             peer.recheck = true;
+            peer.rechecks = 0;
         }
         self.recheck(step);
     }
 
     /// Ends a rejoin after an error of the store.
     pub(super) fn fail_rejoin(&mut self, now: Now, id: u64) {
+        self.interrupted_rejoin.take_if(|it| it.id == id);
         let failed = self.rejoining.take_if(|rejoining| rejoining.id == id);
         if failed.is_some() {
             self.rejoin_not_before_ms = now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);
         }
     }
 
-    pub(super) fn forget_rejoin(&mut self, peer: ReplicaId) {
-        self.rejoining.take_if(|rejoining| rejoining.peer == peer);
+    /// Stops the rejoin from a peer. Keeps it if it has made progress and lacks pages.
+    pub(super) fn interrupt_rejoin(&mut self, peer: ReplicaId) {
+        let stopped = self.rejoining.take_if(|rejoining| rejoining.peer == peer);
+        if let Some(mut stopped) = stopped.filter(|stopped| stopped.cursor.is_some()) {
+            stopped.awaiting = false;
+            self.interrupted_rejoin = Some(stopped);
+        }
     }
 
-    pub(super) fn abandon_stalled_rejoin(&mut self, now: Now) {
-        let limit_ms = self.config.pull_abandoned_after_ms;
-        self.rejoining
-            .take_if(|rejoining| rejoining.is_stalled(now, limit_ms));
+    /// Drops the interrupted rejoin of a partition, because the partition changes in another way.
+    pub(super) fn forget_interrupted_rejoin(&mut self, partition: PartitionId) {
+        (self.interrupted_rejoin).take_if(|interrupted| interrupted.partition == partition);
+    }
+
+    /// Returns the peer for which the rejoin waits, and since when.
+    pub(super) fn rejoin_waits(&self) -> Option<(ReplicaId, u64)> {
+        let rejoin = self.rejoining.as_ref()?;
+        rejoin
+            .awaiting
+            .then_some((rejoin.peer, rejoin.requested_ms))
     }
 
     /// Handles a request for a page of our whole state of a partition.
@@ -503,6 +532,9 @@ impl Engine {
         };
         validate::vector(partition, vector.vector(), step.view)?;
         validate::cursor(partition, cursor.as_ref())?;
+        if let Some(peer) = self.peers.up(sender) {
+            peer.served_ms = Some(step.now.monotonic_ms);
+        }
         let request = StateRequest {
             pull,
             page,
@@ -510,7 +542,7 @@ impl Engine {
             cursor,
             vector_encoding: self.vector_encoding(step.view, peer_partition, vector.clone(), terms),
         };
-        self.record_vector(step, sender, partition, vector, true);
+        self.record_vector(step, sender, partition, vector);
         let request = super::Request::State(request);
         step.commands.push(super::Command::Serve(sender, request));
         Ok(())

@@ -72,12 +72,6 @@ impl RepairSession {
             && self.next_page.checked_sub(1) == Some(page)
     }
 
-    /// Returns true if the peer has not answered for too long.
-    fn is_stalled(&self, now: Now, limit_ms: u64) -> bool {
-        matches!(self.phase, RepairPhase::Listing | RepairPhase::Cells)
-            && now.monotonic_ms >= self.progress_ms.saturating_add(limit_ms)
-    }
-
     /// Returns the next request.
     fn next_request(&mut self, now: Now) -> Message {
         let page = self.next_page;
@@ -295,10 +289,11 @@ impl Engine {
         self.repairing.take_if(|repairing| repairing.peer == peer);
     }
 
-    pub(super) fn abandon_stalled_repair(&mut self, now: Now) {
-        let limit_ms = self.config.pull_abandoned_after_ms;
-        self.repairing
-            .take_if(|repairing| repairing.is_stalled(now, limit_ms));
+    /// Returns the peer for which the repair waits, and since when.
+    pub(super) fn repair_waits(&self) -> Option<(ReplicaId, u64)> {
+        let repair = self.repairing.as_ref()?;
+        let waits = matches!(repair.phase, RepairPhase::Listing | RepairPhase::Cells);
+        waits.then_some((repair.peer, repair.progress_ms))
     }
 
     /// Handles a request for our visible entities.

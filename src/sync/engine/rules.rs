@@ -20,6 +20,10 @@ macro_rules! rules {
             $visibility reads_the_member_list: bool,
             /// A newer report replaces the older one, and a reconnect forgets all earlier reports.
             $visibility replaces_reports: bool,
+            /// After an eviction, a report counts only if its origin had settled with the eviction.
+            $visibility waits_for_settled: bool,
+            /// A push is stored before the writes in front of it only if it depends on none of them.
+            $visibility checks_early_pushes: bool,
             /// No pages are exchanged with a peer that is behind the GC frontier.
             $visibility checks_frontier_of_pulls: bool,
             /// No push is accepted from a peer that is behind the GC frontier.
@@ -45,6 +49,8 @@ impl Default for Rules {
             waits_for_absent: true,
             reads_the_member_list: true,
             replaces_reports: true,
+            waits_for_settled: true,
+            checks_early_pushes: true,
             checks_frontier_of_pulls: true,
             checks_frontier_of_pushes: true,
             rejoins_evicted: true,

@@ -3,21 +3,45 @@
 use grapevine_crdt::ReplicaId;
 use grapevine_model::PartitionId;
 
-/// The state of a peer.
+use super::Backlog;
+
+/// The state of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub struct PeerStatus {
     /// The replica id of its incarnation.
     pub replica: ReplicaId,
-    /// True if it is connected.
+    /// True if it has a connection to this node.
     pub up: bool,
+    /// The nodes between this node and it, the nearest first. `None` if it is not reachable.
+    pub relays: Option<Vec<ReplicaId>>,
     /// True if the root digest that it last reported equals ours now.
     pub agrees: bool,
-    /// How many of our writes it lacked when it last reported; `None` if it has not reported yet.
-    pub lag: Option<u64>,
+    /// The number of our newest poll that it had seen when it last reported.
+    pub poll_seen: Option<u64>,
+    /// True if it has answered a probe on its present connection.
+    pub has_compared: bool,
+    /// The writes that only one side has, by its last report; `None` if it has not reported yet.
+    pub backlog: Option<Backlog>,
+    /// The estimated time until the backlog is gone, in milliseconds; `None` while it does not
+    /// shrink.
+    pub remaining_ms: Option<u64>,
+    /// True if it is reachable, and its backlog has not shrunk for
+    /// [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS).
+    pub is_stalled: bool,
     /// The number of partitions that this node fetches from it now, or knows that it has to fetch.
     pub pending: usize,
-    /// The time since its last message, in milliseconds.
-    pub last_heard_ms: u64,
+    /// The time since it was last reachable, in milliseconds; `None` if it never was since the
+    /// start of this node.
+    pub last_heard_ms: Option<u64>,
+}
+
+impl PeerStatus {
+    /// Returns true if connections lead from this node to it.
+    #[must_use]
+    pub const fn is_reachable(&self) -> bool {
+        self.relays.is_some()
+    }
 }
 
 /// Why a member blocks garbage collection.
@@ -32,7 +56,7 @@ pub enum BlockCause {
     Ahead,
     /// It may not know yet that a member was evicted, and could still accept data from that member.
     Unwarned,
-    /// It is connected, and has lacked writes of this node for a while.
+    /// It is reachable, and has lacked writes of this node for a while.
     Behind,
     /// It is this node: it has seeds, but has met no member since its start.
     Unmet,

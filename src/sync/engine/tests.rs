@@ -8,6 +8,7 @@ mod pushes;
 mod refusals;
 mod rejoin;
 mod repair;
+mod reports;
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::*;
 use crate::{
-    CompactDelta, CompactFrontier, CompactState, Message, PROTOCOL_VERSION, PeerInfo, Terms,
+    CompactDelta, CompactFrontier, CompactState, Message, PROTOCOL_VERSION, PeerInfo, Report, Terms,
 };
 
 const US: ReplicaId = ReplicaId::from_bytes([1; 16]);
@@ -55,6 +56,8 @@ struct Bench {
     view: TestView,
     rng: Xoshiro256PlusPlus,
     now_ms: u64,
+    /// The serial of the last report of any peer.
+    serial: u64,
 }
 
 impl Bench {
@@ -64,6 +67,7 @@ impl Bench {
             view: TestView(State::default()),
             rng: Xoshiro256PlusPlus::seed_from_u64(7),
             now_ms: 0,
+            serial: 0,
         }
     }
 
@@ -109,6 +113,34 @@ impl Bench {
         state.raise_frontier(&frontier(entries));
         state.garbage = 1;
         self.view.0.set(partition(), state);
+    }
+
+    /// Returns a new report of a node that has `entries` in one partition.
+    fn report(&mut self, origin: ReplicaId, entries: &[(ReplicaId, u64)]) -> Report {
+        self.report_of(origin, state(partition(), entries))
+    }
+
+    fn report_of(&mut self, origin: ReplicaId, state: State) -> Report {
+        self.serial += 1;
+        let members = [US, ANN, BOB].into();
+        let ids = (origin, uuid::Uuid::nil());
+        Report {
+            links: vec![US],
+            ..Report::new(ids, self.serial, &TestView(state), &members)
+        }
+    }
+
+    fn reports_vector(&mut self, peer: ReplicaId, entries: &[(ReplicaId, u64)]) {
+        let report = self.report(peer, entries);
+        self.receive(peer, Message::Reports(vec![report]));
+    }
+
+    /// Advances the time, and returns the commands of a tick other than reports.
+    fn tick(&mut self, ms: u64) -> Vec<Command> {
+        self.now_ms += ms;
+        let mut commands = self.step(Event::Tick);
+        commands.retain(|command| !matches!(command, Command::Send(_, Message::Reports(_))));
+        commands
     }
 
     fn statuses(&self) -> Vec<PeerStatus> {
@@ -215,14 +247,17 @@ fn push(records: Vec<CommitRecord>) -> Message {
     }
 }
 
-/// Returns the summaries of a peer that has `entries` in one partition and nothing else.
-fn summaries(entries: &[(ReplicaId, u64)]) -> Message {
+/// Returns the state of a node that has `entries` in one partition and nothing else.
+fn state(partition: PartitionId, entries: &[(ReplicaId, u64)]) -> State {
     let mut state = State::default();
     let mut partition_state = PartitionState::default();
-    for (replica, seq) in entries {
-        partition_state.advance(*replica, Seq::new(*seq));
-    }
-    state.set(partition(), partition_state);
+    partition_state.join(&vector(entries));
+    state.set(partition, partition_state);
+    state
+}
+
+fn summaries(entries: &[(ReplicaId, u64)]) -> Message {
+    let state = state(partition(), entries);
     let summary = |(_, state): (_, &Arc<PartitionState>)| state.summary();
     Message::Summaries {
         root: state.root(),
@@ -242,7 +277,6 @@ fn pull(
         partition: partition(),
         vector: CompactVector::whole(&vector(ours)),
         open: false,
-        unclaimed: false,
         fresh: ours.is_empty(),
         base: CompactVector::against(&hashed(base), &hashed(ours)),
         cursor,
@@ -272,7 +306,6 @@ fn delta(
         page,
         partition: partition(),
         clock: clock(),
-        unclaimed: false,
         delta: CompactDelta {
             entities,
             vector: CompactVector::whole(&vector(reported)),
@@ -332,10 +365,9 @@ fn peers_that_agree_exchange_only_a_hash() {
         [Command::Send(ANN, Message::InStep { root })]
     );
     assert_eq!(bench.receive(ANN, Message::InStep { root }), []);
-    assert_eq!(bench.step(Event::Gossiped(ANN, root)), []);
     let status = &bench.statuses()[0];
     assert!(status.agrees);
-    assert_eq!(status.lag, Some(0));
+    assert_eq!(status.backlog, Some(Backlog::default()));
 }
 
 #[test]
@@ -491,10 +523,7 @@ fn two_nodes_with_cells_that_nobody_can_claim_stop_pulling_from_each_other() {
     let [Command::Serve(ANN, _), Command::Send(ANN, response)] = commands.as_slice() else {
         panic!("{commands:?}");
     };
-    let mut expected = not_fresh(pull(0, &[], &[], None));
-    if let Message::Pull { unclaimed, .. } = &mut expected {
-        *unclaimed = true;
-    }
+    let expected = not_fresh(pull(0, &[], &[], None));
     assert_eq!(
         *response, expected,
         "it does not report that our partition is open"
@@ -508,7 +537,7 @@ fn a_pull_that_waits_for_the_own_store_is_not_abandoned() {
     let next = Some(cursor(ANN, 1));
     bench.receive(ANN, delta(0, written(ANN, 1), &[(ANN, 2)], 5, next));
     bench.receive(ANN, delta(1, written(ANN, 2), &[(ANN, 2)], 5, None));
-    bench.now_ms = 2 * EngineConfig::default().pull_abandoned_after_ms;
+    bench.now_ms = 2 * EngineConfig::default().stalled_after_ms;
     bench.step(Event::Tick);
     assert_eq!(
         bench.step(Event::Applied(Ticket(0), Outcome::Applied)),
@@ -538,7 +567,7 @@ fn a_stalled_pull_is_abandoned_and_started_again_by_a_probe() {
         [],
         "already running"
     );
-    bench.now_ms = EngineConfig::default().pull_abandoned_after_ms;
+    bench.now_ms = EngineConfig::default().stalled_after_ms;
     bench.step(Event::Tick);
     let again = bench.receive(ANN, summaries(&[(ANN, 1)]));
     assert!(matches!(
@@ -552,4 +581,20 @@ fn a_stalled_pull_is_abandoned_and_started_again_by_a_probe() {
             }
         )]
     ));
+}
+
+#[test]
+fn a_pull_is_not_stalled_while_bytes_of_a_page_arrive() {
+    let mut bench = Bench::with_peers(&[ANN]);
+    bench.receive(ANN, summaries(&[(ANN, 1)]));
+    for _ in 0..50 {
+        let activity = Activity {
+            page: true,
+            ..Activity::default()
+        };
+        bench.step(Event::Activity(ANN, activity));
+        assert_eq!(bench.tick(5_000), []);
+    }
+    let page = delta(0, written(ANN, 1), &[(ANN, 1)], 5, None);
+    assert_eq!(bench.receive(ANN, page).len(), 1);
 }

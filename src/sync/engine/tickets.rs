@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{Op, Outcome, PartitionId};
+use grapevine_model::{CommitRecord, Op, Outcome, PartitionId};
 
 use super::{
     Command, Ticket,
@@ -20,6 +20,8 @@ pub(super) enum Purpose {
     Claim(u64, PartitionId),
     /// A push.
     Push(ReplicaId, PartitionId),
+    /// The cells of a push that cannot be claimed yet.
+    EarlyPush(ReplicaId, PartitionId),
     /// A page of the rejoin with this id.
     StatePage(u64, PartitionId),
     /// The last operation of the rejoin with this id.
@@ -36,6 +38,7 @@ impl Purpose {
             Self::Page(_, target)
             | Self::Claim(_, target)
             | Self::Push(_, target)
+            | Self::EarlyPush(_, target)
             | Self::StatePage(_, target)
             | Self::Rejoin(_, target) => target == partition,
             // A repair merges only writes that are already covered, so it adds nothing to an empty
@@ -54,7 +57,7 @@ impl Purpose {
             | Self::StatePage(_, target)
             | Self::Rejoin(_, target)
             | Self::Repair(_, target) => target == partition,
-            Self::Push(..) => false,
+            Self::Push(..) | Self::EarlyPush(..) => false,
         }
     }
 }
@@ -66,6 +69,20 @@ impl Purpose {
 pub(super) struct Tickets {
     next: u64,
     open: BTreeMap<Ticket, Purpose>,
+    /// The pushes that are forwarded to other peers once they are stored.
+    pub(super) forwarded: BTreeMap<Ticket, CommitRecord>,
+}
+
+impl Tickets {
+    /// Returns the ticket of the next operation.
+    pub(super) const fn next(&self) -> Ticket {
+        Ticket(self.next)
+    }
+
+    /// Returns true if all operations before `ticket` have ended.
+    pub(super) fn have_ended_before(&self, ticket: Ticket) -> bool {
+        self.open.range(..ticket).next().is_none()
+    }
 }
 
 impl Engine {
@@ -93,7 +110,8 @@ impl Engine {
         op: Op,
         announced: Timestamp,
     ) {
-        let ticket = Ticket(self.tickets.next);
+        self.forget_interrupted_rejoin(op.partition);
+        let ticket = self.tickets.next();
         self.tickets.next += 1;
         self.tickets.open.insert(ticket, purpose);
         step.commands.push(Command::Apply {
@@ -104,11 +122,16 @@ impl Engine {
     }
 
     pub(super) fn applied(&mut self, step: &mut Step<'_>, ticket: Ticket, outcome: Outcome) {
-        match self.tickets.open.remove(&ticket) {
+        let purpose = self.tickets.open.remove(&ticket);
+        let has_gained = outcome == Outcome::Applied;
+        if has_gained && !matches!(purpose, Some(Purpose::Push(..))) {
+            self.reports.record_pulled();
+        }
+        match purpose {
             Some(Purpose::Page(pull, _)) => self.page_applied(step, pull),
             Some(Purpose::Claim(pull, partition)) => {
                 self.met_by(partition);
-                self.completed(step, pull);
+                self.completed(step, pull, has_gained);
             }
             Some(Purpose::StatePage(rejoin, _)) => self.state_applied(step, rejoin),
             Some(Purpose::Rejoin(rejoin, partition)) => {
@@ -120,21 +143,28 @@ impl Engine {
             }
             Some(Purpose::Repair(repair, _)) => self.repaired(step, repair),
             Some(Purpose::Push(peer, partition)) => {
+                if let Some(record) = self.tickets.forwarded.remove(&ticket)
+                    && has_gained
+                {
+                    push::forward(self, step, peer, record);
+                }
                 push::applied(self, peer, partition, outcome);
             }
+            Some(Purpose::EarlyPush(peer, _)) => push::ended(self, peer),
             None => {}
         }
         self.fill(step);
     }
 
     pub(super) fn apply_failed(&mut self, step: &mut Step<'_>, ticket: Ticket) {
+        self.tickets.forwarded.remove(&ticket);
         match self.tickets.open.remove(&ticket) {
             Some(Purpose::Page(pull, _) | Purpose::Claim(pull, _)) => self.abandon(pull),
             Some(Purpose::StatePage(rejoin, _) | Purpose::Rejoin(rejoin, _)) => {
                 self.fail_rejoin(step.now, rejoin);
             }
             Some(Purpose::Repair(repair, _)) => self.end_repair(step, repair),
-            Some(Purpose::Push(peer, _)) => push::failed(self, peer),
+            Some(Purpose::Push(peer, _) | Purpose::EarlyPush(peer, _)) => push::ended(self, peer),
             None => {}
         }
         self.fill(step);

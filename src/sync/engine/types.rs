@@ -9,7 +9,7 @@ use grapevine_model::{
 use uuid::Uuid;
 
 use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
-use crate::{Message, PeerInfo};
+use crate::{Message, PeerInfo, Report};
 
 /// The time of a step. Only `monotonic_ms` is used for durations. The wall clock is only used to
 /// refuse timestamps that are too far ahead.
@@ -26,11 +26,18 @@ pub struct Now {
 pub struct EngineConfig {
     /// The id of the store. All incarnations share it.
     pub store: Uuid,
-    /// The time between two probes of random live peers.
-    pub probe_period_ms: u64,
-    /// A pull that waits for a page is abandoned if no page arrives or becomes durable within this
-    /// time. The next probe starts a new pull.
-    pub pull_abandoned_after_ms: u64,
+    /// True if the bytes on this node's links cost money.
+    pub metered: bool,
+    /// The least time between two reports on changed data. With more than five peers, the time is
+    /// longer.
+    pub report_period_ms: u64,
+    /// The least time between two batches of reports on a metered link, unless they are urgent.
+    pub metered_period_ms: u64,
+    /// The time after which an unchanged report is repeated, and between two random probes.
+    pub refresh_period_ms: u64,
+    /// A transfer is stalled if no byte of a page arrives for this long while it waits for one. It
+    /// is longer than the silence after which a connection ends.
+    pub stalled_after_ms: u64,
     /// Maximum number of running pulls from one peer.
     pub max_pulls_per_peer: usize,
     /// Maximum number of running pulls from all peers. Each holds at most three pages in memory:
@@ -54,8 +61,11 @@ impl Default for EngineConfig {
     fn default() -> Self {
         Self {
             store: Uuid::nil(),
-            probe_period_ms: 1_000,
-            pull_abandoned_after_ms: 10_000,
+            metered: false,
+            report_period_ms: 1_000,
+            metered_period_ms: 60_000,
+            refresh_period_ms: 10 * 60_000,
+            stalled_after_ms: 20_000,
             max_pulls_per_peer: 64,
             max_pulls: 128,
             max_parked_records: 4_096,
@@ -79,6 +89,21 @@ pub trait View {
     /// disconnects a peer that has more of our writes than this view shows. So a commit must be
     /// visible here before it is pushed.
     fn replica(&self) -> Option<ReplicaId>;
+    /// Returns true if the import of a bundle was running just before this view was taken.
+    fn is_importing(&self) -> bool {
+        false
+    }
+}
+
+/// What a link does between two messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Activity {
+    /// More bytes of a page have arrived.
+    pub page: bool,
+    /// A push has begun to arrive, and is not complete.
+    pub push: bool,
+    /// Bytes were sent, and more are waiting.
+    pub sending: bool,
 }
 
 /// Links a [`Command::Apply`] to the event with its result.
@@ -101,10 +126,19 @@ pub enum Event {
     Applied(Ticket, Outcome),
     /// An operation could not be committed. Nothing changed.
     ApplyFailed(Ticket),
-    /// Gossip reports a peer's root digest. It may be old.
-    Gossiped(ReplicaId, Root),
-    /// Every peer has to be probed now, because a caller waits until all nodes agree.
+    /// The activity of the link to a peer. It comes before a tick, unless it is the default.
+    Activity(ReplicaId, Activity),
+    /// Messages to a peer were lost, although it is still up.
+    Lost(ReplicaId),
+    /// Every peer has to be probed now, because a caller waits for a write.
     ProbeAll,
+    /// A caller waits for new reports of all members. A higher number begins a new poll. The same
+    /// number renews it, for [`POLL_ENDS_AFTER_MS`](super::POLL_ENDS_AFTER_MS).
+    Poll(u64),
+    /// A bundle has brought these reports.
+    Reports(Vec<Report>),
+    /// A caller needs a new checkpoint of this member.
+    RequestCheckpoint(ReplicaId),
     /// The content of the member list.
     MemberList {
         /// The incarnations in the list.
@@ -132,7 +166,7 @@ pub enum Event {
 pub enum Command {
     /// Send this to a peer. It may get lost.
     Send(ReplicaId, Message),
-    /// Send a push to each of these peers, before everything else that waits. It may get lost.
+    /// Send a push to each of these peers. It does not wait behind pages. It may get lost.
     Push(Vec<ReplicaId>, Arc<[CommitRecord]>),
     /// Read the requested data from a new snapshot and send it to the peer. It may get lost.
     Serve(ReplicaId, Request),
@@ -168,6 +202,8 @@ pub enum Command {
     },
     /// Compare a page of a peer's listing with our entities. Respond with `Compared`.
     Compare(Comparison),
+    /// Write a checkpoint soon, because another member needs it.
+    Checkpoint,
     /// Log this warning.
     Warn(String),
 }

@@ -1,7 +1,7 @@
 //! Validation: finds messages that a correct peer never sends. The peer is disconnected before any
 //! part of such a message takes effect.
 
-use grapevine_crdt::{Dot, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::{Dot, FieldCell, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     CellName, CommitRecord, CompactVector, DeltaPage, EntityCells, EntityId, EntityState, Invalid,
     InvalidCompactVector, PARTITIONS, PartitionId, PartitionSummary, Root, root_term,
@@ -70,9 +70,9 @@ pub(crate) enum Violation {
     /// The dots are not in order, or the dot of a cell is not among them.
     #[error("the dots of {0} do not match its cells")]
     Dots(EntityId),
-    /// A pushed record of another replica than the sender.
-    #[error("it pushed writes of another replica, {0}")]
-    ForeignPush(ReplicaId),
+    /// A report whose lists are too long or not in order.
+    #[error("it sent an invalid report")]
+    Report,
     /// Invalid cells.
     #[error("{0}")]
     Cells(#[from] Invalid),
@@ -238,16 +238,15 @@ pub(super) fn cursor(partition: PartitionId, id: Option<&EntityId>) -> Result<()
 }
 
 pub(super) fn push(
-    sender: ReplicaId,
     announced: Timestamp,
     records: &[CommitRecord],
+    view: &dyn View,
     now: Now,
 ) -> Result<(), Violation> {
     clock(announced, now)?;
     for record in records {
-        if record.replica != sender {
-            return Err(Violation::ForeignPush(record.replica));
-        }
+        let newest = Dot::new(record.replica, record.upto);
+        our_dots(record.partition, [newest].into_iter(), view)?;
         record.check(announced)?;
         if let Some(entity) = record
             .entities

@@ -26,9 +26,8 @@ use grapevine_model::{
 };
 
 use super::{
-    PullRequest, StateRequest, View,
+    KnownVector, PullRequest, StateRequest, View,
     core::{Engine, Step},
-    report::Report,
     validate::{self, Violation},
 };
 use crate::{CompactDelta, CompactFrontier, CompactState, Message, Terms};
@@ -92,7 +91,6 @@ impl PullRequest {
             page: self.page,
             partition: self.partition,
             clock,
-            unclaimed: state.unclaimed > 0,
             delta: CompactDelta {
                 vector: self.vector_encoding.vector(&state.hashed()),
                 stamp: page.stamp,
@@ -237,7 +235,7 @@ impl Engine {
         likely.extend(view.replica());
         likely.extend(self.peers.all_up().into_iter().take(MAX_NAMED));
         likely.extend(self.gc.members().take(MAX_NAMED));
-        if let Some(report) = self.peers.report(peer, partition).vector() {
+        if let Some(report) = self.peers.vector(peer, partition).map(KnownVector::vector) {
             let above = ours.vector.raised_above(report);
             let differing = above.chain(report.raised_above(&ours.vector));
             let differing: Vec<_> = differing.take(MAX_NAMED + 1).collect();
@@ -304,10 +302,7 @@ impl Engine {
     ) -> Result<Option<HashedVector>, Violation> {
         validate::compact_vector(partition, compact)?;
         let ours = || compact.resolve(&view.partition(partition).hashed());
-        let before = || {
-            let report = self.peers.report(peer, partition);
-            compact.resolve(&Report::hashed(report)?)
-        };
+        let before = || compact.resolve(&self.peers.vector(peer, partition)?.hashed());
         Ok(ours().or_else(before))
     }
 
@@ -362,7 +357,7 @@ impl Engine {
             if table.is_empty() && !unclaimed {
                 // The peer has no data that this node lacks. It will pull from this node.
                 self.abandon(name.0);
-                self.record_vector(step, sender, partition, HashedVector::default(), false);
+                self.record_vector(step, sender, partition, HashedVector::default());
                 return Ok(());
             }
             pull.encoding.misunderstood(partition, table)?;

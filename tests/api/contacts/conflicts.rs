@@ -90,6 +90,8 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
             lag: None,
             last_heard: None,
             clock_offset_ms: None,
+            route: grapevine_cluster::Route::Direct,
+            transfer: grapevine_cluster::TransferStatus::default(),
         });
     let items = listed(&server, "/v1/contacts/ada/conflicts").await;
     let contact = expect(server.get("/v1/contacts/ada").await, 200).await;

@@ -67,7 +67,7 @@ fn a_hash_that_fits_no_known_vector_is_answered_with_unknown() {
     let response = bench.receive(ANN, pull_request(reported, &theirs));
     // It gets a table of our vector. No page is served, and its vector is not recorded.
     assert_eq!(response, [Command::Send(ANN, unknown(0, &past()))]);
-    assert_eq!(bench.statuses()[0].lag, None);
+    assert_eq!(bench.statuses()[0].backlog, None);
     // Relative to the table, its vector is decoded, and the partition is pulled.
     let reported = CompactVector::beside(&hashed(&theirs), &Table::new(&vector(&past()), []), []);
     let response = bench.receive(ANN, pull_request(reported, &theirs));
@@ -234,8 +234,5 @@ fn a_frontier_that_cannot_be_decoded_is_requested_in_full() {
     // In full, it can be decoded. Nothing is missing, so the pull is complete.
     bench.now_ms += RECHECK_PERIOD_MS;
     let done = bench.receive(ANN, page(1, CompactVector::whole(theirs.vector())));
-    assert!(
-        matches!(done[..], [Command::Send(ANN, Message::Probe { .. })]),
-        "{done:?}"
-    );
+    assert_eq!((done, bench.statuses()[0].pending), (vec![], 0));
 }

@@ -22,19 +22,6 @@ impl Bench {
         commands
     }
 
-    fn reports_vector(&mut self, peer: ReplicaId, entries: &[(ReplicaId, u64)]) {
-        self.reports_member_list(peer, &[]);
-        self.receive(peer, not_fresh(pull(0, entries, entries, None)));
-    }
-
-    fn reports_member_list(&mut self, peer: ReplicaId, entries: &[(ReplicaId, u64)]) {
-        let mut reported = not_fresh(pull(0, entries, entries, None));
-        if let Message::Pull { partition, .. } = &mut reported {
-            *partition = PartitionId::member_list();
-        }
-        self.receive(peer, reported);
-    }
-
     fn blocked_ms(&self) -> Vec<u64> {
         let status = self.engine.gc_status(&self.view, self.now());
         status.blocked_by.iter().map(|by| by.blocked_ms).collect()
@@ -108,12 +95,12 @@ fn a_member_with_writes_that_we_lack_blocks_collection() {
 #[test]
 fn a_member_with_uncovered_cells_blocks_collection() {
     let mut bench = met();
-    let mut open = not_fresh(pull(0, &[(US, 5)], &[], None));
-    if let Message::Pull { unclaimed, .. } = &mut open {
-        *unclaimed = true;
-    }
-    bench.reports_member_list(ANN, &[]);
-    bench.receive(ANN, open);
+    let mut open = bench.view.0.clone();
+    let mut partition_state = PartitionState::clone(open.partition(partition()));
+    partition_state.unclaimed = 1;
+    open.set(partition(), partition_state);
+    let report = bench.report_of(ANN, open);
+    bench.receive(ANN, Message::Reports(vec![report]));
     bench.reports_vector(BOB, &[(US, 5)]);
     assert_eq!(bench.cycle(), []);
     assert_eq!(bench.blocked(), [(ANN, BlockCause::Open)]);
@@ -165,7 +152,7 @@ fn nothing_is_collected_while_the_partition_is_pulled() {
     let mut bench = met();
     bench.reports_vector(ANN, &[(US, 5)]);
     bench.reports_vector(BOB, &[(US, 5)]);
-    bench.reports_vector(ANN, &[(US, 5), (ANN, 1)]);
+    bench.receive(ANN, summaries(&[(US, 5), (ANN, 1)]));
     bench.hold(&[(ANN, 1)]);
     assert_eq!(bench.cycle(), []);
 }
@@ -175,7 +162,8 @@ fn a_member_that_knows_members_unknown_to_us_blocks_collection() {
     let mut bench = met();
     bench.reports_vector(ANN, &[(US, 5)]);
     bench.reports_vector(BOB, &[(US, 5)]);
-    bench.reports_member_list(BOB, &[(BOB, 1)]);
+    let report = bench.report_of(BOB, state(PartitionId::member_list(), &[(BOB, 1)]));
+    bench.receive(BOB, Message::Reports(vec![report]));
     assert_eq!(bench.cycle(), []);
     assert_eq!(bench.blocked(), [(BOB, BlockCause::Ahead)]);
 }
@@ -220,7 +208,7 @@ fn a_member_that_went_away_blocks_only_what_came_later() {
     assert_eq!(bench.cycle(), collect(&[(US, 5)]));
     bench.step(Event::Collected(partition(), true));
     bench.step(Event::PeerDown(BOB));
-    let heard_ms = bench.now_ms - EngineConfig::default().collect_period_ms;
+    let heard_ms = bench.now_ms;
     bench.cycle();
     assert_eq!(bench.blocked(), [], "it has all our writes");
     bench.now_ms += 400_000;
@@ -236,7 +224,7 @@ fn a_member_that_went_away_blocks_only_what_came_later() {
 fn a_connected_member_that_lacks_our_writes_for_long_is_reported_as_behind() {
     let mut bench = met();
     let mut named_after = None;
-    for cycle in 5..20 {
+    for cycle in 5..50 {
         bench.hold(&[(US, cycle)]);
         bench.reports_vector(ANN, &[(US, cycle - 1)]);
         bench.reports_vector(BOB, &[(US, 5)]);
@@ -252,7 +240,7 @@ fn a_connected_member_that_lacks_our_writes_for_long_is_reported_as_behind() {
         }
     }
     assert!(
-        named_after.is_some_and(|cycles| cycles <= 10),
+        named_after.is_some_and(|cycles| cycles * 5_000 <= 2 * super::super::gc::BEHIND_AFTER_MS),
         "{named_after:?}"
     );
 }

@@ -14,26 +14,11 @@ fn a_lost_connection_ends_its_pulls() {
 }
 
 #[test]
-fn a_random_peer_is_probed_about_once_a_period() {
+fn a_random_peer_is_probed_about_once_in_a_refresh_period() {
     let mut bench = Bench::with_peers(&[ANN, BOB]);
-    let mut probes = 0;
-    for _ in 0..200 {
-        bench.now_ms += 100;
-        probes += bench.step(Event::Tick).len();
-    }
+    let step_ms = EngineConfig::default().refresh_period_ms / 10;
+    let probes: usize = (0..200).map(|_| bench.tick(step_ms).len()).sum();
     assert!((16..=24).contains(&probes), "{probes} in 20 periods");
-}
-
-#[test]
-fn a_different_root_digest_from_gossip_causes_one_probe_per_period() {
-    let mut bench = Bench::with_peers(&[ANN]);
-    assert_eq!(bench.step(Event::Gossiped(ANN, Root(9))), [], "just probed");
-    bench.now_ms += EngineConfig::default().probe_period_ms;
-    let root = bench.view.0.root();
-    assert_eq!(
-        bench.step(Event::Gossiped(ANN, Root(9))),
-        [Command::Send(ANN, Message::Probe { root })]
-    );
 }
 
 #[test]
@@ -58,8 +43,14 @@ fn the_number_of_pulls_is_bounded_and_the_others_wait() {
         },
     );
     assert_eq!(commands.len(), 1);
-    bench.now_ms = EngineConfig::default().pull_abandoned_after_ms;
-    let next = bench.step(Event::Tick);
+    let stalled = bench.tick(EngineConfig::default().stalled_after_ms);
+    let probe = Message::Probe { root: Root(0) };
+    assert_eq!(
+        stalled,
+        [Command::Send(ANN, probe)],
+        "a silent peer gets no more requests"
+    );
+    let next = bench.receive(ANN, Message::Reports(Vec::new()));
     assert!(next.iter().any(|command| matches!(
         command,
         Command::Send(ANN, Message::Pull { partition, .. }) if partition.get() == 5
@@ -67,26 +58,21 @@ fn the_number_of_pulls_is_bounded_and_the_others_wait() {
 }
 
 #[test]
-fn lag_is_the_number_of_our_writes_that_a_peer_lacks() {
+fn the_backlog_counts_the_writes_that_each_side_lacks() {
     let mut bench = Bench::with_peers(&[ANN]);
-    assert_eq!(bench.statuses()[0].lag, None);
+    assert_eq!(bench.statuses()[0].backlog, None);
     bench.hold(&[(US, 5), (BOB, 1)]);
-    bench.receive(ANN, summaries(&[(ANN, 1)]));
-    assert_eq!(
-        bench.statuses()[0].lag,
-        None,
-        "of one partition only the hash is known"
-    );
-    bench.receive(
-        ANN,
-        delta(0, written(ANN, 1), &[(ANN, 1), (US, 2)], 5, None),
-    );
-    assert_eq!(bench.statuses()[0].lag, Some(4));
-    bench.now_ms += 50;
+    bench.reports_vector(ANN, &[(ANN, 1), (US, 2)]);
+    let backlog = Some(Backlog {
+        outgoing: 4,
+        incoming: 1,
+    });
+    assert_eq!(bench.statuses()[0].backlog, backlog);
     bench.step(Event::PeerDown(ANN));
+    bench.now_ms += 50;
     let status = &bench.statuses()[0];
-    assert!(!status.up && !status.agrees);
-    assert_eq!((status.lag, status.last_heard_ms), (Some(4), 50));
+    assert!(!status.up && !status.agrees && !status.is_reachable());
+    assert_eq!((status.backlog, status.last_heard_ms), (backlog, Some(50)));
 }
 
 #[test]

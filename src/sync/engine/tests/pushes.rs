@@ -37,15 +37,15 @@ fn a_push_is_applied_and_a_gap_is_pulled() {
     );
     assert_eq!(
         bench.receive(ANN, push(vec![record(ANN, 2, 3)])),
-        [],
-        "it is parked while its partition is pulled"
+        [apply(2, written(ANN, 3), Claim::Nothing)],
+        "it is stored at once, and claimed after the pull"
     );
     let reported = [(ANN, 2)];
     bench.receive(ANN, delta(0, written(ANN, 2), &reported, 1, None));
     bench.hold(&reported);
     assert_eq!(
-        bench.step(Event::Applied(Ticket(2), Outcome::Applied)),
-        [apply(3, written(ANN, 3), advance(2, 3))]
+        bench.step(Event::Applied(Ticket(3), Outcome::Applied)),
+        [apply(4, written(ANN, 3), advance(2, 3))]
     );
 }
 

@@ -17,14 +17,14 @@ fn a_peer_that_sends_an_invalid_message_is_disconnected() {
             partitions: vec![PartitionSummary::default(); 256],
         },
         pull(0, &[(US, 1)], &[], None),
-        push(vec![record(ANN, 0, 1), record(BOB, 0, 1)]),
+        push(vec![record(ANN, 0, 1), record(US, 0, 1)]),
         push(vec![record(ANN, 0, 1), record(ANN, 3, 3)]),
         push(vec![CommitRecord {
             partition: foreign_partition,
             ..record(ANN, 0, 1)
         }]),
         push(vec![CommitRecord {
-            needs: [Dot::new(ANN, Seq::new(1))].into_iter().collect(),
+            needs: [Dot::new(ANN, Seq::new(2))].into_iter().collect(),
             ..record(ANN, 1, 2)
         }]),
         Message::Push {

@@ -211,7 +211,7 @@ fn a_behind_message_that_answers_no_pull_is_ignored() {
 fn one_partition_is_rejoined_at_a_time_and_a_stalled_rejoin_is_abandoned() {
     let mut bench = returned();
     bench.receive(ANN, summaries(&[(ANN, 5)]));
-    bench.now_ms = EngineConfig::default().pull_abandoned_after_ms;
+    bench.now_ms = EngineConfig::default().stalled_after_ms;
     bench.step(Event::Tick);
     let [one, _] = two();
     let late = state(

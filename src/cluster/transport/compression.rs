@@ -1,0 +1,111 @@
+//! Compression: each direction of a link is one zstd stream (RFC 8878), flushed after each chunk.
+//!
+//! A stream remembers what it has sent. So a replica id, or a report that hardly differs from the
+//! last one, costs only a few bytes.
+//!
+//! Invariant: a chunk decompresses to at most [`MAX_CHUNK_BYTES`], with a history of 128 KiB.
+
+use std::io;
+
+use zstd::stream::raw::{CParameter, DParameter, Decoder, Encoder, InBuffer, Operation, OutBuffer};
+
+use super::{FrameError, chunk::MAX_CHUNK_BYTES};
+
+const LEVEL: i32 = 3;
+
+/// The logarithm of the length of the history.
+const WINDOW_LOG: u32 = 17;
+
+/// The logarithm of the number of entries in each search table. It keeps a stream under 1 MiB.
+const TABLE_LOG: u32 = 14;
+
+/// The sending side of a stream.
+pub(super) struct Compressor {
+    encoder: Encoder<'static>,
+    output: Vec<u8>,
+}
+
+impl Compressor {
+    pub(super) fn new() -> io::Result<Self> {
+        let mut encoder = Encoder::new(LEVEL)?;
+        encoder.set_parameter(CParameter::WindowLog(WINDOW_LOG))?;
+        encoder.set_parameter(CParameter::HashLog(TABLE_LOG))?;
+        encoder.set_parameter(CParameter::ChainLog(TABLE_LOG))?;
+        let output = Vec::new();
+        Ok(Self { encoder, output })
+    }
+
+    /// Returns bytes from which the other side gets all of `plain`.
+    pub(super) fn compress(&mut self, plain: &[u8]) -> io::Result<&[u8]> {
+        self.output.clear();
+        self.output.reserve(plain.len() + 1024);
+        let mut input = InBuffer::around(plain);
+        let mut output = OutBuffer::around(&mut self.output);
+        while input.pos() < plain.len() {
+            self.encoder.run(&mut input, &mut output)?;
+        }
+        if self.encoder.flush(&mut output)? > 0 {
+            return Err(io::Error::other("a compressed chunk is too long"));
+        }
+        Ok(&self.output)
+    }
+}
+
+/// The receiving side of a stream.
+pub(super) struct Decompressor {
+    decoder: Decoder<'static>,
+    output: Vec<u8>,
+}
+
+impl Decompressor {
+    pub(super) fn new() -> io::Result<Self> {
+        let mut decoder = Decoder::new()?;
+        decoder.set_parameter(DParameter::WindowLogMax(WINDOW_LOG))?;
+        let output = Vec::with_capacity(MAX_CHUNK_BYTES + 1);
+        Ok(Self { decoder, output })
+    }
+
+    pub(super) fn decompress(&mut self, payload: &[u8]) -> Result<&[u8], FrameError> {
+        self.output.clear();
+        let mut input = InBuffer::around(payload);
+        let mut output = OutBuffer::around(&mut self.output);
+        while input.pos() < payload.len() {
+            let decoded = self.decoder.run(&mut input, &mut output);
+            decoded.map_err(|_| FrameError::Chunk("it cannot be decompressed"))?;
+            if output.pos() > MAX_CHUNK_BYTES {
+                return Err(FrameError::Chunk("it decompresses to too many bytes"));
+            }
+        }
+        Ok(&self.output)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn streams() -> (Compressor, Decompressor) {
+        let streams = Compressor::new().and_then(|one| Ok((one, Decompressor::new()?)));
+        streams.expect("the parameters are valid")
+    }
+
+    #[test]
+    fn a_repeated_chunk_costs_a_few_bytes() {
+        let (mut compressor, mut decompressor) = streams();
+        let plain: Vec<u8> = (0..MAX_CHUNK_BYTES).map(|_| rand::random()).collect();
+        let sizes = [(); 2].map(|()| {
+            let payload = compressor.compress(&plain).expect("the chunk fits");
+            assert!(decompressor.decompress(payload).expect("it is valid") == plain);
+            payload.len()
+        });
+        assert!(sizes[0] < plain.len() + 32 && sizes[1] < 1_000, "{sizes:?}");
+    }
+
+    #[test]
+    fn a_chunk_that_decompresses_to_too_many_bytes_is_refused() {
+        let (mut compressor, mut decompressor) = streams();
+        let bomb = compressor.compress(&vec![0; MAX_CHUNK_BYTES + 1]);
+        let refused = decompressor.decompress(bomb.expect("the chunk fits"));
+        assert!(matches!(refused, Err(FrameError::Chunk(_))));
+    }
+}

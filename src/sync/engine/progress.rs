@@ -1,0 +1,180 @@
+//! Progress: how fast the backlog between this node and each member shrinks.
+
+use grapevine_crdt::ReplicaId;
+
+use super::{
+    Backlog, Now, PeerStatus, View,
+    core::{Engine, Step},
+};
+
+/// Sync with a reachable member counts as stalled if its backlog has not shrunk and no data has
+/// moved for this long, in milliseconds. It is longer than a metered link keeps reports back.
+pub const STALLED_AFTER_MS: u64 = 120_000;
+
+/// The history of the backlog of one member.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// When the member was last reachable.
+    pub(super) reachable_ms: u64,
+    /// The backlog at the last measurement.
+    backlog: u64,
+    /// The number of writes by which the backlog has shrunk, and the time that this took. Both
+    /// count only while the member is reachable, and begin again when the backlog is gone or grows.
+    drained: u64,
+    draining_ms: u64,
+    /// How long the member has been reachable without any progress.
+    idle_ms: u64,
+}
+
+impl Progress {
+    fn measure(&mut self, backlog: u64, elapsed_ms: u64, has_moved: bool) {
+        let shrunk = self.backlog.saturating_sub(backlog);
+        if backlog == 0 || backlog / 2 > self.backlog {
+            (self.drained, self.draining_ms) = (0, 0);
+        } else {
+            self.drained = (self.drained.saturating_add(self.backlog)).saturating_sub(backlog);
+            self.draining_ms += elapsed_ms;
+        }
+        let is_idle = backlog > 0 && shrunk == 0 && !has_moved;
+        self.idle_ms = if is_idle {
+            self.idle_ms + elapsed_ms
+        } else {
+            0
+        };
+        self.backlog = backlog;
+    }
+
+    /// Returns how long `backlog` takes at the speed so far, in milliseconds.
+    fn remaining_ms(&self, backlog: u64) -> Option<u64> {
+        if backlog == 0 {
+            return Some(0);
+        }
+        (backlog.saturating_mul(self.draining_ms)).checked_div(self.drained)
+    }
+}
+
+impl Engine {
+    /// Measures the backlog of each reachable member. Called once in each report period.
+    pub(super) fn measure_progress(&mut self, step: &Step<'_>) {
+        for member in self.topology.reachable().collect::<Vec<_>>() {
+            let Some(backlog) = self.backlog(step.view, member) else {
+                continue;
+            };
+            let peer = self.peers.up(member);
+            let has_moved = peer.is_some_and(|peer| std::mem::take(&mut peer.has_moved));
+            let progress = self.reports.progress.entry(member).or_default();
+            progress.measure(backlog.total(), self.config.report_period_ms, has_moved);
+        }
+    }
+
+    /// Returns the writes that only one of this node and `member` has. `None` before its first
+    /// report.
+    fn backlog(&self, view: &dyn View, member: ReplicaId) -> Option<Backlog> {
+        let peer = self.peers.get(member).filter(|peer| peer.up);
+        if peer.is_some_and(|peer| peer.root == Some(view.root())) {
+            return Some(Backlog::default());
+        }
+        let stored = self.reports.stored.get(&member)?;
+        if let Some(vectors) = &stored.vectors {
+            return Some(Backlog::new(vectors, view));
+        }
+        // Only the totals can be compared. The roots differ, so one side lacks something.
+        let ours = self
+            .reports
+            .stored
+            .get(&view.replica()?)?
+            .report
+            .cut
+            .writes();
+        let theirs = stored.report.cut.writes();
+        Some(Backlog {
+            outgoing: ours.saturating_sub(theirs).max(1),
+            incoming: theirs.saturating_sub(ours),
+        })
+    }
+
+    /// Returns the state of each node that was up since the start or has reported, ordered by
+    /// replica id.
+    #[must_use]
+    pub fn peers(&self, view: &dyn View, now: Now) -> Vec<PeerStatus> {
+        let mut known: Vec<_> = self.peers.all().collect();
+        known.extend(self.reports.stored.keys());
+        known.sort_unstable();
+        known.dedup();
+        known.retain(|replica| Some(*replica) != view.replica());
+        let status = |replica| self.status(view, now, replica);
+        known.into_iter().map(status).collect()
+    }
+
+    fn status(&self, view: &dyn View, now: Now, replica: ReplicaId) -> PeerStatus {
+        let peer = self.peers.get(replica);
+        let connected = peer.filter(|peer| peer.up);
+        let report = self.reports.stored.get(&replica).map(|it| &it.report);
+        let root = connected.and_then(|peer| peer.root);
+        let relays = self.topology.relays(replica);
+        let backlog = self.backlog(view, replica);
+        let progress = self.reports.progress.get(&replica);
+        let active = progress.filter(|_| relays.is_some());
+        let polls_seen = report.iter().flat_map(|report| &report.polls_seen);
+        let mut our_polls = polls_seen.filter(|(origin, _)| Some(*origin) == view.replica());
+        let away_ms = self.away_since(replica);
+        PeerStatus {
+            replica,
+            up: connected.is_some(),
+            agrees: root.or(report.map(|report| report.root)) == Some(view.root()),
+            poll_seen: our_polls.next().map(|(_, number)| *number),
+            has_compared: connected.is_some_and(|peer| peer.has_compared),
+            backlog,
+            remaining_ms: active
+                .zip(backlog)
+                .and_then(|(it, left)| it.remaining_ms(left.total())),
+            is_stalled: active.is_some_and(|progress| progress.idle_ms >= STALLED_AFTER_MS),
+            pending: connected.map_or(0, super::peer::Peer::transfers),
+            last_heard_ms: match relays {
+                Some(_) => Some(0),
+                None => away_ms.map(|since_ms| now.monotonic_ms.saturating_sub(since_ms)),
+            },
+            relays,
+        }
+    }
+
+    /// Returns when a member was last reachable. `None` if it is now, or never was since the start
+    /// of this node.
+    pub(super) fn away_since(&self, member: ReplicaId) -> Option<u64> {
+        let connected_ms = self.peers.get(member).map(|peer| peer.last_heard_ms);
+        let progress = self.reports.progress.get(&member);
+        let since_ms = connected_ms.max(progress.map(|progress| progress.reachable_ms));
+        since_ms.filter(|_| !self.topology.is_reachable(member))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remaining_time_follows_the_speed_so_far() {
+        let mut progress = Progress::default();
+        progress.measure(1_000, 1_000, false);
+        assert_eq!(progress.remaining_ms(1_000), None);
+        for backlog in [900, 900, 700, 600] {
+            progress.measure(backlog, 1_000, false);
+        }
+        assert_eq!(progress.remaining_ms(600), Some(6_000));
+    }
+
+    #[test]
+    fn only_time_without_any_progress_counts_as_idle() {
+        let mut progress = Progress::default();
+        for (backlog, has_moved, idle_ms) in [
+            (5, false, 10),
+            (6, false, 20),
+            (6, true, 0),
+            (6, false, 10),
+            (5, false, 0),
+        ] {
+            progress.measure(backlog, 10, has_moved);
+            assert_eq!(progress.idle_ms, idle_ms);
+        }
+    }
+}

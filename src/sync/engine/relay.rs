@@ -1,0 +1,152 @@
+//! Relays: passes reports and requests on to members that have no link to their origin.
+//!
+//! Each peer gets the reports that it is not known to have, in batches. A report is left out if its
+//! origin, or the node that sent it here, has a link to the peer and so sends it. In a cluster in
+//! which all nodes have links to each other, nothing is relayed. A metered link collects reports for
+//! a minute, unless they are urgent.
+
+use std::collections::BTreeMap;
+
+use grapevine_crdt::ReplicaId;
+
+use super::{
+    Command, EngineConfig, View,
+    core::{Engine, Step},
+    reports::StoredReport,
+};
+use crate::{Message, Report};
+
+/// Maximum number of reports in a message.
+const MAX_BATCH: usize = 64;
+
+/// A request for a checkpoint is passed on at most this often.
+const MAX_HOPS: u8 = 32;
+
+/// How soon a metered link has to carry a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Urgency {
+    /// Only garbage collection and the status need it.
+    Routine,
+    /// It shows that a node came or went, or that there are writes to pull.
+    Prompt,
+    /// A caller waits for it.
+    Polled,
+}
+
+impl Urgency {
+    /// Returns the least time between two batches, in milliseconds.
+    const fn pause_ms(self, config: &EngineConfig) -> u64 {
+        match self {
+            Self::Routine => config.metered_period_ms,
+            Self::Prompt => config.report_period_ms.saturating_mul(2),
+            Self::Polled => config.report_period_ms / 4,
+        }
+    }
+}
+
+/// The reports that a connected peer has.
+#[derive(Debug, Default)]
+pub(super) struct RelayState {
+    /// For each origin, the highest serial that the peer has sent or was sent.
+    known: BTreeMap<ReplicaId, u64>,
+    /// Set if the peer may lack a report.
+    pub(super) due: Option<Urgency>,
+    /// The time of the last batch.
+    sent_ms: Option<u64>,
+}
+
+impl RelayState {
+    /// Returns the state of a peer that has to get all reports.
+    pub(super) fn new() -> Self {
+        Self {
+            due: Some(Urgency::Prompt),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn record_known(&mut self, report: &Report) {
+        let known = self.known.entry(report.origin).or_default();
+        *known = report.serial.max(*known);
+    }
+
+    pub(super) fn retain(&mut self, retains: impl Fn(ReplicaId) -> bool) {
+        self.known.retain(|origin, _| retains(*origin));
+    }
+
+    fn lacks(&self, report: &Report) -> bool {
+        self.known.get(&report.origin) < Some(&report.serial)
+    }
+}
+
+impl Engine {
+    /// Records that a stored report or a link has changed.
+    pub(super) fn schedule_relay(&mut self, urgency: Urgency) {
+        for peer in self.peers.iter_up() {
+            peer.relay.due = peer.relay.due.max(Some(urgency));
+        }
+    }
+
+    /// Returns true if other nodes need the reports of `origin`.
+    pub(super) fn is_relayed(&self, view: &dyn View, origin: ReplicaId) -> bool {
+        Some(origin) == view.replica()
+            || self.gc.is_member(origin)
+            || self.topology.is_reachable(origin)
+    }
+
+    /// Sends the batches that are due.
+    pub(super) fn relay_reports(&mut self, step: &mut Step<'_>) {
+        let now_ms = step.now.monotonic_ms;
+        self.update_topology(step);
+        for replica in self.peers.all_up() {
+            let Some(peer) = self.peers.up(replica) else {
+                continue;
+            };
+            let is_paused = |urgency: &mut Urgency| {
+                let pause_ms = urgency.pause_ms(&self.config);
+                let sent_ms = peer.relay.sent_ms.filter(|_| peer.is_metered);
+                sent_ms.is_some_and(|sent_ms| now_ms < sent_ms.saturating_add(pause_ms))
+            };
+            if peer.relay.due.take_if(|due| !is_paused(due)).is_none() {
+                continue;
+            }
+            let mut relay = std::mem::take(&mut peer.relay);
+            let stored = self.reports.stored.values();
+            let needed = stored.filter(|stored| {
+                relay.lacks(&stored.report) && self.must_send(step.view, stored, replica)
+            });
+            let needed: Vec<&Report> = needed.map(|stored| &stored.report).collect();
+            for batch in needed.chunks(MAX_BATCH) {
+                batch.iter().for_each(|report| relay.record_known(report));
+                relay.sent_ms = Some(now_ms);
+                let batch = batch.iter().copied().cloned().collect();
+                step.send(replica, Message::Reports(batch));
+            }
+            if let Some(peer) = self.peers.up(replica) {
+                peer.relay = relay;
+            }
+        }
+    }
+
+    /// Returns true if `peer` needs the report and no other node is responsible for it.
+    fn must_send(&self, view: &dyn View, stored: &StoredReport, peer: ReplicaId) -> bool {
+        let origin = stored.report.origin;
+        let sends = |node| self.topology.are_linked(node, peer);
+        Some(origin) == view.replica()
+            || (origin != peer
+                && self.is_relayed(view, origin)
+                && !sends(origin)
+                && !(stored.from).is_some_and(|from| self.peers.is_up(from) && sends(from)))
+    }
+
+    /// Asks `member` for a checkpoint, or passes such a request on. It has made `hops` hops.
+    pub(super) fn request_checkpoint(&self, step: &mut Step<'_>, member: ReplicaId, hops: u8) {
+        if Some(member) == step.view.replica() {
+            step.commands.push(Command::Checkpoint);
+        } else if let Some(relays) = self.topology.relays(member)
+            && hops < MAX_HOPS
+        {
+            let (next, hops) = (relays.first().copied().unwrap_or(member), hops + 1);
+            step.send(next, Message::CheckpointRequest { member, hops });
+        }
+    }
+}

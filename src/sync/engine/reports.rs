@@ -1,0 +1,357 @@
+//! The newest [`Report`] of each member, and when this node makes its own.
+//!
+//! Reports tell the nodes what each other has, so that nodes that agree need not ask. They show
+//! what to pull (`reconcile`), what every member has (`gc`), and who is alive (`topology`). `relay`
+//! passes them on.
+//!
+//! A node reports at once when its links change, and after a pause when its data changes. It
+//! repeats its report rarely, in case one was lost. A *poll* asks all members for a new report.
+//!
+//! Invariants: a report is stored as its origin made it. At most [`MAX_REPORTS`] are stored.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use grapevine_crdt::ReplicaId;
+
+use super::{
+    KnownVector, View,
+    core::{Engine, Step},
+    progress::Progress,
+    relay::Urgency,
+    topology::Topology,
+    validate::Violation,
+};
+use crate::{MAX_REPORTED, Message, Report};
+
+/// Maximum number of stored reports.
+const MAX_REPORTS: usize = 2 * MAX_REPORTED;
+
+/// The report of a node that is neither a member nor reachable is dropped after this time, in
+/// milliseconds. Until then, its entry in the member list may still be on its way.
+const STRANGER_DROPPED_AFTER_MS: u64 = 60_000;
+
+/// A node with many peers reports less often: for each peer, this share of the report period.
+const PEERS_PER_PERIOD: u64 = 5;
+
+/// The least time between two reports while a poll is open, in milliseconds.
+const POLLED_PERIOD_MS: u64 = 100;
+
+/// A poll that is not renewed ends after this time, in milliseconds.
+pub const POLL_ENDS_AFTER_MS: u64 = 1_000;
+
+/// The newest report of an incarnation.
+#[derive(Debug)]
+pub(super) struct StoredReport {
+    pub(super) report: Report,
+    /// Its vector of each partition; `None` until it can be decoded.
+    pub(super) vectors: Option<Arc<[KnownVector]>>,
+    /// The peer that sent it. `None` for our own, and for one from a bundle.
+    pub(super) from: Option<ReplicaId>,
+    /// True if the origin has connected since. Its machine may have gone back to a snapshot, so the
+    /// report may show more than it has.
+    pub(super) is_outdated: bool,
+    received_ms: u64,
+}
+
+impl StoredReport {
+    /// Returns the vectors if they can be trusted.
+    pub(super) fn current_vectors(&self) -> Option<&[KnownVector]> {
+        self.vectors.as_deref().filter(|_| !self.is_outdated)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    /// By origin. Our own newest report is among them.
+    pub(super) stored: BTreeMap<ReplicaId, StoredReport>,
+    /// How the backlog of each of the other origins develops.
+    pub(super) progress: BTreeMap<ReplicaId, Progress>,
+    /// The serial of our newest report.
+    serial: u64,
+    issued_ms: u64,
+    /// Set if our next report must be made at once, and how soon metered peers need it.
+    due: Option<Urgency>,
+    /// True if this node has stored writes since its last report that it cannot push.
+    has_pulled: bool,
+    /// Our open poll, and when it ends.
+    poll: Option<(u64, u64)>,
+    links_changed: bool,
+    /// The time of the next round of housekeeping.
+    maintenance_ms: u64,
+}
+
+impl Reports {
+    /// Makes this node report at the next tick.
+    pub(super) fn request(&mut self, urgency: Urgency) {
+        self.due = self.due.max(Some(urgency));
+    }
+
+    /// Records that this node has stored writes that its peers have to pull.
+    pub(super) const fn record_pulled(&mut self) {
+        self.has_pulled = true;
+    }
+}
+
+impl Engine {
+    /// Returns all stored reports, and a new one of this node, for a bundle.
+    pub fn export_reports(&mut self, now: super::Now, view: &dyn View) -> Vec<Report> {
+        let commands = &mut Vec::new();
+        self.issue_report(
+            &Step {
+                now,
+                view,
+                commands,
+            },
+            Urgency::Routine,
+        );
+        let stored = self.reports.stored.values();
+        let wanted = stored.filter(|stored| self.is_relayed(view, stored.report.origin));
+        wanted.map(|stored| stored.report.clone()).collect()
+    }
+
+    /// Handles the reports of a peer.
+    pub(super) fn receive_reports(
+        &mut self,
+        step: &mut Step<'_>,
+        sender: ReplicaId,
+        reports: Vec<Report>,
+    ) -> Result<(), Violation> {
+        if !reports.iter().all(Report::is_valid) {
+            return Err(Violation::Report);
+        }
+        let mut is_polled = false;
+        for report in reports {
+            if let Some(peer) = self.peers.up(sender) {
+                peer.relay.record_known(&report);
+            }
+            is_polled |= self.store_report(step, Some(sender), report);
+        }
+        if is_polled {
+            self.update_topology(step);
+            self.issue_report(step, Urgency::Polled);
+        }
+        // A caller waits, so these do not wait for the next tick.
+        if self.is_polled() {
+            self.relay_reports(step);
+        }
+        Ok(())
+    }
+
+    /// Handles the reports of a bundle.
+    pub(super) fn import_reports(&mut self, step: &mut Step<'_>, reports: Vec<Report>) {
+        for report in reports.into_iter().filter(Report::is_valid) {
+            self.store_report(step, None, report);
+        }
+        self.reports.record_pulled();
+    }
+
+    /// Stores a report if it is the newest of its origin. Returns true if it begins a poll.
+    fn store_report(&mut self, step: &mut Step<'_>, from: Option<ReplicaId>, new: Report) -> bool {
+        let origin = new.origin;
+        if Some(origin) == step.view.replica() {
+            // This machine went back to a snapshot. Its next report must replace this one.
+            if new.serial > self.reports.serial {
+                self.reports.serial = new.serial;
+                self.reports.request(Urgency::Prompt);
+            }
+            return false;
+        }
+        let is_full = self.reports.stored.len() >= MAX_REPORTS;
+        let old = self.reports.stored.get_mut(&origin);
+        let old = match old {
+            Some(old) if new.serial <= old.report.serial => {
+                if from == Some(origin) && new.serial == old.report.serial {
+                    old.is_outdated = false;
+                } else if from == Some(origin) {
+                    step.send(origin, Message::Reports(vec![old.report.clone()]));
+                }
+                return false;
+            }
+            None if is_full => return false,
+            old => old,
+        };
+        let mut vectors = new.cut.decode(step.view);
+        let (links_changed, old_poll) = match old {
+            Some(old) => {
+                if !self.config.rules.replaces_reports {
+                    join_wrongly(vectors.as_mut(), old.vectors.as_deref());
+                }
+                (old.report.links != new.links, old.report.poll)
+            }
+            None => (true, None),
+        };
+        let (root, poll) = (new.root, new.poll);
+        let stored = StoredReport {
+            report: new,
+            vectors: vectors.map(Arc::from),
+            from,
+            is_outdated: false,
+            received_ms: step.now.monotonic_ms,
+        };
+        self.reports.stored.insert(origin, stored);
+        self.reports.links_changed |= links_changed;
+        self.schedule_relay(match () {
+            () if poll != old_poll || self.is_polled() => Urgency::Polled,
+            () if links_changed => Urgency::Prompt,
+            () => Urgency::Routine,
+        });
+        if from == Some(origin) {
+            self.record_root(step, origin, root);
+        }
+        from.is_some() && poll > old_poll
+    }
+
+    /// Begins the poll with this number, or renews it.
+    pub(super) fn poll(&mut self, step: &mut Step<'_>, number: u64) {
+        let ends_ms = step.now.monotonic_ms.saturating_add(POLL_ENDS_AFTER_MS);
+        let before = self.reports.poll.replace((number, ends_ms));
+        if before.is_none_or(|(before, _)| before != number) {
+            self.update_topology(step);
+            self.issue_report(step, Urgency::Polled);
+            self.relay_reports(step);
+        }
+    }
+
+    /// Returns true if a caller at a reachable node waits for reports.
+    pub(super) fn is_polled(&self) -> bool {
+        self.reports.poll.is_some() || self.open_polls().next().is_some()
+    }
+
+    fn open_polls(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
+        let stored = self.reports.stored.iter();
+        let polls = stored.filter_map(|(origin, stored)| Some((*origin, stored.report.poll?)));
+        polls.filter(|(origin, _)| self.topology.is_reachable(*origin))
+    }
+
+    /// Handles a change of our own links.
+    pub(super) fn links_changed(&mut self, step: &Step<'_>) {
+        self.reports.links_changed = true;
+        self.reports.request(Urgency::Prompt);
+        self.update_topology(step);
+    }
+
+    pub(super) fn update_topology(&mut self, step: &Step<'_>) {
+        let Some(us) = step.view.replica() else {
+            return;
+        };
+        if !std::mem::take(&mut self.reports.links_changed) {
+            return;
+        }
+        for node in self.topology.reachable() {
+            let progress = self.reports.progress.entry(node).or_default();
+            progress.reachable_ms = step.now.monotonic_ms;
+        }
+        let stored = self.reports.stored.iter();
+        let reported = stored.map(|(origin, stored)| (*origin, &stored.report.links[..]));
+        self.topology = Topology::new(us, &self.peers.all_up(), &reported.collect());
+        self.schedule_relay(Urgency::Prompt);
+    }
+
+    /// Makes our report when it is due, and sends what the peers lack.
+    pub(super) fn report(&mut self, step: &mut Step<'_>) {
+        let now_ms = step.now.monotonic_ms;
+        self.update_topology(step);
+        if self.reports.poll.take_if(|poll| now_ms >= poll.1).is_some() {
+            self.reports.request(Urgency::Polled);
+        }
+        if let Some(urgency) = self.reports.due.or_else(|| self.routine_report(step)) {
+            self.issue_report(step, urgency);
+        }
+        self.relay_reports(step);
+        if now_ms >= self.reports.maintenance_ms {
+            self.reports.maintenance_ms = now_ms + self.config.report_period_ms;
+            self.maintain_reports(step);
+            self.measure_progress(step);
+        }
+    }
+
+    /// Returns the urgency of a report that is due because time has passed.
+    fn routine_report(&self, step: &Step<'_>) -> Option<Urgency> {
+        let us = step.view.replica()?;
+        let Some(StoredReport { report: last, .. }) = self.reports.stored.get(&us) else {
+            return Some(Urgency::Prompt);
+        };
+        let age_ms = step.now.monotonic_ms.saturating_sub(self.reports.issued_ms);
+        let period_ms = self.config.report_period_ms;
+        let peers = self.peers.all_up().len() as u64;
+        let (urgency, pause_ms) = if self.is_polled() {
+            (Urgency::Polled, POLLED_PERIOD_MS.min(period_ms))
+        } else if self.reports.has_pulled {
+            (Urgency::Prompt, period_ms)
+        } else {
+            let crowded_ms = period_ms.saturating_mul(peers) / PEERS_PER_PERIOD;
+            (Urgency::Routine, period_ms.max(crowded_ms))
+        };
+        let has_changed = || {
+            last.root != step.view.root()
+                || (!last.settled && self.is_settled(step.view))
+                || (self.gc.members().take(MAX_REPORTED)).any(|it| last.cut.entries(it).is_none())
+        };
+        let is_due =
+            age_ms >= self.config.refresh_period_ms || (age_ms >= pause_ms && has_changed());
+        is_due.then_some(urgency)
+    }
+
+    fn issue_report(&mut self, step: &Step<'_>, urgency: Urgency) {
+        let Some(us) = step.view.replica() else {
+            return;
+        };
+        let mut links = self.peers.all_up();
+        links.truncate(MAX_REPORTED);
+        let members = self.gc.members().chain(self.topology.reachable());
+        let members: BTreeSet<ReplicaId> = members.chain([us]).collect();
+        let serial = self.reports.serial.saturating_add(1).max(step.now.unix_ms);
+        let report = Report {
+            settled: self.is_settled(step.view),
+            links,
+            poll: self.reports.poll.map(|(number, _)| number),
+            polls_seen: self.open_polls().take(MAX_REPORTED).collect(),
+            ..Report::new((us, self.config.store), serial, step.view, &members)
+        };
+        let stored = StoredReport {
+            report,
+            vectors: None,
+            from: None,
+            is_outdated: false,
+            received_ms: step.now.monotonic_ms,
+        };
+        self.reports.stored.insert(us, stored);
+        self.reports.serial = serial;
+        self.reports.issued_ms = step.now.monotonic_ms;
+        self.reports.has_pulled = false;
+        let requested = self.reports.due.take();
+        self.schedule_relay(requested.map_or(urgency, |requested| requested.max(urgency)));
+    }
+
+    /// Decodes the reports that could not be decoded before, and drops those of strangers.
+    pub(super) fn maintain_reports(&mut self, step: &Step<'_>) {
+        let mut stored = std::mem::take(&mut self.reports.stored);
+        stored.retain(|origin, stored| {
+            let age_ms = step.now.monotonic_ms.saturating_sub(stored.received_ms);
+            age_ms < STRANGER_DROPPED_AFTER_MS || self.is_relayed(step.view, *origin)
+        });
+        for (origin, stored) in &mut stored {
+            if stored.vectors.is_none() && Some(*origin) != step.view.replica() {
+                stored.vectors = stored.report.cut.decode(step.view).map(Arc::from);
+            }
+        }
+        (self.reports.progress).retain(|origin, _| stored.contains_key(origin));
+        for peer in self.peers.iter_up() {
+            peer.relay.retain(|origin| stored.contains_key(&origin));
+        }
+        self.reports.stored = stored;
+    }
+}
+
+/// Joins a report with the one before. Simulations do this to show why nodes must not.
+fn join_wrongly(new: Option<&mut Vec<KnownVector>>, old: Option<&[KnownVector]>) {
+    let pairs = new.into_iter().flatten().zip(old.into_iter().flatten());
+    for (new, old) in pairs {
+        let mut joined = new.hashed();
+        joined.join(&old.hashed());
+        *new = KnownVector::Other(joined);
+    }
+}

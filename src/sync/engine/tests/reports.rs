@@ -1,0 +1,140 @@
+//! Reports: when they are made, to whom they are relayed, and what they cause.
+
+use super::*;
+
+/// Returns the receiver and the origins of each batch of reports.
+fn batches(commands: &[Command]) -> Vec<(ReplicaId, Vec<ReplicaId>)> {
+    let batch = |command: &Command| match command {
+        Command::Send(to, Message::Reports(reports)) => {
+            Some((*to, reports.iter().map(|report| report.origin).collect()))
+        }
+        _ => None,
+    };
+    commands.iter().filter_map(batch).collect()
+}
+
+/// Returns a node whose peers have its first report.
+fn reported(config: EngineConfig, peers: &[ReplicaId]) -> Bench {
+    let mut bench = Bench::new(config);
+    for peer in peers {
+        bench.step(Event::PeerUp(info(*peer)));
+    }
+    assert_eq!(batches(&bench.step(Event::Tick)).len(), peers.len());
+    bench
+}
+
+#[test]
+fn nodes_that_agree_send_nothing_until_the_refresh() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    bench.reports_vector(ANN, &[]);
+    for _ in 0..400 {
+        bench.now_ms += 1_000;
+        assert_eq!(bench.step(Event::Tick), []);
+    }
+    bench.now_ms = EngineConfig::default().refresh_period_ms;
+    assert_eq!(batches(&bench.step(Event::Tick)), [(ANN, vec![US])]);
+}
+
+#[test]
+fn a_metered_link_carries_the_reports_on_changes_once_a_minute() {
+    for (metered, expected) in [(false, 120), (true, 2)] {
+        let config = EngineConfig {
+            metered,
+            ..EngineConfig::default()
+        };
+        let mut bench = reported(config, &[ANN]);
+        let mut sent = 0;
+        for seq in 1..=120 {
+            bench.hold(&[(US, seq)]);
+            bench.now_ms += 1_000;
+            sent += bench.step(Event::Tick).len();
+        }
+        assert_eq!(sent, expected);
+    }
+}
+
+#[test]
+fn a_report_is_relayed_only_to_peers_without_a_link_to_its_origin() {
+    let mut bench = reported(EngineConfig::default(), &[ANN, BOB]);
+    bench.reports_vector(ANN, &[]);
+    assert_eq!(batches(&bench.step(Event::Tick)), [(BOB, vec![ANN])]);
+    for (origin, other) in [(ANN, BOB), (BOB, ANN)] {
+        let mut report = bench.report(origin, &[]);
+        report.links.push(other);
+        bench.receive(origin, Message::Reports(vec![report]));
+    }
+    assert_eq!(batches(&bench.step(Event::Tick)), []);
+}
+
+#[test]
+fn an_older_report_does_not_replace_a_newer_one() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    let (old, new) = (
+        bench.report(BOB, &[(BOB, 1)]),
+        bench.report(BOB, &[(BOB, 3)]),
+    );
+    bench.receive(ANN, Message::Reports(vec![new, old]));
+    assert_eq!(bench.statuses()[1].backlog.map(|it| it.incoming), Some(3));
+}
+
+#[test]
+fn a_node_that_went_back_to_a_snapshot_reports_above_its_old_serial() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    let old = Report {
+        serial: 2 * UNIX_MS,
+        ..bench.report(US, &[])
+    };
+    bench.receive(ANN, Message::Reports(vec![old]));
+    let commands = bench.step(Event::Tick);
+    let [Command::Send(ANN, Message::Reports(sent))] = &commands[..] else {
+        panic!("{commands:?}");
+    };
+    assert!(sent[0].serial > 2 * UNIX_MS);
+}
+
+#[test]
+fn a_reported_write_is_pulled_only_if_its_push_does_not_arrive() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    bench.reports_vector(ANN, &[(ANN, 3)]);
+    assert_eq!(bench.tick(500), []);
+    for seq in 1..=2 {
+        bench.hold(&[(ANN, seq)]);
+        assert_eq!(bench.tick(500), [], "pushes are still arriving");
+    }
+    let request = pull(0, &[(ANN, 2)], &[(ANN, 2)], None);
+    assert_eq!(bench.tick(500), [Command::Send(ANN, request)]);
+}
+
+#[test]
+fn a_peer_with_other_writes_of_an_ended_incarnation_is_probed() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    bench.reports_vector(ANN, &[(ReplicaId::from_bytes([9; 16]), 1)]);
+    assert_eq!(bench.tick(500), []);
+    let probe = Message::Probe { root: Root(0) };
+    assert_eq!(bench.tick(500), [Command::Send(ANN, probe)]);
+}
+
+#[test]
+fn a_backlog_that_does_not_shrink_is_stalled() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    bench.hold(&[(US, 5)]);
+    bench.reports_vector(ANN, &[(US, 1)]);
+    for _ in 0..STALLED_AFTER_MS / 1_000 {
+        assert!(!bench.statuses()[0].is_stalled);
+        bench.tick(1_000);
+    }
+    assert!(bench.statuses()[0].is_stalled);
+    bench.reports_vector(ANN, &[(US, 2)]);
+    bench.tick(1_000);
+    assert!(!bench.statuses()[0].is_stalled);
+}
+
+#[test]
+fn a_report_that_is_not_sorted_is_refused() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    let mut report = bench.report(ANN, &[]);
+    report.links = vec![BOB, US];
+    assert!(disconnected(
+        &bench.receive(ANN, Message::Reports(vec![report]))
+    ));
+}

@@ -1,0 +1,176 @@
+//! A report: what one incarnation had, and to whom it was connected, at one moment.
+//!
+//! Only its origin makes a report. Other nodes relay it unchanged. A report with a higher serial
+//! replaces the older one. The two are never joined, because the result may describe a state that
+//! never existed.
+
+use std::collections::BTreeSet;
+
+use grapevine_crdt::{ReplicaId, Seq};
+use grapevine_model::{PARTITIONS, PartitionId, Root, short_hash};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::engine::{KnownVector, View};
+
+/// Maximum number of incarnations in each list of a report.
+pub const MAX_REPORTED: usize = 1_024;
+
+/// A report of one incarnation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// The incarnation that made it.
+    pub origin: ReplicaId,
+    /// The id of its store. All incarnations share it.
+    pub store: Uuid,
+    /// Orders the reports of the origin. It is at least the origin's wall clock (milliseconds since
+    /// 1970-01-01T00:00:00Z).
+    pub serial: u64,
+    /// The root digest of the origin.
+    pub root: Root,
+    /// The writes that the origin had.
+    pub cut: CompactCut,
+    /// True if the origin refused data from every store that its member list showed as evicted, and
+    /// had stored all that it had accepted from them before.
+    pub settled: bool,
+    /// The peers to which the origin had a connection, sorted.
+    pub links: Vec<ReplicaId>,
+    /// While a caller at the origin waits for new reports of all members: the number of that poll.
+    pub poll: Option<u64>,
+    /// The polls of other members that the origin had received, sorted.
+    pub polls_seen: Vec<(ReplicaId, u64)>,
+}
+
+impl Report {
+    /// Returns the report of a node without connections. `members` are the incarnations whose
+    /// writes may differ at the receiver.
+    #[must_use]
+    pub fn new(
+        (origin, store): (ReplicaId, Uuid),
+        serial: u64,
+        view: &dyn View,
+        members: &BTreeSet<ReplicaId>,
+    ) -> Self {
+        Self {
+            origin,
+            store,
+            serial,
+            root: view.root(),
+            cut: CompactCut::new(view, members),
+            settled: false,
+            links: Vec::new(),
+            poll: None,
+            polls_seen: Vec::new(),
+        }
+    }
+
+    /// Returns true if all lists are sorted and within their limits.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        fn is_list<T, K: Ord>(list: &[T], key: impl Fn(&T) -> K) -> bool {
+            list.len() <= MAX_REPORTED && list.is_sorted_by(|one, next| key(one) < key(next))
+        }
+        let CompactCut { named, open, .. } = &self.cut;
+        is_list(&self.links, |peer| *peer)
+            && is_list(&self.polls_seen, |poll| poll.0)
+            && is_list(open, |partition| *partition)
+            && is_list(named, |writer| writer.0)
+            && (named.iter()).all(|(_, writes)| is_list(writes, |write| write.0))
+    }
+}
+
+/// The version vectors of all partitions, in a short form.
+///
+/// It names the entries of the members, because they keep changing. All nodes soon have the same
+/// entries of ended incarnations, so the receiver takes those from its own vectors, and checks the
+/// result with a hash.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompactCut {
+    /// The entries of some replicas, sorted by replica and by partition.
+    named: Vec<(ReplicaId, Vec<(PartitionId, Seq)>)>,
+    /// The partitions with cells that their vector does not cover, sorted.
+    open: Vec<PartitionId>,
+    /// The number of writes that all vectors cover.
+    writes: u64,
+    /// A hash over the hashes of all vectors.
+    hash: u128,
+}
+
+impl CompactCut {
+    fn new(view: &dyn View, members: &BTreeSet<ReplicaId>) -> Self {
+        let states: Vec<_> = PartitionId::all().map(|id| view.partition(id)).collect();
+        let partitions = || PartitionId::all().zip(&states);
+        let entries = |replica: &ReplicaId| {
+            let entries = partitions().map(|(id, state)| (id, state.vector.get(*replica)));
+            let written = entries.filter(|(_, seq)| *seq > Seq::ZERO);
+            (*replica, written.collect())
+        };
+        let open = partitions().filter(|(_, state)| state.unclaimed > 0);
+        let seqs = states.iter().flat_map(|state| state.vector.iter());
+        Self {
+            named: members.iter().take(MAX_REPORTED).map(entries).collect(),
+            open: open.map(|(id, _)| id).collect(),
+            writes: seqs.fold(0, |sum, (_, seq)| sum.saturating_add(seq.get())),
+            hash: hash(states.iter().map(|state| state.vector_hash)),
+        }
+    }
+
+    /// Returns the number of writes that all vectors cover.
+    #[must_use]
+    pub const fn writes(&self) -> u64 {
+        self.writes
+    }
+
+    /// Returns the vector entries of a member, sorted by partition. `None` if the cut does not name
+    /// it.
+    #[must_use]
+    pub fn entries(&self, member: ReplicaId) -> Option<&[(PartitionId, Seq)]> {
+        let found = self.named.binary_search_by_key(&member, |named| named.0);
+        found.ok().map(|index| &self.named[index].1[..])
+    }
+
+    /// Returns the partitions with cells that their vector does not cover, sorted.
+    pub(crate) fn open(&self) -> &[PartitionId] {
+        &self.open
+    }
+
+    /// Returns true if the local store has exactly these writes.
+    pub(crate) fn equals(&self, view: &dyn View) -> bool {
+        self.hash == hash(PartitionId::all().map(|id| view.summary(id).vector_hash))
+    }
+
+    /// Returns the vector of each partition. Returns `None` if the origin and this node have
+    /// different writes of an incarnation that is not named.
+    pub(crate) fn decode(&self, view: &dyn View) -> Option<Vec<KnownVector>> {
+        let mut named: Vec<_> = (self.named.iter())
+            .map(|(replica, entries)| (*replica, entries.iter().peekable()))
+            .collect();
+        let mut hashes = Vec::with_capacity(PARTITIONS);
+        let decode = |id| {
+            let ours = view.partition(id);
+            let entries = named.iter_mut().map(|(replica, entries)| {
+                let entry = entries.next_if(|entry| entry.0 == id);
+                (*replica, entry.map_or(Seq::ZERO, |entry| entry.1))
+            });
+            let differing = entries.filter(|(replica, seq)| ours.vector.get(*replica) != *seq);
+            let differing: Vec<_> = differing.collect();
+            if differing.is_empty() {
+                hashes.push(ours.vector_hash);
+                return KnownVector::Ours(ours);
+            }
+            let theirs = ours.hashed().with(&differing);
+            hashes.push(theirs.hash());
+            KnownVector::Other(theirs)
+        };
+        let vectors = PartitionId::all().map(decode).collect();
+        (hash(hashes.into_iter()) == self.hash).then_some(vectors)
+    }
+}
+
+fn hash(vector_hashes: impl Iterator<Item = u128>) -> u128 {
+    let mut bytes = Vec::with_capacity(PARTITIONS * size_of::<u128>());
+    for hash in vector_hashes {
+        bytes.extend_from_slice(&hash.to_be_bytes());
+    }
+    short_hash(&bytes)
+}

@@ -1,0 +1,195 @@
+//! Nodes behind slow and indirect links. A metered node has only the connection to its seed, so a
+//! proxy in front of the seed carries all of its traffic.
+
+use std::time::Duration;
+
+use grapevine_cluster::{MemberStatus, Route};
+use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_model::{Collection, EntityId};
+use grapevine_node::Node;
+use tokio::task::JoinSet;
+
+use crate::support::{
+    client::NodeClient,
+    nodes::{Site, all_equal, close, get, put, secrets, sees_alive, start, url},
+    proxy::{Shape, ShapedProxy},
+    wait::eventually,
+};
+
+const SATELLITE: Shape = Shape {
+    delay: Duration::from_millis(150),
+    bytes_per_second: 125_000,
+};
+
+const CABLE: Shape = Shape {
+    delay: Duration::ZERO,
+    bytes_per_second: u64::MAX,
+};
+
+fn config(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
+    let mut config = site.config(name, seeds);
+    config.cluster_secrets = secrets();
+    // No node can dial this one at its own address, so none gets around a proxy.
+    config.advertise_peer = seeds
+        .is_empty()
+        .then(|| "127.0.0.1:1".parse().expect("an address"));
+    config
+}
+
+/// Starts a metered node that reaches `shore` through a proxy.
+async fn ship(site: &Site, name: &str, shore: &Node, shape: Shape) -> (Node, ShapedProxy) {
+    ship_with(config(site, name, &[]), shore, shape).await
+}
+
+async fn ship_with(mut config: NodeConfig, shore: &Node, shape: Shape) -> (Node, ShapedProxy) {
+    let link = ShapedProxy::start(shore.peer_addr().to_string(), shape).await;
+    config.link = LinkKind::Metered;
+    config.seeds = vec![link.address()];
+    (start(config).await, link)
+}
+
+/// Writes values that cannot be compressed.
+async fn fill(node: &Node, prefix: &str, keys: usize, bytes: usize) {
+    let mut writers = JoinSet::new();
+    for number in 0..keys {
+        let (store, key) = (node.store().clone(), format!("{prefix}{number}"));
+        let mut value = vec![0; bytes];
+        rand::fill(&mut value[..]);
+        writers.spawn(async move { put(&store, &key, &value).await });
+    }
+    writers.join_all().await;
+}
+
+async fn member(node: &Node, name: &str) -> Option<MemberStatus> {
+    let mut members = node.cluster().members().await.into_iter();
+    members.find(|member| member.name == name)
+}
+
+async fn agrees(node: &Node) {
+    let agreed = node.cluster().converged(Duration::from_secs(30)).await;
+    assert_eq!(agreed, Ok(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_crosses_a_slow_link_once_and_new_writes_overtake_it() {
+    const BYTES: u64 = 1_500_000;
+    let site = Site::new();
+    let home = start(config(&site, "home", &[])).await;
+    fill(&home, "old", 1_500, 1_000).await;
+    let (ship, link) = ship(&site, "ship", &home, SATELLITE).await;
+    eventually("the catch-up runs, and has an estimate", async || {
+        let transfer = member(&ship, "home").await?.transfer;
+        let is_known = transfer.missing? > 0 && transfer.remaining? > Duration::ZERO;
+        (is_known && transfer.bytes_in > 100_000).then_some(())
+    })
+    .await;
+    put(home.store(), "from home", b"new").await;
+    put(ship.store(), "from the ship", b"new").await;
+    eventually("the new writes", async || {
+        get(ship.store(), "from home").and(get(home.store(), "from the ship"))
+    })
+    .await;
+    assert!(link.bytes() < BYTES, "they came before the backlog");
+    agrees(&ship).await;
+    assert!(link.bytes() < BYTES * 12 / 10, "{}", link.bytes());
+    close(vec![ship, home]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_no_single_connection_can_carry_arrives() {
+    const BYTES: usize = 600_000;
+    let site = Site::new();
+    let home = start(config(&site, "home", &[])).await;
+    fill(&home, "large", 1, BYTES).await;
+    let shape = Shape {
+        delay: Duration::from_millis(10),
+        ..SATELLITE
+    };
+    let (ship, link) = ship(&site, "ship", &home, shape).await;
+    let mut breaks = 0;
+    while get(ship.store(), "large0").is_none() {
+        let limit = link.bytes() + BYTES as u64 / 3;
+        let is_over = || link.bytes() > limit || get(ship.store(), "large0").is_some();
+        eventually("more bytes", async || is_over().then_some(())).await;
+        link.set_up(false);
+        eventually("the break", async || {
+            (!member(&ship, "home").await?.alive).then_some(())
+        })
+        .await;
+        link.set_up(true);
+        breaks += 1;
+        assert!(link.bytes() < BYTES as u64 * 3 / 2, "{}", link.bytes());
+    }
+    assert!(breaks >= 3);
+    close(vec![ship, home]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_of_all_members_reach_a_ship_by_pushes_alone() {
+    const WRITES: u64 = 20;
+    let site = Site::new();
+    let home = start(config(&site, "home", &[])).await;
+    let (office, _cable) = ship(&site, "office", &home, CABLE).await;
+    let (ship, link) = ship(&site, "ship", &home, CABLE).await;
+    let nodes = [&home, &office, &ship];
+    for node in nodes {
+        sees_alive(node, &["home", "office", "ship"]).await;
+        agrees(node).await;
+    }
+    let summaries = || nodes.map(|node| node.sync_totals().summaries);
+    let (summaries_before, bytes_before) = (summaries(), link.bytes());
+    for (number, writer) in (0..WRITES).zip(nodes.iter().cycle()) {
+        fill(writer, &format!("{number}/"), 1, 100).await;
+        all_equal(&nodes).await;
+    }
+    assert_eq!(summaries(), summaries_before);
+    let bytes = link.bytes() - bytes_before;
+    assert!(bytes < WRITES * 400, "{bytes}");
+    close(vec![ship, office, home]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_ships_see_each_other_collect_garbage_and_can_leave() {
+    let site = Site::new();
+    let impatient = |name| {
+        let mut config = config(&site, name, &[]);
+        config.remember_deletions_s = 1;
+        config
+    };
+    let home = start(impatient("home")).await;
+    let (ann, _ann_link) = ship_with(impatient("ann"), &home, CABLE).await;
+    let (bob, bob_link) = ship_with(impatient("bob"), &home, CABLE).await;
+    sees_alive(&ann, &["ann", "bob", "home"]).await;
+    let route = member(&ann, "bob").await.map(|bob| bob.route);
+    assert_eq!(route, Some(Route::Relayed(vec!["home".to_owned()])));
+
+    let client = NodeClient::new(url(&ann));
+    put(ann.store(), "key", b"value").await;
+    let deleted = client
+        .bytes(reqwest::Method::DELETE, "/v1/kv/key", None)
+        .await;
+    deleted.expect("the key is deleted");
+    let id = EntityId::new(Collection::Kv, "key").expect("a valid key");
+    for node in [&ann, &bob] {
+        eventually("the tombstone is collected", async || {
+            // The poll makes the reports cross the metered links at once.
+            agrees(node).await;
+            let stored = node.store().snapshot().entity(&id).expect("it can be read");
+            stored.is_none().then_some(())
+        })
+        .await;
+    }
+
+    bob_link.set_up(false);
+    eventually("bob is away", async || {
+        (!member(&ann, "bob").await?.alive).then_some(())
+    })
+    .await;
+    bob_link.set_up(true);
+    sees_alive(&bob, &["ann", "bob", "home"]).await;
+    put(bob.store(), "last", b"words").await;
+    assert_eq!(bob.cluster().leave(Duration::from_secs(30)).await, Ok(()));
+    assert!(get(ann.store(), "last").is_some());
+    sees_alive(&ann, &["ann", "home"]).await;
+    close(vec![ann, bob, home]).await;
+}
