@@ -93,11 +93,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not caught up with its peers since its start"
       - alert: GrapevineNoLeaseLeader
-        expr: grapevine_lease_voter == 1 and grapevine_lease_has_leader == 0
+        # Every member knows the voters, so this also fires if all voters are lost.
+        expr: max without (instance) (grapevine_lease_voters) > 0 and max without (instance) (grapevine_lease_has_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is a voter and knows no leader: nobody can acquire or renew leases"
+          summary: "No voter has a leader with a majority: nobody can acquire or renew leases"
+      - alert: GrapevineLeaseVoterMissing
+        expr: (grapevine_lease_voter == 1 and grapevine_lease_has_leader == 0) or (grapevine_lease_leading == 1 and grapevine_lease_voters_responding < grapevine_lease_voters)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} shows that a voter for leases is out of contact, or has lost its vote"
+      - alert: GrapevineLeaseGroupsMet
+        expr: grapevine_lease_group_conflict == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} saw two groups of voters meet: a lease may have had two holders"
       - alert: GrapevineFewDescriptors
         expr: process_open_fds{job="grapevine"} / process_max_fds{job="grapevine"} > 0.8
         for: 10m

@@ -72,10 +72,28 @@ pub struct LeaseState {
 /// The voters that keep the leases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Voters {
+    /// The id of this group of voters; null until somebody has named them.
+    #[schema(required)]
+    pub group: Option<String>,
     /// The voters, sorted by name. Empty until somebody has named them.
     pub voters: Vec<Voter>,
-    /// True if leases can be acquired and renewed: a leader is there.
+    /// True if leases can be acquired and renewed: a leader has a majority.
     pub working: bool,
+    /// The groups of voters that this one has met. A lease may have had two holders before that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_groups: Vec<OtherVoters>,
+    /// After the voters were set: the leases whose fences leave no room for a greater token.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leases_without_room: Vec<String>,
+}
+
+/// A group of voters that has met the present one, and has to stop.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OtherVoters {
+    /// The names of its voters.
+    pub voters: Vec<String>,
+    /// True if it has stopped and handed over its leases. Until then, leases are paused.
+    pub stopped: bool,
 }
 
 /// A voter.
@@ -85,7 +103,9 @@ pub struct Voter {
     pub name: String,
     /// True if it answers the node that you ask.
     pub reachable: bool,
-    /// True if it leads the others.
+    /// True if it is reachable and still has its vote. A node loses that with its lease file.
+    pub voting: bool,
+    /// True if it leads a majority.
     pub leading: bool,
 }
 
@@ -99,4 +119,9 @@ pub struct VotersBody {
     /// True if the voters before them are lost for good. All leases end then.
     #[serde(default)]
     pub anew: bool,
+    /// All later fencing tokens are greater than this one. Use it if other systems remember tokens
+    /// that the data does not show, as after a restore.
+    #[serde(default)]
+    #[schema(minimum = 0, maximum = 8_725_724_278_030_335_u64)]
+    pub min_token: u64,
 }

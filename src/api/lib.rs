@@ -46,7 +46,8 @@ pub use import::{
 pub use invalid_field::InvalidField;
 pub use kv::{AddBody, KeyEntry, Number};
 pub use leases::{
-    AcquireBody, DEFAULT_LEASE_TTL_S, Lease, LeaseState, TokenBody, Voter, Voters, VotersBody,
+    AcquireBody, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody, Voter, Voters,
+    VotersBody,
 };
 pub use live::{Change, ChangesPage};
 pub use maps::{FieldNumber, LostField, MapEntry};

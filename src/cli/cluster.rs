@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, ClientError, ClusterStatus, Convergence, Member, Voters};
+use grapevine_client::{
+    Client, ClientError, ClusterStatus, Convergence, Member, Voters, VotersBody,
+};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -83,7 +85,8 @@ enum VotersAction {
     /// Name one, three or five members as the voters, once for the whole cluster
     ///
     /// To replace a voter that is lost, repeat the command with another member in its place.
-    /// Replace one at a time.
+    /// If most voters are lost for good, remove them with `grapevine cluster forget`, and add
+    /// --anew. A refused command changes nothing, and an interrupted one is safe to repeat.
     #[command(
         after_help = "Examples:\n  grapevine cluster voters set ann bob eve\n  \
             grapevine cluster voters set ann joe kim --anew"
@@ -95,6 +98,9 @@ enum VotersAction {
         /// Most voters are lost for good: begin anew. All leases end
         #[arg(long)]
         anew: bool,
+        /// Make all later fencing tokens greater than this one, as after a restore
+        #[arg(long, default_value_t = 0, value_name = "NUMBER")]
+        min_token: u64,
     },
 }
 
@@ -161,8 +167,17 @@ impl Cluster {
             }
             Action::Voters { action } => {
                 let voters = match action {
-                    Some(VotersAction::Set { members, anew }) => {
-                        client.leases().set_voters(&members, anew).await?
+                    Some(VotersAction::Set {
+                        members,
+                        anew,
+                        min_token,
+                    }) => {
+                        let body = VotersBody {
+                            voters: members,
+                            anew,
+                            min_token,
+                        };
+                        client.leases().set_voters_with(&body).await?
                     }
                     Some(VotersAction::Show) | None => client.leases().voters().await?,
                 };
@@ -334,15 +349,35 @@ fn voters_text(voters: &Voters) -> String {
     if voters.voters.is_empty() {
         return "there are no voters; name them with `grapevine cluster voters set`".to_owned();
     }
-    let mut table = table(["NAME", "REACHABLE", "LEADS"]);
+    let mut table = table(["NAME", "REACHABLE", "VOTES", "LEADS"]);
     for voter in &voters.voters {
         table.add_row([
             printable(&voter.name),
             yes_no(voter.reachable),
+            yes_no(voter.voting),
             yes_no(voter.leading),
         ]);
     }
-    rendered(&table)
+    let mut lines = vec![rendered(&table)];
+    if !voters.working {
+        lines.push("leases do not work now".to_owned());
+    }
+    for other in &voters.other_groups {
+        let names = printable(&other.voters.join(", "));
+        let state = if other.stopped {
+            "they have stopped"
+        } else {
+            "leases are paused until most of them have stopped"
+        };
+        lines.push(format!(
+            "these voters have met the other voters {names}; {state}"
+        ));
+    }
+    for lease in &voters.leases_without_room {
+        let lease = printable(lease);
+        lines.push(format!("the fence of the lease {lease} leaves no room for a greater token; nobody can acquire it"));
+    }
+    lines.join("\n")
 }
 
 fn yes_no(yes: bool) -> String {

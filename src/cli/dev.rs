@@ -13,7 +13,7 @@ use comfy_table::{Table, presets};
 use grapevine_config::{
     ConfigError, Layers, LogConfig, NodeConfig, Origin, Setting, logging::Logging,
 };
-use grapevine_lease::VOTER_COUNTS;
+use grapevine_lease::{Token, VOTER_COUNTS};
 use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};
 use tokio::time::{sleep, timeout};
@@ -243,7 +243,7 @@ async fn name_voters(nodes: &[DevNode]) {
         return;
     };
     let leasing = first.node.leasing();
-    if !leasing.voters().await.is_empty() {
+    if leasing.status().await.id.is_some() {
         return;
     }
     let counts = VOTER_COUNTS
@@ -251,7 +251,7 @@ async fn name_voters(nodes: &[DevNode]) {
         .filter(|count| *count <= nodes.len());
     let voters = nodes.iter().take(counts.max().unwrap_or(1));
     let voters: Vec<String> = voters.map(|voter| voter.name.clone()).collect();
-    if let Err(error) = leasing.set_voters(&voters, false).await {
+    if let Err(error) = leasing.set_voters(&voters, false, Token::default()).await {
         tracing::warn!(%error, "leases do not work yet; try `grapevine cluster voters set`");
     }
 }

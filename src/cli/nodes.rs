@@ -16,6 +16,8 @@ use super::terminal::output::Output;
 
 /// The environment variable with the access token.
 const TOKEN_VARIABLE: &str = "GRAPEVINE_TOKEN";
+/// The environment variable with the session token to continue. `grapevine lock` sets it.
+pub(super) const SESSION_VARIABLE: &str = "GRAPEVINE_SESSION";
 /// Maximum number of bytes that are read from a token file or a certificate file.
 const MAX_FILE_BYTES: u64 = 1_024 * 1_024;
 pub(super) const DEFAULT_NODE: &str = "http://127.0.0.1:7801";
@@ -120,7 +122,8 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 
 impl NodeArgs {
     pub(super) fn client(&self) -> anyhow::Result<Client> {
-        Ok(self.options()?.connect()?)
+        let session = env::var(SESSION_VARIABLE).ok().filter(|it| !it.is_empty());
+        Ok(self.options()?.connect()?.new_session(session.as_deref()))
     }
 
     /// Returns the client options, for commands that change them.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use grapevine_api::{AcquireBody, TokenBody, VotersBody};
+use grapevine_api::{AcquireBody, TokenBody};
 use hyper::Method;
 use tokio::{
     sync::watch,
@@ -19,12 +19,12 @@ use super::{
     list::List,
     problem::ProblemKind,
 };
-pub use grapevine_api::{Lease, LeaseState, Voters};
+pub use grapevine_api::{Lease, LeaseState, Voters, VotersBody};
 
 /// The longest time that a node waits for a lease.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 /// How much longer the client waits than the node.
-const WAIT_MARGIN: Duration = Duration::from_secs(10);
+const WAIT_MARGIN: Duration = Duration::from_secs(15);
 /// The pause after an election that no node could hold.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The timeout for the new voters.
@@ -49,6 +49,8 @@ impl Leases<'_> {
     ///
     /// The time of the lease began at an unknown moment while the request was running. To know it,
     /// renew the lease.
+    ///
+    /// From then on, the session of this client observes what the last holder wrote.
     pub async fn acquire(
         &self,
         name: &str,
@@ -87,7 +89,8 @@ impl Leases<'_> {
         self.0.send(call).await?.json()
     }
 
-    /// Releases a lease, so that another holder gets it at once.
+    /// Releases a lease, so that another holder gets it at once. That one observes the writes of
+    /// this session.
     pub async fn release(&self, name: &str, token: u64) -> Result<(), ClientError> {
         let call = Call::new(Method::POST, path(name, "/release")).json(&TokenBody { token })?;
         self.0.send(call.repeatable()).await.map(drop)
@@ -150,7 +153,10 @@ impl Leases<'_> {
                 Err(error) => return Err(error),
             };
             let renewed = Instant::now();
-            match self.renew_within(name, lease.token, Some(ttl / 6)).await {
+            match self
+                .renew_within(name, lease.token, Some(renewal_timeout(ttl)))
+                .await
+            {
                 Ok(lease) => return Ok(Leadership::new(self.0, lease, renewed)),
                 Err(error) if error.is(ProblemKind::LeaseNotHeld) => {}
                 Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
@@ -170,8 +176,14 @@ impl Leases<'_> {
         let body = VotersBody {
             voters: names.to_vec(),
             anew,
+            min_token: 0,
         };
-        let mut call = Call::new(Method::PUT, "/v1/cluster/voters".to_owned()).json(&body)?;
+        self.set_voters_with(&body).await
+    }
+
+    /// Like [`Self::set_voters`], with all options.
+    pub async fn set_voters_with(&self, body: &VotersBody) -> Result<Voters, ClientError> {
+        let mut call = Call::new(Method::PUT, "/v1/cluster/voters".to_owned()).json(body)?;
         call.timeout = Some(VOTERS_TIMEOUT);
         self.0.send(call).await?.json()
     }
@@ -261,6 +273,12 @@ fn seconds(lease: &Lease) -> Duration {
     Duration::from_secs(lease.ttl)
 }
 
+/// Returns how long a node may take for a renewal. Two nodes can be asked before the holder has to
+/// stop, unless that leaves too little time for a long round trip.
+fn renewal_timeout(ttl: Duration) -> Duration {
+    (ttl / 6).max(Duration::from_secs(1))
+}
+
 /// Renews a lease three times while it lasts, until it is lost.
 async fn renew(
     client: Client,
@@ -276,7 +294,7 @@ async fn renew(
         sleep_until(last + ttl / 3).await;
         let sent = Instant::now();
         let leases = client.leases();
-        let renewal = leases.renew_within(&name, token, Some(ttl / 6));
+        let renewal = leases.renew_within(&name, token, Some(renewal_timeout(ttl)));
         match timeout_at(last + ttl, renewal).await {
             Ok(Ok(_)) => {
                 renewed.send_replace(Some(sent));

@@ -77,7 +77,7 @@ pub use grapevine_api::{
 };
 pub use import::ContactsFile;
 pub use kv::{KeyEntry, KeyValues, Number, Value};
-pub use leases::{Leadership, Lease, LeaseState, Leases, Voters};
+pub use leases::{Leadership, Lease, LeaseState, Leases, Voters, VotersBody};
 pub use list::List;
 pub use maps::{FieldNumber, Fields, LostField, MapEntry, Maps};
 pub use options::{ClientOptions, MAX_NODES};

@@ -11,11 +11,11 @@ use uuid::Uuid;
 
 use super::{
     live::events::{self, Next, Step},
-    openapi::describe::IdempotencyKeyHeader,
+    openapi::describe::{IdempotencyKeyHeader, SessionTokenHeader},
     problem::Problem,
     request::{
         api_request::{ApiRequest, ApiResult, PathOf},
-        body::{empty, json, page, to_json},
+        body::{empty, json, page, to_json, with_token},
         cursor::ListKind,
         idempotency,
         query::PrefixQuery,
@@ -61,9 +61,12 @@ pub(super) async fn get(PathOf(name): PathOf<String>, request: ApiRequest) -> Ap
 ///
 /// With `wait`, the answer comes as soon as the lease is free. Clients get it in the order in which
 /// they asked. Renew the lease before its time is over, and stop working if you cannot.
+///
+/// Send the `Grapevine-Token` of the response with your reads and writes. It covers what the last
+/// holder wrote.
 #[utoipa::path(
     post, path = "/v1/leases/{lease}/acquire", tag = "leases", operation_id = "acquireLease",
-    params(LeasePath, IdempotencyKeyHeader),
+    params(LeasePath, IdempotencyKeyHeader, SessionTokenHeader),
     request_body(
         content = AcquireBody,
         example = json!({"holder": "worker-1", "ttl": 15, "wait": 5})
@@ -82,8 +85,11 @@ pub(super) async fn acquire(PathOf(name): PathOf<String>, mut request: ApiReques
     let id = key.map(|key| idempotency::lease_request(&name, key));
     let id = id.unwrap_or_else(|| Uuid::now_v7().as_u128());
     let body: AcquireBody = request.json().await?;
-    let acquired = request.state.acquire_lease(&request.caller, name, body, id);
-    json(StatusCode::OK, &acquired.await?)
+    let acquired = request
+        .state
+        .acquire_lease(&request.caller, request.session, name, body, id);
+    let (lease, session) = acquired.await?;
+    Ok(with_token(json(StatusCode::OK, &lease)?, &session))
 }
 
 /// Renew a lease
@@ -111,10 +117,11 @@ pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest)
 
 /// Release a lease
 ///
-/// The answer is 204 even if you did not hold the lease any more.
+/// The answer is 204 even if you did not hold the lease any more. Send your last `Grapevine-Token`,
+/// so that the next holder observes your writes.
 #[utoipa::path(
     post, path = "/v1/leases/{lease}/release", tag = "leases", operation_id = "releaseLease",
-    params(LeasePath),
+    params(LeasePath, SessionTokenHeader),
     request_body(content = TokenBody, example = json!({"token": 7})),
     responses(
         (status = 204, description = "You do not hold the lease"),
@@ -123,11 +130,11 @@ pub(super) async fn renew(PathOf(name): PathOf<String>, mut request: ApiRequest)
 )]
 pub(super) async fn release(PathOf(name): PathOf<String>, mut request: ApiRequest) -> ApiResult {
     let TokenBody { token } = request.json().await?;
-    let released = request
-        .state
-        .release_lease(&request.caller, name, Token::new(token));
-    released.await?;
-    Ok(empty(StatusCode::NO_CONTENT))
+    let released =
+        request
+            .state
+            .release_lease(&request.caller, request.session, name, Token::new(token));
+    Ok(with_token(empty(StatusCode::NO_CONTENT), &released.await?))
 }
 
 /// Stream the holders of a lease
@@ -184,14 +191,14 @@ pub(super) async fn voters(request: ApiRequest) -> ApiResult {
 
 /// Set the voters
 ///
-/// Name one, three or five members. Later, replace one at a time. `anew` is only for a cluster that
-/// has lost most of its voters for good: it ends all leases.
+/// Name one, three or five members. Later, repeat it to replace some. `anew` is only for a cluster
+/// that has lost most of its voters for good: it ends all leases.
 #[utoipa::path(
     put, path = "/v1/cluster/voters", tag = "leases", operation_id = "putVoters",
     request_body(content = VotersBody, example = json!({"voters": ["here"]})),
     responses(
         (status = 200, description = "The new voters", body = Voters),
-        (status = 409, description = "`detail` says what is missing")
+        (status = 409, description = "`detail` says what is missing, and whether something was changed")
     )
 )]
 pub(super) async fn set_voters(mut request: ApiRequest) -> ApiResult {

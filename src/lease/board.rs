@@ -54,22 +54,20 @@ impl Board {
     }
 
     /// Applies a change from the log. [`Self::announce`] has to follow.
-    pub(super) fn apply(&self, change: &Change) -> Outcome {
+    pub(super) fn apply(&self, change: &Change, term: u64) -> Outcome {
         let now_ms = self.now_ms();
-        let mut entries = self.entries();
-        let outcome = entries.leases.apply(change);
-        match (change, &outcome) {
-            (Change::Acquire { acquisition, .. }, Outcome::Granted(lease)) => {
-                entries.deadlines.begin(&acquisition.name, lease, now_ms);
-            }
-            (Change::End(ended), _) => {
-                for (name, _) in ended {
-                    if entries.leases.get(name).is_none() {
-                        entries.deadlines.forget(name);
-                    }
-                }
-            }
-            (Change::Acquire { .. }, _) => {}
+        let Entries { leases, deadlines } = &mut *self.entries();
+        let outcome = leases.apply(change, term);
+        let mut update = |name: &str| match leases.get(name) {
+            Some(lease) => deadlines.begin(name, lease, now_ms),
+            None => deadlines.forget(name),
+        };
+        match change {
+            Change::Acquire { acquisition, .. } => update(&acquisition.name),
+            Change::Release { name, .. } => update(name),
+            Change::Expire { leases, .. } => leases.iter().for_each(|(name, _)| update(name)),
+            Change::TakeOver { leases, .. } => leases.iter().for_each(|(name, _)| update(name)),
+            Change::Raise(_) => {}
         }
         outcome
     }
@@ -95,14 +93,9 @@ impl Board {
         self.changes.subscribe()
     }
 
-    /// Returns a copy of all leases.
-    pub(super) fn leases(&self) -> Leases {
-        self.entries().leases.clone()
-    }
-
-    /// Returns the number of leases that are held.
-    pub(super) fn count(&self) -> usize {
-        self.entries().leases.len()
+    /// Reads the leases.
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Leases) -> T) -> T {
+        read(&self.entries().leases)
     }
 
     /// Returns a lease, if somebody holds it.

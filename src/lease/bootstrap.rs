@@ -1,239 +1,267 @@
-//! Sets the voters.
+//! The rules by which a group of voters begins. They are pure; `voters` sends the messages.
 //!
-//! The first group begins only after all its voters and more than half of the members have agreed
-//! to it, and a node never agrees to a second one. So two groups cannot begin, whoever asks for
-//! them and when. Later, the voters themselves agree on who replaces one of them, and their leader
-//! tells it to all members.
+//! 1. The command asks all members for their [`NodeState`]. [`plan`] makes all checks on the
+//!    responses, so a command that it refuses has changed nothing.
+//! 2. The members accept the proposal ([`NodeState::accept`]). A member declines if it knows a
+//!    group or a proposal that this one does not replace. If it accepts, it stops voting in others.
+//! 3. If [`check_quorum`] holds for those that accepted, the group is founded. All nodes learn it
+//!    from each other ([`NodeState::learn`]), and its voters begin.
+//!
+//! Invariant: of the groups that one set of members founds, at most one has a majority of its
+//! voters voting. Any two proposals that succeed have a member in common, so the later one replaces
+//! the earlier one. It succeeds only if most voters of that one have stopped, or are removed.
 
-use std::{collections::BTreeMap, time::Duration};
-
-use tokio::time::sleep;
-
-use super::{
-    LeaseError, Leasing,
-    group::{VOTER_COUNTS, Voter, VoterGroup, VoterId},
-    leasing::STATUS_TIMEOUT,
-    messages::{Call, Command, Reply, Response},
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
 };
 
-/// How long a node may take to agree to a group: it writes to its disk and begins to vote.
-const AGREE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two messages of the leader that tell the members who votes.
-const ANNOUNCE_PERIOD: Duration = Duration::from_secs(10);
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-fn refused(why: impl Into<String>) -> LeaseError {
-    LeaseError::Voters(why.into())
+use super::{
+    group::{GroupId, Groups, Voter, VoterGroup, VoterId},
+    leases::Token,
+};
+
+/// The right of a node to vote. It belongs to the log in its lease file, and ends with that log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Seat {
+    pub(super) group: GroupId,
+    pub(super) id: VoterId,
+    /// The revisions of the group up to this one need not name the voter. 0 for the first voters.
+    pub(super) since: u64,
 }
 
-impl Leasing {
-    /// Makes the members with these names the voters. Returns the new group.
-    ///
-    /// With `anew`, the voters before them are lost for good: all leases end, and new tokens are
-    /// greater than all before.
-    pub async fn set_voters(
-        &self,
-        chosen: &[String],
-        anew: bool,
-    ) -> Result<VoterGroup, LeaseError> {
-        let named = self.named(chosen).await?;
-        let voters = self.introduced(named).await?;
-        let known = self.learn().await;
-        let epoch = match &known {
-            Some(known) if anew => {
-                self.check_lost(known).await?;
-                known
-                    .epoch
-                    .checked_add(1)
-                    .ok_or_else(|| refused("this cluster has lost its voters too often"))?
-            }
-            Some(known) if known.revision > 0 => return self.change(voters).await,
-            Some(known) => known.epoch,
-            None => 0,
+/// What a node remembers about the voters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct NodeState {
+    /// The groups that were founded, and those that they replace.
+    pub(super) groups: Groups,
+    /// The group that this node has accepted, with those that it replaces, until it is founded.
+    pub(super) proposal: Option<Groups>,
+    pub(super) seat: Option<Seat>,
+}
+
+impl NodeState {
+    /// Returns the seat in which this node votes now, or learns the log to vote soon.
+    pub(super) fn active_seat(&self) -> Option<Seat> {
+        let current = self.groups.current_id();
+        self.seat.filter(|seat| Some(seat.group) == current)
+    }
+
+    /// Adds the groups that another node knows.
+    pub(super) fn learn(&mut self, groups: &Groups) {
+        self.groups.merge(groups);
+        let Some(current) = self.groups.current() else {
+            return;
         };
-        let group = VoterGroup {
-            epoch,
-            revision: 0,
-            voters,
+        self.proposal.take_if(|it| !is_later(it, current.id));
+        let proposed = self.proposal.as_ref().and_then(Groups::current_id);
+        self.seat = self.seat.filter(|seat| {
+            let is_named = current.voters.contains_key(&seat.id) || current.revision <= seat.since;
+            Some(seat.group) == proposed || (seat.group == current.id && is_named)
+        });
+    }
+
+    /// Accepts a proposal, as the node with the store `store`. Returns false if it declines.
+    pub(super) fn accept(&mut self, store: Uuid, proposal: &Groups) -> bool {
+        let Some(group) = proposal.current() else {
+            return false;
         };
-        self.bootstrap(group, known.filter(|_| anew)).await
-    }
-
-    /// Lets the voters replace themselves.
-    async fn change(&self, voters: BTreeMap<VoterId, Voter>) -> Result<VoterGroup, LeaseError> {
-        match self.command(Command::SetVoters(voters)).await? {
-            Reply::Voters(group) => {
-                self.announce(&group).await;
-                Ok(group)
-            }
-            Reply::VotersRefused(why) => Err(refused(why)),
-            _ => Err(refused("the voters gave an unexpected answer")),
+        let own = self.proposal.as_ref().unwrap_or(&self.groups);
+        if own.current_id() == Some(group.id) {
+            return true;
         }
-    }
-
-    /// While this node leads the voters, tells the members who votes. So a voter that was away
-    /// while it was replaced stops voting when it is back.
-    pub(super) async fn announce_periodically(self) {
-        loop {
-            sleep(ANNOUNCE_PERIOD).await;
-            let voter = self.0.voter.load_full();
-            if voter.is_some_and(|voter| voter.is_leading())
-                && let Some(group) = self.agreed()
-            {
-                self.announce(&group).await;
-            }
+        if !proposal.includes(&self.groups) || !proposal.includes(own) {
+            return false;
         }
+        let voter = group.voters.iter().find(|(_, voter)| voter.store == store);
+        self.seat = voter.map(|(id, _)| Seat {
+            group: group.id,
+            id: *id,
+            since: 0,
+        });
+        self.proposal = Some(proposal.clone());
+        true
     }
 
-    /// Tells all members that `group` works.
-    async fn announce(&self, group: &VoterGroup) {
-        let call = || Call::Agree {
-            group: group.clone(),
-            anew: true,
-        };
-        let members = self.members().await;
-        self.call_all(members.iter(), call).await;
-    }
-
-    /// Finds the members with these names.
-    async fn named(&self, chosen: &[String]) -> Result<Vec<Voter>, LeaseError> {
-        if !VOTER_COUNTS.contains(&chosen.len()) {
-            return Err(refused("name one, three or five voters"));
+    /// Takes a seat that the leader of a working group offers. Returns false if it declines.
+    pub(super) fn join(&mut self, seat: Seat) -> bool {
+        let may_join = self.proposal.is_none() && self.groups.current_id() == Some(seat.group);
+        if may_join {
+            self.seat = Some(seat);
         }
-        let members = self.members().await;
-        let mut named: Vec<Voter> = Vec::new();
-        for name in chosen {
-            let mut found = members.iter().filter(|member| member.name == *name);
-            let Some(member) = found.next() else {
-                if self
-                    .listed()
-                    .await
-                    .iter()
-                    .any(|member| member.name == *name)
-                {
-                    return Err(refused(format!(
-                        "{name:?} has a metered link and cannot vote, because voters need direct links to each other; name another member"
-                    )));
-                }
-                return Err(refused(format!(
-                    "there is no member with the name {name:?}"
-                )));
-            };
-            if found.next().is_some() {
-                return Err(refused(format!("several members have the name {name:?}")));
-            }
-            if named.contains(member) {
-                return Err(refused(format!("{name:?} is named twice")));
-            }
-            named.push(member.clone());
-        }
-        Ok(named)
+        may_join
     }
+}
 
-    /// Asks each node for the id under which it votes.
-    async fn introduced(&self, nodes: Vec<Voter>) -> Result<BTreeMap<VoterId, Voter>, LeaseError> {
-        let mut voters = BTreeMap::new();
-        for node in nodes {
-            match self.call_node(&node, Call::Introduce, AGREE_TIMEOUT).await {
-                Ok(Response::Voter(id)) => {
-                    voters.insert(id, node);
-                }
-                Ok(_) => return Err(refused(format!("{} cannot vote", node.name))),
-                Err(error) => {
-                    let why = format!("{} does not answer: {error}", node.name);
-                    return Err(refused(why));
-                }
-            }
-        }
-        Ok(voters)
+fn is_later(proposal: &Groups, than: GroupId) -> bool {
+    let proposed = proposal.current_id();
+    proposed.is_some_and(|id| id.epoch > than.epoch)
+}
+
+/// What the operator asks for.
+#[derive(Clone, Debug)]
+pub(super) struct Request {
+    /// The voters, with the ids that they get if the group is new.
+    pub(super) voters: BTreeMap<VoterId, Voter>,
+    /// The id that the group gets if it is new.
+    pub(super) uuid: Uuid,
+    pub(super) anew: bool,
+    pub(super) min_token: Token,
+}
+
+/// What the members have said.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Survey {
+    /// The stores of all members.
+    pub(super) members: BTreeSet<Uuid>,
+    /// The states of those that responded.
+    pub(super) states: BTreeMap<Uuid, NodeState>,
+    /// The groups that give out leases now.
+    pub(super) serving: BTreeSet<GroupId>,
+    /// The former voters that have not handed over their leases yet.
+    pub(super) handovers: BTreeSet<VoterId>,
+    /// The greatest fence in the data that leaves room for more tokens.
+    pub(super) fence: Token,
+}
+
+/// What a command has to do.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Plan {
+    /// Ask the leader of the current group to change its voters.
+    Reconfigure,
+    /// Ask the members to accept this group.
+    Propose(Groups),
+}
+
+/// Decides what a command does. The error says why it is refused.
+pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
+    let responders = survey.states.keys().copied().collect();
+    check_voters(&request.voters, &responders)?;
+    let mut known = Groups::default();
+    for state in survey.states.values() {
+        known.merge(&state.groups);
     }
-
-    /// Refuses to replace a group that still works.
-    async fn check_lost(&self, known: &VoterGroup) -> Result<(), LeaseError> {
-        if known.revision > 0 && self.check_working().await.is_ok() {
-            let why = format!(
-                "the voters {} still work; replace them one at a time, without founding them anew",
-                known.names()
-            );
-            return Err(refused(why));
-        }
-        Ok(())
+    let founded = known.current_id();
+    let proposals = survey.states.values().filter_map(|it| it.proposal.as_ref());
+    for proposal in proposals.filter(|it| founded.is_none_or(|id| is_later(it, id))) {
+        known.merge(proposal);
     }
-
-    /// Asks all members to agree to `group`, and begins it. `lost` is the group that it replaces.
-    async fn bootstrap(
-        &self,
-        group: VoterGroup,
-        lost: Option<VoterGroup>,
-    ) -> Result<VoterGroup, LeaseError> {
-        let members = self.members().await;
-        let mut agreed = Vec::new();
-        for member in &members {
-            let call = Call::Agree {
-                group: group.clone(),
-                anew: lost.is_some(),
-            };
-            let is_voter = group
-                .voters
-                .values()
-                .any(|voter| voter.store == member.store);
-            let within = if is_voter {
-                AGREE_TIMEOUT
+    let proposal = match known.current() {
+        None => proposal(request, survey, &known)?,
+        Some(group) => {
+            let is_same = stores(&group.voters) == stores(&request.voters);
+            let is_serving = survey.serving.contains(&group.id);
+            let is_founded = Some(group.id) == founded;
+            let is_complete = known.rivals().next().is_none();
+            if is_founded && (!request.anew || (is_serving && is_same)) {
+                return Ok(Plan::Reconfigure);
+            } else if is_serving {
+                let names = group.names();
+                return Err(format!(
+                    "the voters {names} still work; replace them without --anew"
+                ));
+            } else if !is_founded && is_same && is_complete && group.above >= request.min_token {
+                known.clone()
+            } else if request.anew {
+                proposal(request, survey, &known)?
             } else {
-                STATUS_TIMEOUT
-            };
-            match self.call_node(member, call, within).await {
-                Ok(Response::Agreed) => agreed.push(member.store),
-                Ok(Response::Disagreed(Some(other))) => {
-                    let why = format!(
-                        "{} has already agreed to the voters {}; name the same ones",
-                        member.name,
-                        other.names()
-                    );
-                    return Err(refused(why));
-                }
-                Ok(_) | Err(_) if is_voter => {
-                    return Err(refused(format!("{} does not answer", member.name)));
-                }
-                Ok(_) | Err(_) => {}
+                let names = group.names();
+                return Err(format!(
+                    "a command that named the voters {names} has not finished; repeat it, or add \
+                     --anew"
+                ));
             }
         }
-        if agreed.len() * 2 <= members.len() {
-            let why = format!(
-                "only {} of {} members answer; more than half are needed, so that no other part of the cluster names other voters",
-                agreed.len(),
-                members.len()
-            );
-            return Err(refused(why));
-        }
-        if let Some(lost) = &lost {
-            let is_lost = |voter: &&Voter| {
-                let is_member = members.iter().any(|member| member.store == voter.store);
-                !is_member || agreed.contains(&voter.store)
-            };
-            let gone = lost.voters.values().filter(is_lost).count();
-            if gone * 2 <= lost.voters.len() {
-                let why = format!(
-                    "the voters {} may still work where this node cannot see them; first remove those that are lost with `grapevine cluster forget`",
-                    lost.names()
-                );
-                return Err(refused(why));
-            }
-        }
-        let first = group.voters.values().next();
-        let first = first.ok_or_else(|| refused("there are no voters"))?;
-        let call = Call::Begin { epoch: group.epoch };
-        match self.call_node(first, call, AGREE_TIMEOUT).await {
-            Ok(Response::Begun) => {}
-            Ok(Response::Failed(why)) => return Err(refused(why)),
-            Ok(_) | Err(_) => return Err(refused(format!("{} does not answer", first.name))),
-        }
-        // The voters elect a leader.
-        self.check_working().await?;
-        Ok(group)
-    }
+    };
+    check_quorum(&proposal, &survey.members, &responders)?;
+    Ok(Plan::Propose(proposal))
+}
 
-    /// Asks the leader of the voters for something. Waits until there is one.
-    async fn check_working(&self) -> Result<(), LeaseError> {
-        self.list(String::new(), String::new(), 1).await.map(drop)
+/// Makes a group that replaces all in `known`.
+fn proposal(request: &Request, survey: &Survey, known: &Groups) -> Result<Groups, String> {
+    let groups = || known.current().into_iter().chain(known.former());
+    let greatest = groups().map(|group| group.above).max();
+    let greatest = greatest.max(Some(survey.fence).filter(|it| *it > Token::default()));
+    // Tokens were given out that no fence shows.
+    let above = greatest.map_or(Some(Token::default()), Token::after_group);
+    let above = above.ok_or("this cluster has used up its fencing tokens")?;
+    let seats = survey.states.values().filter_map(NodeState::active_seat);
+    let group = VoterGroup {
+        id: GroupId {
+            epoch: known
+                .current_id()
+                .map_or(0, |id| id.epoch.saturating_add(1)),
+            uuid: Reverse(request.uuid),
+        },
+        revision: 0,
+        voters: request.voters.clone(),
+        above: above.max(request.min_token),
+        replaces: known.ids(),
+        survivors: seats
+            .map(|seat| seat.id)
+            .chain(survey.handovers.iter().copied())
+            .collect(),
+    };
+    let mut proposal = known.clone();
+    proposal.insert(&group);
+    Ok(proposal)
+}
+
+/// Checks that the members with the stores `agreeing` are enough to found `proposal`.
+pub(super) fn check_quorum(
+    proposal: &Groups,
+    members: &BTreeSet<Uuid>,
+    agreeing: &BTreeSet<Uuid>,
+) -> Result<(), String> {
+    let group = proposal.current().ok_or("there are no voters")?;
+    check_voters(&group.voters, agreeing)?;
+    let (count, all) = (members.intersection(agreeing).count(), members.len());
+    if count * 2 <= all {
+        return Err(format!(
+            "only {count} of {all} members respond and agree; more than half are needed, so that \
+             no other part of the cluster names other voters"
+        ));
+    }
+    for former in proposal.former() {
+        let replaces =
+            |later: &VoterGroup| later.revision > 0 && later.replaces.contains(&former.id);
+        let is_gone = |store| agreeing.contains(&store) || !members.contains(&store);
+        if !proposal.former().any(replaces) && !former.has_majority(|_, it| is_gone(it.store)) {
+            let names = former.names();
+            return Err(format!(
+                "the voters {names} may still work where this node cannot see them; first remove \
+                 those that are lost with `grapevine cluster forget`"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns `proposal` as a founded group.
+pub(super) fn found(proposal: &Groups) -> Groups {
+    let mut founded = proposal.clone();
+    if let Some(group) = proposal.current() {
+        founded.insert(&VoterGroup {
+            revision: 1,
+            ..group.clone()
+        });
+    }
+    founded
+}
+
+fn check_voters(voters: &BTreeMap<VoterId, Voter>, stores: &BTreeSet<Uuid>) -> Result<(), String> {
+    match voters.values().find(|it| !stores.contains(&it.store)) {
+        Some(missing) => Err(format!("{} does not respond or agree", missing.name)),
+        None => Ok(()),
     }
 }
+
+fn stores(voters: &BTreeMap<VoterId, Voter>) -> BTreeSet<Uuid> {
+    voters.values().map(|voter| voter.store).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,6 +1,6 @@
 //! The errors of leases.
 
-use super::{board::HeldLease, raft::LeaseFileError};
+use super::board::HeldLease;
 
 /// Why a lease was not given, renewed or read.
 #[derive(Debug, thiserror::Error)]
@@ -15,7 +15,7 @@ pub enum LeaseError {
     NoMajority {
         /// The names of all voters.
         voters: String,
-        /// The names of those that this node cannot reach.
+        /// The names of those that this node cannot reach, or that have lost their vote.
         missing: Vec<String>,
     },
     /// The holder does not have the lease.
@@ -27,12 +27,24 @@ pub enum LeaseError {
         super::MAX_LEASES
     )]
     Full,
+    /// Another group of voters has not handed over its leases yet.
+    #[error(
+        "leases are paused until the former voters {0} have handed over theirs; start them, or if \
+         they are lost, remove them with `grapevine cluster forget` and set the voters with --anew"
+    )]
+    Paused(String),
+    /// No token is left above the fence of the lease.
+    #[error(
+        "the lease {0:?} has a fence that leaves no room for a greater token below 2^53; use \
+         another lease and other keys"
+    )]
+    NoRoom(String),
     /// The voters cannot be set like this. Nothing was changed.
-    #[error("{0}")]
-    Voters(String),
-    /// The lease file of this node failed.
-    #[error("{0}")]
-    File(#[from] LeaseFileError),
+    #[error("{0}. Nothing was changed")]
+    Refused(String),
+    /// Setting the voters has begun, but did not finish.
+    #[error("the command was interrupted: {0}. It is safe to repeat it")]
+    Interrupted(String),
 }
 
 fn no_majority(voters: &str, missing: &[String]) -> String {
@@ -41,6 +53,7 @@ fn no_majority(voters: &str, missing: &[String]) -> String {
     }
     let missing = missing.join(", ");
     format!(
-        "too few voters for leases can be reached; there is no answer from {missing} (the voters are {voters}). Other data is not affected"
+        "too few voters for leases can be reached; there is no vote from {missing} (the voters are {voters}). \
+         Other data is not affected. If they are lost for good, see `grapevine cluster voters set --help`"
     )
 }

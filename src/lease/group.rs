@@ -1,76 +1,143 @@
-//! A group of voters: the few members that keep the leases.
+//! Groups of voters: the few members that keep the leases.
+//!
+//! A cluster has one group. It can come to know several: after its voters were lost, or when two
+//! clusters meet. Then every node chooses the group with the greatest [`GroupId`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::leases::Token;
+
 /// The allowed numbers of voters. A group works while more than half of them are connected.
 pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
 
-/// Maximum number of groups that a node can have missed. So one wrong message cannot use up the
+/// Maximum number of groups that a node remembers. It forgets the least ones.
+const MAX_GROUPS: usize = 16;
+/// Maximum number of epochs that a node can have missed. So one wrong message cannot use up the
 /// epochs.
-const MAX_EPOCH_STEP: u16 = 256;
+const MAX_EPOCH_STEP: u32 = 4_096;
 
-/// The id of a voter. A node chooses it when it first becomes one, and keeps it in its lease file.
-pub type VoterId = Uuid;
+/// The id of a voter. A node gets a new one each time it becomes a voter.
+pub(super) type VoterId = Uuid;
 
-/// A voter.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A member that votes, or could.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Voter {
     /// The name of the node.
     pub name: String,
     /// The id of its store.
-    pub store: Uuid,
+    pub(super) store: Uuid,
     /// The address at which it listened for peers when it became a voter (`host:port`).
-    pub peer: String,
+    pub(super) peer: String,
+}
+
+/// The identity of a group. A later epoch is greater. Within an epoch, the older group is greater,
+/// so a newcomer does not displace the voters of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct GroupId {
+    /// Greater than the epochs of all groups that this one replaces.
+    pub(super) epoch: u32,
+    /// A UUID of version 7.
+    pub(super) uuid: Reverse<Uuid>,
 }
 
 /// A group of voters.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VoterGroup {
-    /// How many groups this cluster had before. Each was lost for good.
-    pub epoch: u16,
-    /// Rises with each change of the voters. It is 0 until the group has begun to work.
-    pub revision: u64,
-    /// The voters.
-    pub voters: BTreeMap<VoterId, Voter>,
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct VoterGroup {
+    pub(super) id: GroupId,
+    /// 0 while the group is only proposed. From 1 on, it rises with each change of the voters.
+    pub(super) revision: u64,
+    pub(super) voters: BTreeMap<VoterId, Voter>,
+    /// All tokens of this group are greater.
+    pub(super) above: Token,
+    /// The groups that the bootstrap of this one has stopped, or found to be lost.
+    pub(super) replaces: BTreeSet<GroupId>,
+    /// The voters of those groups that were still there. This group waits for their leases.
+    pub(super) survivors: BTreeSet<VoterId>,
 }
 
 impl VoterGroup {
-    /// Returns true if a node that knows `self` replaces it by `other`, as the voters themselves
-    /// tell it.
-    pub(super) const fn is_older_than(&self, other: &Self) -> bool {
-        self.epoch < other.epoch || (self.epoch == other.epoch && self.revision < other.revision)
+    /// Returns the sorted names of the voters.
+    pub(super) fn sorted_names(&self) -> Vec<String> {
+        let mut names: Vec<String> = self.voters.values().map(|it| it.name.clone()).collect();
+        names.sort_unstable();
+        names
     }
 
     /// Returns the names of the voters, for messages.
-    #[must_use]
-    pub fn names(&self) -> String {
-        let names: BTreeSet<&str> = self.voters.values().map(|voter| &*voter.name).collect();
-        names.into_iter().collect::<Vec<_>>().join(", ")
+    pub(super) fn names(&self) -> String {
+        self.sorted_names().join(", ")
+    }
+
+    /// Returns true if `predicate` holds for more than half of the voters.
+    pub(super) fn has_majority(&self, predicate: impl Fn(&VoterId, &Voter) -> bool) -> bool {
+        let count = self.voters.iter().filter(|(id, it)| predicate(id, it));
+        count.count() * 2 > self.voters.len()
     }
 }
 
-/// Decides whether a node agrees to the group `proposed`, if it knows `known`.
-///
-/// A node agrees to one group of an epoch and never to another one. A new group needs the agreement
-/// of all its voters and of more than half of the members. So of two groups that are bootstrapped
-/// at once, at most one can begin.
-pub(super) fn agrees(known: Option<&VoterGroup>, proposed: &VoterGroup, anew: bool) -> bool {
-    let step = proposed
-        .epoch
-        .saturating_sub(known.map_or(0, |known| known.epoch));
-    if proposed.voters.is_empty() || step > MAX_EPOCH_STEP {
-        return false;
+/// The groups that a node knows, each in its newest revision. The order of merges does not matter.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Groups(BTreeMap<GroupId, VoterGroup>);
+
+impl Groups {
+    /// Returns the group that keeps the leases.
+    pub(super) fn current(&self) -> Option<&VoterGroup> {
+        self.0.values().next_back()
     }
-    match known {
-        None => true,
-        Some(known) if known.epoch == proposed.epoch => {
-            known.is_older_than(proposed)
-                || (known.revision == proposed.revision && known.voters == proposed.voters)
+
+    pub(super) fn current_id(&self) -> Option<GroupId> {
+        self.0.keys().next_back().copied()
+    }
+
+    pub(super) fn get(&self, id: GroupId) -> Option<&VoterGroup> {
+        self.0.get(&id)
+    }
+
+    pub(super) fn ids(&self) -> BTreeSet<GroupId> {
+        self.0.keys().copied().collect()
+    }
+
+    /// Returns all groups but the current one.
+    pub(super) fn former(&self) -> impl Iterator<Item = &VoterGroup> {
+        self.0.values().rev().skip(1)
+    }
+
+    /// Returns the groups that the current one has met. They may have worked at the same time.
+    pub(super) fn rivals(&self) -> impl Iterator<Item = &VoterGroup> {
+        let current = self.current();
+        let is_rival = move |id| current.is_some_and(|current| !current.replaces.contains(&id));
+        self.former().filter(move |group| is_rival(group.id))
+    }
+
+    /// Adds a group, or a newer revision of it.
+    pub(super) fn insert(&mut self, group: &VoterGroup) {
+        let epoch = self.current_id().map_or(0, |id| id.epoch);
+        let is_valid = group.id.epoch.saturating_sub(epoch) <= MAX_EPOCH_STEP
+            && VOTER_COUNTS.contains(&group.voters.len());
+        let known = self.get(group.id);
+        if is_valid && known.is_none_or(|known| known.revision < group.revision) {
+            self.0.insert(group.id, group.clone());
         }
-        Some(known) => anew && known.epoch < proposed.epoch,
+        if self.0.len() > MAX_GROUPS {
+            self.0.pop_first();
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        other.0.values().for_each(|group| self.insert(group));
+    }
+
+    /// Returns true if `other` has no group that would be new here.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        let mut merged = self.clone();
+        merged.merge(other);
+        merged.ids() == self.ids()
     }
 }
 
@@ -78,54 +145,41 @@ pub(super) fn agrees(known: Option<&VoterGroup>, proposed: &VoterGroup, anew: bo
 mod tests {
     use super::*;
 
-    fn group(epoch: u16, revision: u64, names: &[&str]) -> VoterGroup {
-        let voters = names.iter().map(|name| {
-            let id = Uuid::new_v8(
-                format!("{name:>16}")
-                    .into_bytes()
-                    .try_into()
-                    .expect("16 bytes"),
-            );
-            let voter = Voter {
-                name: (*name).to_owned(),
-                ..Voter::default()
-            };
-            (id, voter)
-        });
+    fn group(epoch: u32, uuid: u128, revision: u64) -> VoterGroup {
         VoterGroup {
-            epoch,
+            id: GroupId {
+                epoch,
+                uuid: Reverse(Uuid::from_u128(uuid)),
+            },
             revision,
-            voters: voters.collect(),
+            voters: [(Uuid::from_u128(uuid), Voter::default())].into(),
+            above: Token::default(),
+            replaces: BTreeSet::new(),
+            survivors: BTreeSet::new(),
         }
     }
 
-    #[test]
-    fn a_node_agrees_to_one_group_only() {
-        let first = group(0, 0, &["ann", "bob", "eve"]);
-        let other = group(0, 0, &["bob", "eve", "joe"]);
-        assert!(agrees(None, &first, false));
-        assert!(
-            agrees(Some(&first), &first, false),
-            "the same command, again"
-        );
-        assert!(!agrees(Some(&first), &other, false));
-        assert!(!agrees(Some(&first), &other, true));
-        let changed = group(0, 7, &["bob", "eve", "joe"]);
-        assert!(
-            agrees(Some(&first), &changed, false),
-            "the voters changed one"
-        );
-        assert!(!agrees(Some(&changed), &first, false));
-        let anew = group(1, 0, &["joe"]);
-        assert!(!agrees(Some(&changed), &anew, false));
-        assert!(agrees(Some(&changed), &anew, true));
-        assert!(!agrees(Some(&anew), &changed, true));
+    fn merged<'a>(all: impl IntoIterator<Item = &'a VoterGroup>) -> Groups {
+        let mut groups = Groups::default();
+        all.into_iter().for_each(|group| groups.insert(group));
+        groups
     }
 
     #[test]
-    fn a_group_without_voters_or_from_the_last_epoch_is_refused() {
-        let known = group(0, 1, &["ann"]);
-        assert!(!agrees(Some(&known), &group(1, 0, &[]), true));
-        assert!(!agrees(Some(&known), &group(u16::MAX, 0, &["ann"]), true));
+    fn every_order_of_meetings_chooses_the_oldest_group_of_the_latest_epoch() {
+        let mut all: Vec<_> = (0..20).map(|uuid| group(0, uuid, 1)).collect();
+        all.extend([group(1, 31, 1), group(1, 30, 7), group(1, 30, 2)]);
+        let groups = merged(&all);
+        assert_eq!(groups, merged(all.iter().rev()));
+        assert_eq!(groups.current(), Some(&group(1, 30, 7)));
+        assert_eq!(groups.ids().len(), MAX_GROUPS);
+    }
+
+    #[test]
+    fn a_group_without_voters_or_from_the_last_epoch_is_ignored() {
+        let mut empty = group(1, 2, 1);
+        empty.voters.clear();
+        let groups = merged(&[group(0, 1, 1), empty, group(u32::MAX, 3, 1)]);
+        assert_eq!(groups, merged(&[group(0, 1, 1)]));
     }
 }

@@ -7,9 +7,15 @@
 //! Invariants: a lease has at most one holder. Each new holder, of any lease, gets a greater
 //! [`Token`] than all before.
 
-use std::{collections::BTreeMap, fmt, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::Bound,
+};
 
 use serde::{Deserialize, Serialize};
+
+use super::group::VoterId;
 
 /// Maximum number of leases that are held at once.
 pub const MAX_LEASES: usize = 10_000;
@@ -21,9 +27,16 @@ pub const MAX_LEASES: usize = 10_000;
 )]
 pub struct Token(u64);
 
-/// How many bits of a token count the holders of one group of voters: enough for 34 years with
-/// 1,000 a second.
-const COUNT_BITS: u32 = 40;
+/// All tokens are below this number, so that they are exact in JSON.
+pub const TOKEN_LIMIT: u64 = 1 << 53;
+/// A fence from this number on leaves no room: the voters do not continue above it. The rest of the
+/// tokens is kept for later groups.
+pub(super) const FENCE_LIMIT: u64 = TOKEN_LIMIT - (TOKENS_PER_GROUP << 8);
+/// How many tokens a new group leaves out: enough for 34 years with 1,000 holders a second.
+const TOKENS_PER_GROUP: u64 = 1 << 40;
+
+/// The holder of a lease that is blocked, because another group of voters gave it out.
+const FORMER_HOLDER: &str = "(a holder from former voters)";
 
 impl Token {
     /// The token with this number.
@@ -38,9 +51,11 @@ impl Token {
         self.0
     }
 
-    /// Returns a token that is greater than those of all groups of voters before the group `epoch`.
-    pub(super) const fn before(epoch: u16) -> Self {
-        Self((epoch as u64) << COUNT_BITS)
+    /// Returns a token above all that a group can have given out after this one. Returns `None` if
+    /// that leaves no room.
+    pub(super) fn after_group(self) -> Option<Self> {
+        let token = self.0.saturating_add(TOKENS_PER_GROUP);
+        (token <= TOKEN_LIMIT - TOKENS_PER_GROUP).then_some(Self(token))
     }
 }
 
@@ -75,8 +90,17 @@ pub struct AcquireRequest {
     pub holder: String,
     /// How long it lasts without a renewal, in milliseconds.
     pub ttl_ms: u64,
-    /// Identifies the request.
+    /// Identifies the request, together with the holder and the time.
     pub request: u128,
+    /// The greatest fence of this lease in the data. The new token is greater.
+    pub fence: Token,
+}
+
+impl AcquireRequest {
+    /// Returns true if this request has got `lease`, and is sent again.
+    pub(super) fn is_retry_of(&self, lease: &Lease) -> bool {
+        (self.request, &self.holder, self.ttl_ms) == (lease.request, &lease.holder, lease.ttl_ms)
+    }
 }
 
 /// A change that the voters have agreed on.
@@ -91,8 +115,30 @@ pub(super) enum Change {
         /// The new token is greater than this one.
         above: Token,
     },
-    /// Ends leases, if they still have these tokens.
-    End(Vec<(String, Token)>),
+    /// Ends a lease, if it still has this token, and records what its holder has written.
+    Release {
+        name: String,
+        token: Token,
+        session: String,
+    },
+    /// Ends leases that were not renewed, if they still have these tokens.
+    Expire {
+        leases: Vec<(String, Token)>,
+        /// The term in which the leader saw it. A later leader may have renewed them.
+        term: u64,
+    },
+    /// Makes all later tokens greater than this one.
+    Raise(Token),
+    /// Takes over from a voter of another group. Each of its leases is blocked for its time. If
+    /// this group has a holder of the same lease, that one loses it too: their tokens may be equal.
+    TakeOver {
+        voter: VoterId,
+        /// The names of the leases, with their times in milliseconds.
+        leases: Vec<(String, u64)>,
+        now_ms: u64,
+        /// All later tokens are greater than this one.
+        above: Token,
+    },
 }
 
 impl fmt::Display for Change {
@@ -110,9 +156,11 @@ pub(super) enum Outcome {
     Held(Lease),
     /// There are [`MAX_LEASES`] others.
     Full,
+    /// No token is left above the fence of the lease.
+    NoRoom,
     /// So many leases have ended.
     Ended(usize),
-    /// The entry of the log was none of this module's changes.
+    /// There is nothing to report.
     Nothing,
 }
 
@@ -122,6 +170,10 @@ pub(super) struct Leases {
     /// The greatest token so far. It is never forgotten, so no token comes twice.
     last: Token,
     by_name: BTreeMap<String, Lease>,
+    /// The session token of the last release of each lease, for the latest [`MAX_LEASES`] of them.
+    released: BTreeMap<String, (Token, String)>,
+    /// The voters of other groups that have handed over their leases.
+    taken_over: BTreeSet<VoterId>,
 }
 
 impl Leases {
@@ -145,33 +197,95 @@ impl Leases {
         self.by_name.len()
     }
 
-    /// Applies a change.
-    pub(super) fn apply(&mut self, change: &Change) -> Outcome {
+    /// Returns the greatest token so far.
+    pub(super) const fn last_token(&self) -> Token {
+        self.last
+    }
+
+    /// Returns the session token that the last release of a lease has recorded.
+    pub(super) fn released(&self, name: &str) -> Option<&str> {
+        self.released.get(name).map(|(_, session)| session.as_str())
+    }
+
+    /// Returns true if this voter of another group has handed over its leases.
+    pub(super) fn has_taken_over(&self, voter: &VoterId) -> bool {
+        self.taken_over.contains(voter)
+    }
+
+    /// Applies a change that the leader of the term `term` has made.
+    pub(super) fn apply(&mut self, change: &Change, term: u64) -> Outcome {
         match change {
             Change::Acquire {
                 acquisition,
                 now_ms,
                 above,
             } => self.acquire(acquisition, *now_ms, *above),
-            Change::End(ended) => {
-                let before = self.by_name.len();
-                for (name, token) in ended {
-                    if self
-                        .by_name
-                        .get(name)
-                        .is_some_and(|current| current.token == *token)
-                    {
-                        self.by_name.remove(name);
+            Change::Release {
+                name,
+                token,
+                session,
+            } => {
+                let has_ended = self.end(name, *token);
+                if has_ended {
+                    self.record_release(name, *token, session);
+                }
+                Outcome::Ended(has_ended.into())
+            }
+            Change::Expire { leases, term: seen } => {
+                let expired = leases.iter().filter(|_| *seen == term);
+                Outcome::Ended(expired.filter(|(name, it)| self.end(name, *it)).count())
+            }
+            Change::Raise(above) => {
+                self.last = self.last.max(*above);
+                Outcome::Nothing
+            }
+            Change::TakeOver {
+                voter,
+                leases,
+                now_ms,
+                above,
+            } => {
+                self.last = self.last.max(*above);
+                if self.taken_over.insert(*voter) {
+                    for (name, ttl_ms) in leases {
+                        self.block(name, *ttl_ms, *now_ms);
                     }
                 }
-                Outcome::Ended(before - self.by_name.len())
+                Outcome::Nothing
             }
         }
     }
 
+    fn end(&mut self, name: &str, token: Token) -> bool {
+        let is_current = self.get(name).is_some_and(|lease| lease.token == token);
+        is_current && self.by_name.remove(name).is_some()
+    }
+
+    fn record_release(&mut self, name: &str, token: Token, session: &str) {
+        let record = (token, session.to_owned());
+        self.released.insert(name.to_owned(), record);
+        if self.released.len() > MAX_LEASES {
+            let oldest = self.released.values().map(|(token, _)| *token).min();
+            self.released.retain(|_, (token, _)| Some(*token) != oldest);
+        }
+    }
+
+    /// Gives a lease to nobody, under a token that no holder has.
+    fn block(&mut self, name: &str, ttl_ms: u64, now_ms: u64) {
+        self.last = Token(self.last.0.saturating_add(1));
+        let lease = Lease {
+            holder: FORMER_HOLDER.to_owned(),
+            token: self.last,
+            ttl_ms: ttl_ms.max(self.get(name).map_or(0, |own| own.ttl_ms)),
+            since_ms: now_ms,
+            request: 0,
+        };
+        self.by_name.insert(name.to_owned(), lease);
+    }
+
     fn acquire(&mut self, acquisition: &AcquireRequest, now_ms: u64, above: Token) -> Outcome {
         if let Some(current) = self.by_name.get(&acquisition.name) {
-            return if current.request == acquisition.request {
+            return if acquisition.is_retry_of(current) {
                 Outcome::Granted(current.clone())
             } else {
                 Outcome::Held(current.clone())
@@ -180,7 +294,11 @@ impl Leases {
         if self.by_name.len() >= MAX_LEASES {
             return Outcome::Full;
         }
-        self.last = Token(self.last.max(above).0 + 1);
+        let (last, fence) = (self.last.max(above).0, acquisition.fence.0);
+        if last >= TOKEN_LIMIT - 1 || (fence > last && fence >= FENCE_LIMIT) {
+            return Outcome::NoRoom;
+        }
+        self.last = Token(last.max(fence) + 1);
         let lease = Lease {
             holder: acquisition.holder.clone(),
             token: self.last,
@@ -199,63 +317,100 @@ mod tests {
 
     use super::*;
 
-    fn acquire(name: &str, request: u128) -> Change {
-        let acquisition = AcquireRequest {
+    const TERM: u64 = 1;
+
+    fn request(name: &str, request: u128) -> AcquireRequest {
+        AcquireRequest {
             name: name.to_owned(),
             holder: format!("worker {request}"),
             ttl_ms: 10_000,
             request,
-        };
-        Change::Acquire {
+            fence: Token::default(),
+        }
+    }
+
+    fn acquire(leases: &mut Leases, acquisition: AcquireRequest) -> Outcome {
+        let change = Change::Acquire {
             acquisition,
             now_ms: 0,
             above: Token::default(),
+        };
+        leases.apply(&change, TERM)
+    }
+
+    fn granted(leases: &mut Leases, acquisition: AcquireRequest) -> Lease {
+        match acquire(leases, acquisition) {
+            Outcome::Granted(lease) => lease,
+            other => panic!("{other:?}"),
         }
+    }
+
+    fn release(leases: &mut Leases, name: &str, token: Token) -> Outcome {
+        let change = Change::Release {
+            name: name.to_owned(),
+            token,
+            session: format!("session {token}"),
+        };
+        leases.apply(&change, TERM)
     }
 
     #[test]
     fn a_repeated_request_gets_the_same_lease_and_another_one_is_told_the_holder() {
         let mut leases = Leases::default();
-        let Outcome::Granted(first) = leases.apply(&acquire("report", 1)) else {
-            panic!("nobody held it");
+        let first = granted(&mut leases, request("report", 1));
+        assert_eq!(granted(&mut leases, request("report", 1)), first);
+        let same_key = AcquireRequest {
+            request: 1,
+            ..request("report", 2)
         };
-        assert_eq!(
-            leases.apply(&acquire("report", 1)),
-            Outcome::Granted(first.clone())
-        );
-        assert_eq!(
-            leases.apply(&acquire("report", 2)),
-            Outcome::Held(first.clone())
-        );
-        let late = vec![("report".to_owned(), Token(first.token.0 + 1))];
-        assert_eq!(leases.apply(&Change::End(late)), Outcome::Ended(0));
-        let ended = vec![("report".to_owned(), first.token)];
-        assert_eq!(leases.apply(&Change::End(ended)), Outcome::Ended(1));
-        assert_eq!(leases.len(), 0);
+        for other in [request("report", 2), same_key] {
+            assert_eq!(acquire(&mut leases, other), Outcome::Held(first.clone()));
+        }
+        assert_eq!(release(&mut leases, "report", Token(2)), Outcome::Ended(0));
+        assert_eq!(leases.released("report"), None);
+        assert_eq!(release(&mut leases, "report", Token(1)), Outcome::Ended(1));
+        assert_eq!(leases.released("report"), Some("session 1"));
     }
 
     #[test]
-    fn a_group_that_is_founded_anew_begins_above_all_tokens_before() {
+    fn a_lease_expires_only_in_the_term_that_saw_its_time_end() {
         let mut leases = Leases::default();
-        let Change::Acquire {
-            acquisition,
-            now_ms,
-            ..
-        } = acquire("report", 1)
-        else {
-            unreachable!("it acquires");
+        let lease = granted(&mut leases, request("report", 1));
+        let expire = Change::Expire {
+            leases: vec![("report".to_owned(), lease.token)],
+            term: TERM,
         };
-        let above = Token::before(1);
-        let change = Change::Acquire {
-            acquisition,
-            now_ms,
-            above,
+        assert_eq!(leases.apply(&expire, TERM + 2), Outcome::Ended(0));
+        assert_eq!(leases.apply(&expire, TERM), Outcome::Ended(1));
+    }
+
+    #[test]
+    fn tokens_continue_above_fences_and_stay_exact_in_json() {
+        let mut leases = Leases::default();
+        let fenced = |name, fence| AcquireRequest {
+            fence: Token(fence),
+            ..request(name, 1)
         };
-        let Outcome::Granted(lease) = leases.apply(&change) else {
-            panic!("nobody held it");
-        };
-        assert!(lease.token > Token((1 << COUNT_BITS) - 1));
-        assert!(Token::before(u16::MAX / 8).get() < 1 << 53, "JSON is exact");
+        assert_eq!(granted(&mut leases, fenced("a", 70)).token, Token(71));
+        for fence in [FENCE_LIMIT, u64::MAX] {
+            assert_eq!(acquire(&mut leases, fenced("b", fence)), Outcome::NoRoom);
+        }
+        leases.apply(&Change::Raise(Token(TOKEN_LIMIT - 2)), TERM);
+        let last = granted(&mut leases, fenced("b", FENCE_LIMIT));
+        assert_eq!(last.token, Token(TOKEN_LIMIT - 1));
+        assert_eq!(acquire(&mut leases, fenced("c", 0)), Outcome::NoRoom);
+        assert_eq!(last.token.after_group(), None);
+    }
+
+    #[test]
+    fn only_the_latest_releases_are_remembered() {
+        let mut leases = Leases::default();
+        for number in 0..=MAX_LEASES {
+            let lease = granted(&mut leases, request(&number.to_string(), 1));
+            release(&mut leases, &number.to_string(), lease.token);
+        }
+        assert_eq!(leases.released("0"), None);
+        assert_eq!(leases.released("1"), Some("session 2"));
     }
 
     proptest! {
@@ -268,11 +423,11 @@ mod tests {
                 let current = leases.get(&name).cloned();
                 if ends {
                     let token = current.as_ref().map_or(greatest, |current| current.token);
-                    leases.apply(&Change::End(vec![(name.clone(), token)]));
+                    release(&mut leases, &name, token);
                     prop_assert!(leases.get(&name).is_none());
                     continue;
                 }
-                match leases.apply(&acquire(&name, request)) {
+                match acquire(&mut leases, self::request(&name, request)) {
                     Outcome::Granted(lease) if current.as_ref() == Some(&lease) => {
                         prop_assert_eq!(lease.request, request);
                     }

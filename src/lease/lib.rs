@@ -7,34 +7,45 @@
 //!
 //! * `leases` has the leases that are held, and `deadlines` when they end. Both are pure. `board`
 //!   holds them in memory.
-//! * `group` says who the voters are, and `bootstrap` sets them.
+//! * `group` says who the voters are, and `bootstrap` how a group begins. Both are pure. `voters`
+//!   shows and sets the voters, and `participant` stores the part of this node.
 //! * `raft` connects `openraft` with the lease file and the network.
-//! * `running_voter` is a voter. If it leads, it answers the requests.
-//! * `leasing` takes the requests of every node and passes them to the leader. `peers` calls other
-//!   nodes, `server` answers them, and `messages` has what they say.
+//! * `running_voter` is a voter, and `leader` what it does if it leads.
+//! * `leasing` takes the requests of every node, and `routing` passes them to the leader.
+//!   `maintenance` spreads the groups to all members.
+//! * `members` chooses other nodes, `peers` calls them, `server` responds to them, and `messages`
+//!   has what they say.
 //!
-//! `docs/leases.md` has the promises, with their times. This crate must not know HTTP, or who may
-//! use which lease.
+//! `docs/leases.md` has the promises, with their times. This crate must not know HTTP, what the
+//! data means, or who may use which lease.
 
 mod board;
 mod bootstrap;
+mod data;
 mod deadlines;
 mod error;
 mod group;
+mod leader;
 mod leases;
 mod leasing;
+mod maintenance;
+mod members;
 mod messages;
+mod participant;
 mod peers;
 mod raft;
+mod routing;
 mod running_voter;
 mod server;
+mod voters;
 mod wait_queue;
 
 pub use board::HeldLease;
+pub use data::{Fences, LocalData};
 pub use error::LeaseError;
-pub use group::{VOTER_COUNTS, Voter, VoterGroup, VoterId};
-pub use leases::{AcquireRequest, Lease, MAX_LEASES, Token};
-pub use leasing::{LeaseOptions, Leasing, VoterStatus};
-pub use peers::Dialer;
+pub use group::{VOTER_COUNTS, Voter};
+pub use leases::{AcquireRequest, Lease, MAX_LEASES, TOKEN_LIMIT, Token};
+pub use leasing::{LeaseOptions, Leasing};
 pub use raft::LeaseFileError;
 pub use server::{MAX_CALLS, MAX_CONNECTIONS};
+pub use voters::{GroupStatus, RivalStatus, VoterStatus};

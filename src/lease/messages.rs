@@ -2,16 +2,18 @@
 //!
 //! They travel over connections of their own, so a large exchange of data cannot delay them.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 
 use super::{
     board::HeldLease,
-    group::{Voter, VoterGroup, VoterId},
+    bootstrap::{NodeState, Seat},
+    data::Fences,
+    group::{GroupId, Groups, Voter, VoterGroup, VoterId},
     leases::{AcquireRequest, Token},
-    raft::{SnapshotMeta, Types, Vote},
+    raft::{MinIndexes, SnapshotMeta, Types, Vote},
 };
 
 /// A message on a connection.
@@ -28,32 +30,39 @@ pub(super) enum Envelope {
 /// What a node asks of another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
-    /// Which group of voters do you know?
-    Know,
-    /// Under which id do you vote?
-    Introduce,
-    /// Agree to this group, and vote in it if you belong to it.
-    Agree {
-        group: VoterGroup,
-        /// The groups before it are lost for good, or it works already.
-        anew: bool,
-    },
-    /// Begin the group with this epoch, to which all its voters have agreed.
-    Begin { epoch: u16 },
+    /// Learn these groups, and report your state.
+    Exchange(Groups),
+    /// Which fences are in your data?
+    Fences,
+    /// Accept this proposal.
+    Accept(Groups),
+    /// Learn the log of the current one of these groups, to vote in this seat.
+    Join(Groups, Seat),
     /// A message of `openraft`.
     Raft {
-        epoch: u16,
         to: VoterId,
+        min_indexes: MinIndexes,
+        /// The sender leads, and a majority responds to it.
+        has_quorum: bool,
         call: Box<RaftCall>,
     },
     /// Something that only the leader can do.
-    Command { epoch: u16, command: Command },
+    Command {
+        /// The groups that the caller knows. The leader must know the same.
+        groups: BTreeSet<GroupId>,
+        command: Command,
+        /// A follower may pass it on to its leader.
+        may_relay: bool,
+    },
+    /// A query for the [`LocalData`](super::LocalData) of the node.
+    Data(Vec<u8>),
 }
 
 /// The messages of `openraft`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RaftCall {
     Append(AppendEntriesRequest<Types>),
+    PreVote(VoteRequest<Types>),
     Vote(VoteRequest<Types>),
     Snapshot {
         vote: Vote,
@@ -73,21 +82,50 @@ pub(super) enum RaftResponse {
 /// The response to a call.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Response {
-    Known {
-        group: Option<VoterGroup>,
-        /// The voter that leads, if the node is a voter and knows it.
-        leader: Option<VoterId>,
-    },
-    Voter(VoterId),
-    Agreed,
-    /// The node has agreed to this other group.
-    Disagreed(Option<VoterGroup>),
-    Begun,
-    Raft(RaftResponse),
+    Report(Box<Report>),
+    Fences(Fences),
+    Accepted(bool),
+    Raft(RaftResponse, MinIndexes),
+    Data(Vec<u8>),
     Done(Reply),
     NotDone(NotDone),
     /// The node failed.
     Failed(String),
+}
+
+/// What a node says about itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) state: NodeState,
+    /// The id under which it votes now.
+    pub(super) voter: Option<VoterId>,
+    /// The leader, if this voter is in contact with one that has a majority.
+    pub(super) leader: Option<VoterId>,
+    /// The former groups for whose leases this voter still waits.
+    pub(super) awaited: BTreeSet<GroupId>,
+    /// The former ids of this node, under which it still has to hand over leases.
+    pub(super) handovers: BTreeSet<VoterId>,
+}
+
+impl Report {
+    /// Returns the group in which the node votes, if that gives out leases now.
+    pub(super) fn serving(&self) -> Option<GroupId> {
+        let is_serving = self.leader.is_some() && self.awaited.is_empty();
+        self.state.groups.current_id().filter(|_| is_serving)
+    }
+}
+
+/// What a voter knew when its group was stopped.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Handover {
+    pub(super) group: GroupId,
+    pub(super) voter: VoterId,
+    /// The greatest token in its log.
+    pub(super) last_token: Token,
+    /// The leases that may still be held, with the longest time that they last, in milliseconds.
+    pub(super) leases: Vec<(String, u64)>,
+    /// False if the voter had no leader since its start. Then the leases may be very old.
+    pub(super) had_leader: bool,
 }
 
 /// Something that only the leader can do.
@@ -100,8 +138,14 @@ pub(super) enum Command {
     },
     /// Gives a lease its full time again.
     Renew { name: String, token: Token },
-    /// Ends a lease.
-    Release { name: String, token: Token },
+    /// Ends a lease, and records the session token of its holder.
+    Release {
+        name: String,
+        token: Token,
+        session: String,
+    },
+    /// Returns the session token that the last release has recorded.
+    LastRelease { name: String },
     /// Returns the lease as soon as its holder is another one than `seen`, at most after `wait_ms`.
     Observe {
         name: String,
@@ -114,36 +158,50 @@ pub(super) enum Command {
         after: String,
         limit: u32,
     },
-    /// Replaces the voters.
-    SetVoters(BTreeMap<VoterId, Voter>),
+    /// Replaces the voters, and makes all later tokens greater than `above`.
+    Reconfigure {
+        /// The new voters, each with the id under which it votes now.
+        voters: Vec<(Option<VoterId>, Voter)>,
+        above: Token,
+    },
+    /// Takes over the leases of a former group.
+    TakeOver(Handover),
 }
 
 /// What the leader has done.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
-    /// The holder has the lease.
-    Granted(HeldLease),
+    /// The holder has got the lease. The last release has recorded this session token.
+    Acquired(HeldLease, Option<String>),
+    /// The holder still has the lease.
+    Renewed(HeldLease),
     /// The holder does not have the lease. If another one has it, this is what that one has.
     Refused(Option<HeldLease>),
     /// Too many leases are held.
     Full,
-    /// The holder does not have the lease any more.
-    Released,
+    /// No token is left above the fence of the lease.
+    NoRoom,
+    /// It is done.
+    Done,
+    /// The session token of the last release.
+    LastRelease(Option<String>),
     /// The lease, if somebody holds it.
     State(Option<HeldLease>),
     /// A page of leases.
     Page(Vec<HeldLease>),
     /// The new voters.
     Voters(VoterGroup),
-    /// The voters cannot be changed like this.
-    VotersRefused(String),
+    /// The change of the voters did not finish.
+    Interrupted(String),
 }
 
 /// Why a voter has not run a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum NotDone {
-    /// It does not lead. This voter may.
-    NotLeading(Option<VoterId>),
-    /// It leads, but too few voters answer it.
-    NoMajority,
+    /// It does not lead, or too few voters respond to it.
+    NoLeader,
+    /// It knows other groups than the caller.
+    OtherGroups,
+    /// It waits for the leases of this former group.
+    Paused(GroupId),
 }

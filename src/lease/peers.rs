@@ -15,13 +15,14 @@ use std::{
 
 use grapevine_cluster::{
     MemberList,
-    transport::{Frame, FrameError, Link, LinkReceiver, LinkSender},
+    driver::Driver,
+    transport::{Frame, FrameError, LinkReceiver, LinkSender},
 };
-use grapevine_sync::{Message, PeerInfo};
+use grapevine_sync::Message;
 use grapevine_util::codec::{self, CodecError};
 use tokio::{
     sync::{oneshot, watch},
-    time::timeout,
+    time::{Instant, timeout},
 };
 use uuid::Uuid;
 
@@ -30,16 +31,13 @@ use super::{
     messages::{Call, Envelope, Response},
 };
 
-/// Opens connections for leases.
-#[async_trait::async_trait]
-pub trait Dialer: Send + Sync + 'static {
-    /// Connects to the node that listens for peers at `address`. Returns its introduction and the
-    /// connection.
-    async fn dial(&self, address: &str) -> Result<(PeerInfo, Link), String>;
-}
-
-/// The time after which a metered node closes an unused connection. It can take twice as long.
-const UNUSED_AFTER: Duration = Duration::from_secs(2);
+/// The timeout for a new connection. It takes up to five round trips.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// A connection without calls is closed after this time, because its keep-alives cost traffic.
+const IDLE_AFTER: Duration = Duration::from_secs(20);
+/// The same times on a metered link, which is often slow too.
+const METERED_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
+const METERED_IDLE_AFTER: Duration = Duration::from_secs(2);
 
 /// The other node did not answer.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -57,10 +55,10 @@ impl CallError {
 pub(super) struct Peers(Arc<Inner>);
 
 struct Inner {
-    dialer: Arc<dyn Dialer>,
+    driver: Driver,
     members: MemberList,
-    /// True if this node pays for every byte, also for the keep-alives of an unused connection.
-    metered: bool,
+    /// True if this node pays for every byte.
+    is_metered: bool,
     /// The connections, by the id of the store of the other node.
     connections: Mutex<BTreeMap<Uuid, DialState>>,
 }
@@ -74,20 +72,21 @@ struct PeerConnection {
     /// The calls that wait for a response; `None` once the connection has ended.
     waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Response>>>>,
     next: AtomicU64,
+    last_used: Mutex<Instant>,
 }
 
 impl Peers {
-    pub(super) fn new(dialer: Arc<dyn Dialer>, members: MemberList, metered: bool) -> Self {
+    pub(super) fn new(driver: Driver, members: MemberList, is_metered: bool) -> Self {
         Self(Arc::new(Inner {
-            dialer,
+            driver,
             members,
-            metered,
+            is_metered,
             connections: Mutex::default(),
         }))
     }
 
     pub(super) fn is_metered(&self) -> bool {
-        self.0.metered
+        self.0.is_metered
     }
 
     /// Asks `node`, and waits for the response at most for `within`.
@@ -109,27 +108,63 @@ impl Peers {
         called.unwrap_or_else(|_late| Err(CallError(format!("no answer within {within:?}"))))
     }
 
+    /// Returns true if a connection to the node with this store is open. So it was alive a moment
+    /// ago.
+    pub(super) fn is_open(&self, store: Uuid) -> bool {
+        let connections = lock(&self.0.connections);
+        let dialed = connections.get(&store);
+        dialed.is_some_and(|dialed| dialed.borrow().is_some() && !has_ended(dialed))
+    }
+
+    /// Begins to connect to `node`, or keeps the connection open, so that later calls are quick.
+    pub(super) fn connect(&self, node: &Voter) {
+        self.dial_state(node);
+    }
+
+    /// Closes the connections that nobody uses, and forgets those that have ended.
+    pub(super) fn close_idle(&self) {
+        let idle_after = if self.is_metered() {
+            METERED_IDLE_AFTER
+        } else {
+            IDLE_AFTER
+        };
+        lock(&self.0.connections).retain(|_, dialed| {
+            if let Some(Ok(connection)) = &*dialed.borrow()
+                && lock(&connection.last_used).elapsed() > idle_after
+                && lock(&connection.waiting)
+                    .as_ref()
+                    .is_none_or(BTreeMap::is_empty)
+            {
+                connection.sender.break_off();
+                return false;
+            }
+            !has_ended(dialed)
+        });
+    }
+
+    /// Returns the attempt to connect to `node`. Begins one if there is none.
+    fn dial_state(&self, node: &Voter) -> DialState {
+        let mut connections = lock(&self.0.connections);
+        if let Some(dialed) = connections.get(&node.store).filter(|it| !has_ended(it)) {
+            if let Some(Ok(connection)) = &*dialed.borrow() {
+                *lock(&connection.last_used) = Instant::now();
+            }
+            return dialed.clone();
+        }
+        let (sender, dialed) = watch::channel(None);
+        connections.insert(node.store, dialed.clone());
+        // A caller that gives up does not end the attempt.
+        let (peers, node) = (self.clone(), node.clone());
+        tokio::spawn(async move {
+            let connection = peers.dial(&node).await;
+            sender.send_replace(Some(connection));
+        });
+        dialed
+    }
+
     /// Returns the connection to `node`. Opens one if there is none.
     async fn connection(&self, node: &Voter) -> Result<Arc<PeerConnection>, CallError> {
-        let mut dialed = {
-            let mut connections = lock(&self.0.connections);
-            let open = connections
-                .get(&node.store)
-                .filter(|dialed| !has_ended(dialed));
-            if let Some(dialed) = open {
-                dialed.clone()
-            } else {
-                let (sender, dialed) = watch::channel(None);
-                connections.insert(node.store, dialed.clone());
-                // A caller that gives up does not end the attempt.
-                let (peers, node) = (self.clone(), node.clone());
-                tokio::spawn(async move {
-                    let connection = peers.dial(&node).await;
-                    sender.send_replace(Some(connection));
-                });
-                dialed
-            }
-        };
+        let mut dialed = self.dial_state(node);
         let dialed = dialed.wait_for(Option::is_some).await;
         let dialed = dialed.map_err(|_| CallError("the node is stopping".to_owned()))?;
         dialed.clone().expect("it was waited for")
@@ -137,7 +172,14 @@ impl Peers {
 
     async fn dial(&self, node: &Voter) -> Result<Arc<PeerConnection>, CallError> {
         let address = self.address(node)?;
-        let (info, opened) = self.0.dialer.dial(&address).await.map_err(CallError)?;
+        let within = if self.is_metered() {
+            METERED_DIAL_TIMEOUT
+        } else {
+            DIAL_TIMEOUT
+        };
+        let dialed = timeout(within, self.0.driver.dial_for_leases(&address)).await;
+        let dialed = dialed.map_err(|_| CallError("connecting took too long".to_owned()))?;
+        let (info, opened) = dialed.map_err(CallError)?;
         if info.store != node.store {
             opened.sender.break_off();
             let (name, other) = (&node.name, &info.name);
@@ -149,11 +191,9 @@ impl Peers {
             sender: opened.sender,
             waiting: Mutex::new(Some(BTreeMap::new())),
             next: AtomicU64::new(0),
+            last_used: Mutex::new(Instant::now()),
         });
         tokio::spawn(read_responses(connection.clone(), opened.receiver));
-        if self.0.metered {
-            tokio::spawn(close_when_unused(connection.clone()));
-        }
         Ok(connection)
     }
 
@@ -205,6 +245,7 @@ struct PendingCall<'a> {
 
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
+        *lock(&self.connection.last_used) = Instant::now();
         let mut waiting = lock(&self.connection.waiting);
         let pending = waiting
             .as_mut()
@@ -212,24 +253,6 @@ impl Drop for PendingCall<'_> {
         drop(waiting);
         if pending.is_some() {
             let _ended = send(&self.connection.sender, &Envelope::Cancel(self.number));
-        }
-    }
-}
-
-/// Ends a connection on which no call has begun or waited for [`UNUSED_AFTER`].
-async fn close_when_unused(connection: Arc<PeerConnection>) {
-    let mut calls = 0;
-    while timeout(UNUSED_AFTER, connection.sender.ended())
-        .await
-        .is_err()
-    {
-        let before = std::mem::replace(&mut calls, connection.next.load(Ordering::Relaxed));
-        let mut waiting = lock(&connection.waiting);
-        if waiting
-            .take_if(|waiting| waiting.is_empty() && calls == before)
-            .is_some()
-        {
-            connection.sender.break_off();
         }
     }
 }
@@ -270,7 +293,7 @@ pub(super) fn send(link: &LinkSender, envelope: &Envelope) -> Result<(), CallErr
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -5,6 +5,7 @@
 //! ([`Fence`]). The checks here only tell a client early that its write would be lost.
 
 use grapevine_crdt::{Entity, Fence};
+use grapevine_lease::TOKEN_LIMIT;
 use grapevine_model::{Collection, EntityId, Role};
 
 use super::{Caller, ServiceError, leases::check_lease};
@@ -14,6 +15,10 @@ pub(super) fn authorize(caller: &Caller, id: &EntityId, fence: &Fence) -> Result
     if !matches!(id.collection(), Collection::Kv | Collection::Maps) {
         let detail = "only key-values and maps can be written under a lease";
         return Err(ServiceError::invalid("lease", detail));
+    }
+    if fence.token >= TOKEN_LIMIT {
+        let detail = "no holder has this fencing token: all are below 2^53";
+        return Err(ServiceError::invalid("Grapevine-Fencing-Token", detail));
     }
     check_lease(caller, Role::Write, &fence.lease)
 }

@@ -4,12 +4,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use grapevine_api::{AcquireBody, Lease, LeaseState, Voter, Voters, VotersBody};
+use grapevine_api::{AcquireBody, Lease, LeaseState, OtherVoters, Voter, Voters, VotersBody};
 use grapevine_crdt::{MAX_LEASE_BYTES, Timestamp};
 use grapevine_lease::{AcquireRequest, HeldLease, LeaseError, Leasing, Token};
-use grapevine_model::{Role, rfc3339};
+use grapevine_model::{Collection, EntityId, Role, rfc3339};
+use tokio::time::sleep;
 
-use super::{Caller, Page, PageRequest, Service, ServiceError, live::feed::ListenerPermit};
+use super::{
+    Caller, Page, PageRequest, Service, ServiceError, Session, live::feed::ListenerPermit,
+};
 
 /// The longest name of a lease or a holder, in bytes.
 const MAX_NAME_BYTES: usize = MAX_LEASE_BYTES;
@@ -45,14 +48,16 @@ pub enum LeaseEvent {
 
 impl Service {
     /// Gives a lease to a holder, as soon as nobody else has it. `request` identifies the request:
-    /// the same one gets the same lease.
+    /// the same one of the same holder gets the same lease. Returns the lease, and a session token
+    /// that covers what the last holder wrote.
     pub async fn acquire_lease(
         &self,
         caller: &Caller,
+        session: Session,
         name: String,
         body: AcquireBody,
         request: u128,
-    ) -> Result<Lease, ServiceError> {
+    ) -> Result<(Lease, String), ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         check_text("holder", &body.holder)
             .map_err(|detail| ServiceError::invalid("holder", detail))?;
@@ -67,25 +72,61 @@ impl Service {
             return Err(ServiceError::invalid("wait", detail));
         }
         let audited = caller.begin(Role::Write, "leases acquire");
-        let lease_request = AcquireRequest {
+        let acquisition = AcquireRequest {
+            fence: self.known_fence(&name)?,
             name,
             holder: body.holder,
             ttl_ms: body.ttl * 1_000,
-            request,
+            // Another access token makes it another request.
+            request: request ^ u128::from(u16::from_be_bytes(caller.writer())),
         };
-        let acquired = self.unless_closing(self.leasing()?.acquire(lease_request, wait));
-        let mut acquired = acquired.await;
-        if let Err(ended) = caller.check_valid()
-            && let Ok(Ok(active)) = std::mem::replace(&mut acquired, Err(ended.into()))
-        {
-            let _ends_anyway = self
-                .leasing()?
-                .release(active.name, active.lease.token)
-                .await;
-        }
-        let acquired = acquired.and_then(|active| self.lease(active));
+        let acquiring = self.acquire(caller, session, acquisition, wait);
+        let acquired = self.unless_closing(acquiring).await.flatten();
         audited.end(&acquired);
         acquired
+    }
+
+    async fn acquire(
+        &self,
+        caller: &Caller,
+        session: Session,
+        acquisition: AcquireRequest,
+        wait: Duration,
+    ) -> Result<(Lease, String), ServiceError> {
+        let leasing = self.leasing()?;
+        let acquired = leasing.acquire(acquisition, wait).await;
+        let (mut active, released) = acquired.map_err(|error| self.lease_error(error))?;
+        let (name, token) = (active.name.clone(), active.lease.token);
+        // The holder cannot renew the lease yet, and a member that hangs takes 2 s.
+        let renewing = async {
+            loop {
+                sleep(Duration::from_millis(active.lease.ttl_ms / 3)).await;
+                match leasing.renew(name.clone(), token).await {
+                    Ok(renewed) => active = renewed,
+                    Err(error) => return self.lease_error(error),
+                }
+            }
+        };
+        let session = tokio::select! {
+            session = self.session_of_new_holder(caller, leasing, session, released.clone()) => session,
+            lost = renewing => return Err(lost),
+        };
+        let session = caller.check_valid().map_err(Into::into).and(session);
+        if session.is_err() {
+            let _ends_anyway = leasing
+                .release(name, token, released.unwrap_or_default())
+                .await;
+        }
+        Ok((self.lease_to_api(active), session?))
+    }
+
+    /// Returns the greatest token under which somebody has written, as far as this node knows.
+    fn known_fence(&self, lease: &str) -> Result<Token, ServiceError> {
+        let id = EntityId::new(Collection::Fences, lease);
+        let id = id.map_err(|error| ServiceError::key("lease", error))?;
+        let entity = self.store.snapshot().entity(&id)?;
+        let fence = entity.as_ref().and_then(|entity| entity.fence());
+        Ok(Token::new(fence.map_or(0, |fence| fence.token)))
     }
 
     /// Gives a lease its full time again.
@@ -100,19 +141,24 @@ impl Service {
         self.lease(renewed)
     }
 
-    /// Ends a lease, if it still has this token.
+    /// Ends a lease, if it still has this token. The next holder observes the writes of `session`.
+    /// Returns the token of that session, which does not change.
     pub async fn release_lease(
         &self,
         caller: &Caller,
+        session: Session,
         name: String,
         token: Token,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<String, ServiceError> {
         check_lease(caller, Role::Write, &name)?;
         let audited = caller.begin(Role::Write, "leases release");
-        let released = self.leasing()?.release(name, token).await;
+        let leasing = self.leasing()?;
+        let own = session.0.unwrap_or_default();
+        let recorded = self.session_of_release(&own).await;
+        let released = leasing.release(name, token, recorded).await;
         let released = released.map_err(|error| self.lease_error(error));
         audited.end(&released);
-        released
+        released.map(|()| own.to_text())
     }
 
     /// Returns a lease, if somebody holds it.
@@ -177,19 +223,23 @@ impl Service {
     /// Returns the voters that keep the leases.
     pub async fn voters(&self, caller: &Caller) -> Result<Voters, ServiceError> {
         caller.check_sees_cluster()?;
-        let voters = self.leasing()?.voters().await;
-        let voters = voters.into_iter().map(|voter| Voter {
+        let status = self.leasing()?.status().await;
+        let voters = status.voters.into_iter().map(|voter| Voter {
             name: voter.name,
             reachable: voter.is_reachable,
+            voting: voter.is_voting,
             leading: voter.is_leading,
         });
-        let voters: Vec<Voter> = voters.collect();
-        // A leader without a majority does not know that it has lost the others.
-        let reachable = voters.iter().filter(|voter| voter.reachable).count();
-        let has_leader = voters.iter().any(|voter| voter.leading);
+        let others = status.rivals.into_iter().map(|rival| OtherVoters {
+            voters: rival.voters,
+            stopped: rival.has_stopped,
+        });
         Ok(Voters {
-            working: has_leader && reachable * 2 > voters.len(),
-            voters,
+            group: status.id.map(|id| id.to_string()),
+            voters: voters.collect(),
+            working: status.is_working,
+            other_groups: others.collect(),
+            leases_without_room: Vec::new(),
         })
     }
 
@@ -201,11 +251,17 @@ impl Service {
     ) -> Result<Voters, ServiceError> {
         caller.require(Role::Admin)?;
         let audited = caller.begin(Role::Admin, "voters put");
-        let set = self.leasing()?.set_voters(&body.voters, body.anew).await;
+        let min_token = Token::new(body.min_token);
+        let set = self
+            .leasing()?
+            .set_voters(&body.voters, body.anew, min_token)
+            .await;
         let set = set.map_err(|error| self.lease_error(error));
         audited.end(&set);
-        set?;
-        self.voters(caller).await
+        Ok(Voters {
+            leases_without_room: set?,
+            ..self.voters(caller).await?
+        })
     }
 
     fn leasing(&self) -> Result<&Leasing, ServiceError> {
@@ -247,10 +303,15 @@ impl Service {
                 lease: active.map(|active| Box::new(self.lease_to_api(*active))),
             },
             LeaseError::NoMajority { missing, .. } => ServiceError::NoMajority { detail, missing },
-            LeaseError::NoVoters | LeaseError::Full | LeaseError::Voters(_) => {
-                ServiceError::conflict(None, detail)
-            }
-            LeaseError::File(_) => ServiceError::internal(detail),
+            LeaseError::NoVoters
+            | LeaseError::Full
+            | LeaseError::NoRoom(_)
+            | LeaseError::Refused(_)
+            | LeaseError::Interrupted(_) => ServiceError::conflict(None, detail),
+            LeaseError::Paused(_) => ServiceError::NoMajority {
+                detail,
+                missing: Vec::new(),
+            },
         }
     }
 }

@@ -14,6 +14,7 @@ mod commands;
 mod error;
 mod fair_semaphore;
 mod fencing;
+mod lease_sessions;
 mod leases;
 mod live;
 mod maps;

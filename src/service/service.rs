@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Caller, Checkpoints, Feed, RequestSource, ServiceError, TombstoneRetention,
     address_book::import::MAX_IMPORTS, audit, commands::SharedCommits,
-    fair_semaphore::FairSemaphore, session::SessionWaiters,
+    fair_semaphore::FairSemaphore, lease_sessions::StoredData, session::SessionWaiters,
 };
 use crate::access::{Grants, Guard, Principal, Refusal};
 
@@ -150,6 +150,12 @@ impl Service {
                 tombstone_retention,
             ))
         });
+        if let Some(leasing) = &options.leasing {
+            leasing.set_data(StoredData {
+                store: store.clone(),
+                checkpoints: checkpoints.clone(),
+            });
+        }
         let guard = Guard::new(store.clone(), options.is_open);
         let (grants, guard) = match options.peers {
             Some(peers) => {

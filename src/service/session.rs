@@ -64,7 +64,7 @@ impl SessionWaiters {
 
 /// The session that a request belongs to.
 #[derive(Debug, Default)]
-pub struct Session(Option<SessionToken>);
+pub struct Session(pub(super) Option<SessionToken>);
 
 impl Session {
     /// Reads the session token of a request, if it has one.
@@ -76,7 +76,7 @@ impl Session {
     }
 }
 
-const fn behind(detail: String) -> ServiceError {
+pub(super) const fn behind(detail: String) -> ServiceError {
     let field = FIELD;
     ServiceError::Behind { field, detail }
 }
@@ -128,12 +128,27 @@ impl Service {
         let Session(Some(token)) = session else {
             return Ok(());
         };
-        self.wait_until(caller, |snapshot| {
-            let state = snapshot.state();
-            let writes = token.lacking(|partition| &state.partition(partition).vector);
-            writes.saturating_add(self.lacking_moments(token, snapshot))
-        })
-        .await
+        self.wait_until(caller, |snapshot| self.lacking(token, snapshot))
+            .await
+    }
+
+    /// Counts the writes of `token` that are missing in `snapshot`.
+    pub(super) fn lacking(&self, token: &SessionToken, snapshot: &Snapshot) -> u64 {
+        let writes = token.lacking(|partition| &snapshot.state().partition(partition).vector);
+        writes.saturating_add(self.lacking_moments(token, snapshot))
+    }
+
+    /// Like [`Self::lacking`], for some partitions.
+    pub(super) fn lacking_in(
+        &self,
+        token: &SessionToken,
+        partitions: &BTreeSet<PartitionId>,
+        snapshot: &Snapshot,
+    ) -> u64 {
+        let state = snapshot.state();
+        let lacking = |partition| token.lacking_in(partition, &state.partition(partition).vector);
+        let writes = partitions.iter().copied().map(lacking);
+        writes.fold(self.lacking_moments(token, snapshot), u64::saturating_add)
     }
 
     /// Waits until this node has the session's earlier writes to `partitions`.
@@ -147,12 +162,7 @@ impl Service {
             && !partitions.is_empty()
         {
             self.wait_until(caller, |snapshot| {
-                let state = snapshot.state();
-                let lacking =
-                    |partition| token.lacking_in(partition, &state.partition(partition).vector);
-                let writes = partitions.iter().copied().map(lacking);
-                let writes = writes.fold(0, u64::saturating_add);
-                writes.saturating_add(self.lacking_moments(token, snapshot))
+                self.lacking_in(token, partitions, snapshot)
             })
             .await?;
         }

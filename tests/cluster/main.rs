@@ -14,6 +14,7 @@ mod gossip;
 mod hostile_peer;
 mod incarnations;
 mod invalid_messages;
+mod leases;
 mod leave;
 mod links;
 mod merge;

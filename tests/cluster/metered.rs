@@ -7,6 +7,7 @@ use std::{
 };
 
 use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_lease::Token;
 use grapevine_node::Node;
 
 use crate::support::{
@@ -108,10 +109,16 @@ async fn nobody_dials_a_member_that_became_metered_or_gossips_to_it() {
     // Each reads its member list within a second.
     gossips(&bob, 100).await;
     let trap = Trap::at(config.peer).expect("a metered node binds no port");
-    let voters = ann.leasing().set_voters(&["ship".to_owned()], false).await;
+    let voters = ann
+        .leasing()
+        .set_voters(&["ship".to_owned()], false, Token::default())
+        .await;
     let error = voters.expect_err("the ship cannot vote").to_string();
     assert!(error.contains("metered link"), "{error}");
-    let voters = ann.leasing().set_voters(&["ann".to_owned()], false).await;
+    let voters = ann
+        .leasing()
+        .set_voters(&["ann".to_owned()], false, Token::default())
+        .await;
     voters.expect("the members on the shore agree");
     gossips(&bob, 200).await;
     trap.assert_empty();
@@ -124,7 +131,10 @@ async fn a_metered_node_closes_its_connection_for_leases_after_use() {
     let ann = site.start("ann", &[]).await;
     let ship = start(metered(site.config("ship", &[&ann]))).await;
     all_equal(&[&ann, &ship]).await;
-    let voters = ann.leasing().set_voters(&["ann".to_owned()], false).await;
+    let voters = ann
+        .leasing()
+        .set_voters(&["ann".to_owned()], false, Token::default())
+        .await;
     voters.expect("ships do not count for the majority");
     let lease = ship.leasing().get("lease".to_owned()).await;
     assert!(lease.expect("the voter responds").is_none());

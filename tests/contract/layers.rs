@@ -10,11 +10,12 @@ use std::{
 use grapevine_model::Collection;
 
 /// The pure modules: their callers hand in the time and the randomness.
-const PURE: [&str; 18] = [
+const PURE: [&str; 19] = [
     "service::search",
     "model",
     "contacts",
     "util::codec",
+    "lease::bootstrap",
     "lease::deadlines",
     "lease::group",
     "lease::leases",

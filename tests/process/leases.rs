@@ -4,10 +4,10 @@
 use std::{
     fs,
     path::Path,
-    process::Stdio,
     time::{Duration, Instant},
 };
 
+use grapevine_client::ClientOptions;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
@@ -15,9 +15,9 @@ use tokio::task::spawn_blocking;
 use crate::support::{
     client::{NodeClient, RequestError},
     cluster::{clients, joined},
-    process::{NodeProcess, copy_directory, wait},
-    program::{error_message, grapevine, run, run_on, signal, text, text_of},
-    wait::{POLL_INTERVAL, until},
+    process::{NodeProcess, Start, copy_directory},
+    program::{error_message, grapevine, run, run_on, stdout_of, text, text_of},
+    wait::{eventually, until},
 };
 
 const NAMES: [&str; 3] = ["ann", "bob", "eve"];
@@ -268,67 +268,224 @@ async fn two_groups_of_voters_never_begin_not_even_on_a_copy_of_a_node() {
     assert_eq!(status, 200, "{lease}");
 }
 
+/// Returns the value of a metric without labels.
+async fn metric(node: &NodeClient, name: &str) -> Option<f64> {
+    let metrics = node.bytes(Method::GET, "/metrics", None).await.ok()?;
+    let metrics = String::from_utf8_lossy(&metrics);
+    let mut lines = metrics.lines().filter_map(|line| line.split_once(' '));
+    lines.find(|(found, _)| *found == name)?.1.parse().ok()
+}
+
+/// Sends a merge patch for the map `state` under the lease `job`, without a session.
+async fn patch(node: &NodeProcess, lease: &Value, fields: Value) -> (u16, Value) {
+    let http = reqwest::Client::builder().no_proxy().build();
+    let request = http
+        .expect("a client")
+        .patch(format!("{}/v1/maps/state", node.url()));
+    let request = request.header("grapevine-lease", "job").json(&fields);
+    let request = request.header("grapevine-fencing-token", lease["token"].to_string());
+    let response = request.send().await.expect("the node responds");
+    (
+        response.status().as_u16(),
+        response.json().await.unwrap_or_default(),
+    )
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_locked_command_runs_once_at_a_time_and_ends_when_its_lease_is_lost() {
+async fn a_voter_whose_log_went_back_stops_voting_until_it_is_named_again() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let mut nodes = voting(directory.path()).await;
+    let index = (leader(&clients(&nodes)[0]).await + 1) % 3;
+    let start = nodes.remove(index).kill_nine();
+    let file = start.data.join("lease.redb");
+    let old = fs::read(&file).expect("a voter has a lease file");
+    let follower = NodeProcess::start(start);
+    let other = NodeClient::new(nodes[0].url());
+    let (status, lease) = acquire_for(600, &other, "job", "one", 0).await;
+    assert_eq!(status, 200, "{lease}");
+    let of_follower = NodeClient::new(follower.url());
+    eventually("the lease on the follower", async || {
+        (metric(&of_follower, "grapevine_leases_held").await? > 0.0).then_some(())
+    })
+    .await;
+    // The leader has heard that acknowledgement once the follower has applied a later entry.
+    acquire_for(600, &other, "later", "one", 0).await;
+    eventually("the later lease on the follower", async || {
+        (metric(&of_follower, "grapevine_leases_held").await? > 1.0).then_some(())
+    })
+    .await;
+
+    let start = follower.kill_nine();
+    // The file keeps its inode.
+    fs::write(&file, old).expect("the file can be written");
+    let follower = NodeProcess::start(start);
+    until("a voter without a vote", async || {
+        let voters = other.get("/v1/cluster/voters").await?;
+        let voter = &voters["voters"][index];
+        let has_stopped = voter["reachable"] == true && voter["voting"] == false;
+        let is_logged = follower.logged().contains("went back");
+        (has_stopped && is_logged)
+            .then_some(())
+            .ok_or(RequestError(voters.to_string()))
+    })
+    .await;
+    let set = set_voters(&other, &NAMES)
+        .await
+        .expect("it gets a new vote");
+    assert_eq!(set["voters"][index]["voting"], true, "{set}");
+    assert_eq!(acquire(&of_follower, "job", "two", 0).await.0, 409);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_and_metrics_show_that_two_of_three_voters_got_new_disks() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let mut nodes = voting(directory.path()).await;
+    let survivor = nodes.remove(leader(&clients(&nodes)[0]).await);
+    let of_survivor = NodeClient::new(survivor.url());
+    let (_, old) = acquire_for(600, &of_survivor, "job", "one", 0).await;
+    let lost: Vec<Start> = nodes.into_iter().map(NodeProcess::kill_nine).collect();
+    let renewed = lost.into_iter().map(|mut start| {
+        fs::remove_dir_all(&start.data).expect("the directory can be removed");
+        start.seeds = vec![survivor.seed()];
+        NodeProcess::start(start)
+    });
+    let _renewed: Vec<NodeProcess> = renewed.collect();
+    eventually("metrics without a leader", async || {
+        (metric(&of_survivor, "grapevine_lease_has_leader").await? < 1.0).then_some(())
+    })
+    .await;
+    assert_eq!(
+        metric(&of_survivor, "grapevine_lease_voter").await,
+        Some(1.0)
+    );
+    let voters = of_survivor.get("/v1/cluster/voters").await;
+    let voters = voters.expect("the node responds");
+    let all = voters["voters"].as_array().into_iter().flatten();
+    assert_eq!(all.filter(|voter| voter["voting"] == true).count(), 1);
+    assert_eq!(voters["working"], false);
+
+    // The guide: when the new nodes have replaced the old members, begin anew.
+    until("new voters", async || {
+        let body = json!({"voters": NAMES, "anew": true});
+        of_survivor
+            .json(Method::PUT, "/v1/cluster/voters", Some(body))
+            .await
+    })
+    .await;
+    let (status, blocked) = acquire(&of_survivor, "job", "two", 0).await;
+    assert_eq!(status, 409, "the old holder may still work: {blocked}");
+    let (_, new) = acquire(&of_survivor, "other", "two", 0).await;
+    assert!(new["token"].as_u64() > old["token"].as_u64(), "{new}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_go_on_after_the_restore_of_a_whole_cluster() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = NodeProcess::start(Start::new("ann", directory.path(), &[]));
+    let of_node = NodeClient::new(node.url());
+    set_voters(&of_node, &["ann"]).await.expect("it votes");
+    let (_, old) = acquire(&of_node, "job", "one", 0).await;
+    assert_eq!(patch(&node, &old, json!({"old": 1})).await.0, 201);
+    let file = directory.path().join("backup");
+    text_of(&node.url(), &["backup", "-o", text(&file)]);
+    let (_, unsaved) = acquire(&of_node, "after the backup", "one", 0).await;
+    drop(node);
+
+    let start = Start::new("bob", directory.path(), &[]);
+    stdout_of(&run(grapevine().args([
+        "restore",
+        text(&file),
+        "--data",
+        text(&start.data),
+    ])));
+    let node = NodeProcess::start(start);
+    let of_node = NodeClient::new(node.url());
+    until("voters after the restore", async || {
+        let _no_member = run_on(&node.url(), &["cluster", "forget", "ann"]);
+        set_voters(&of_node, &["bob"]).await
+    })
+    .await;
+    let (_, new) = acquire(&of_node, "job", "two", 0).await;
+    assert!(new["token"].as_u64() > unsaved["token"].as_u64(), "{new}");
+    assert_eq!(patch(&node, &new, json!({"new": 2})).await.0, 200);
+    assert_eq!(patch(&node, &old, json!({"old": 3})).await.0, 409);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_never_reached_its_seeds_founds_nothing() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("there is a free port");
+    let seed = silent
+        .local_addr()
+        .expect("the socket is bound")
+        .to_string();
+    let node = NodeProcess::start(Start::new("ann", directory.path(), &[seed]));
+    for flags in [&[][..], &["--anew"]] {
+        let arguments = [&["cluster", "voters", "set", "ann"], flags].concat();
+        let refused = error_message(&run_on(&node.url(), &arguments));
+        assert!(refused.contains("has not reached its seed"), "{refused}");
+    }
+    assert!(!node.data().join("lease.redb").exists());
+    // A node may have only itself as a seed.
+    let mut start = node.kill_nine();
+    start.seeds = vec![start.peer.replace("127.0.0.1", "localhost")];
+    let node = NodeProcess::start(start);
+    text_of(&node.url(), &["cluster", "voters", "set", "ann"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_write_through_a_node_that_has_just_restarted_keeps_all_earlier_fields() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let mut nodes = joined(directory.path(), &["ann", "bob"]).await;
+    let ann = NodeClient::new(nodes[0].url());
+    set_voters(&ann, &["ann"]).await.expect("it votes");
+    let start = nodes.remove(1).kill_nine();
+    // It keeps bob busy after its start.
+    for number in 0..20 {
+        let put = ann.put_kv(&number.to_string(), &"x".repeat(200_000)).await;
+        put.expect("the value is written");
+    }
+    let (_, first) = acquire_for(600, &ann, "job", "one", 0).await;
+    patch(&nodes[0], &first, json!({"first": 1})).await;
+    text_of(&nodes[0].url(), &["lease", "release", "job"]);
+    let (_, second) = acquire_for(600, &ann, "job", "two", 0).await;
+    let bob = NodeProcess::start(start);
+    let fields = until("a write that is not behind", async || {
+        match patch(&bob, &second, json!({"second": 2})).await {
+            (503, behind) => Err(behind),
+            (_, fields) => Ok(fields),
+        }
+    })
+    .await;
+    assert_eq!(fields, json!({"first": 1, "second": 2}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "measures times: see .ci/nemesis"]
+async fn a_leader_that_hangs_stops_no_holder_with_a_ttl_of_10_s() {
+    const TTL: Duration = Duration::from_secs(10);
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nodes = voting(directory.path()).await;
-    let urls: Vec<String> = nodes.iter().map(NodeProcess::url).collect();
-    let tokens = directory.path().join("tokens");
-    spawn_blocking(move || {
-        let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
-        let script = format!(
-            "echo $GRAPEVINE_FENCING_TOKEN >> {}; exec sleep 600",
-            text(&tokens)
-        );
-        let noted = |count: usize| {
-            let began = Instant::now();
-            loop {
-                let read = fs::read_to_string(&tokens).unwrap_or_default();
-                let read: Vec<u64> = read.lines().filter_map(|line| line.parse().ok()).collect();
-                if read.len() >= count {
-                    return read;
-                }
-                assert!(began.elapsed() < Duration::from_secs(60), "{read:?}");
-                std::thread::sleep(POLL_INTERVAL);
+    for round in 0..3 {
+        let hung = leader(&clients(&nodes)[0]).await;
+        // Their renewals are due at all phases. Each first asks another node.
+        let mut holders = Vec::new();
+        for number in 0..15 {
+            let mut options = ClientOptions::default();
+            for next in 0..3 {
+                let url = nodes[(number + next) % 3].url();
+                options = options.node(&url).expect("the address is valid");
             }
-        };
-        // `--` ends the arguments of the program, so the nodes come from the environment.
-        let start = |node: &str| {
-            let mut command = grapevine();
-            command
-                .env("GRAPEVINE_NODE", node)
-                .args(["lock", "job", "--ttl", "5", "--", "sh", "-c", &script])
-                .stderr(Stdio::null());
-            command.spawn().expect("the program can be run")
-        };
-        let mut first = start(urls[0]);
-        noted(1);
-        let mut second = start(urls[1]);
-        let busy = run(grapevine()
-            .env("GRAPEVINE_NODE", urls[2])
-            .args(["lock", "job", "--wait", "1", "--", "true"]));
-        assert!(error_message(&busy).contains("holds the lease"), "{busy:?}");
-        assert_eq!(noted(1).len(), 1, "the second one waits");
-
-        let output = text_of(urls[2], &["lease", "show", "job"]);
-        assert!(output.contains("job"), "{output}");
-        let released = run_on(urls[2], &["lease", "release", "job"]);
-        assert!(released.status.success(), "{}", error_message(&released));
-        assert_eq!(
-            wait(&mut first).code(),
-            Some(128 + 15),
-            "the command got SIGTERM"
-        );
-        let both = noted(2);
-        assert!(both[1] > both[0], "{both:?}");
-
-        signal(second.id(), "TERM");
-        assert_eq!(wait(&mut second).code(), Some(128 + 15));
-        let third = run(grapevine()
-            .env("GRAPEVINE_NODE", urls[2])
-            .args(["lock", "job", "--", "sh", "-c", "exit 7"]));
-        assert_eq!(third.status.code(), Some(7), "{}", error_message(&third));
-    })
-    .await
-    .expect("the commands run as expected");
+            let client = options.connect().expect("the client has nodes");
+            let name = format!("{round}-{number}");
+            let elected = client.leases().elect(&name, "worker", TTL).await;
+            holders.push(elected.expect("the lease is free"));
+            tokio::time::sleep(TTL / 3 / 15).await;
+        }
+        nodes[hung].signal("STOP");
+        let lost = holders.iter().map(|holder| Box::pin(holder.lost()));
+        let lost = tokio::time::timeout(TTL, futures_util::future::select_all(lost)).await;
+        assert!(lost.is_err(), "a holder was stopped in round {round}");
+        nodes[hung].signal("CONT");
+    }
 }

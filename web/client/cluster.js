@@ -104,13 +104,14 @@ export class Leases {
   }
   /**
    * Acquires a lease for `ttl` seconds. Waits at most `wait` seconds while somebody else has it.
+   * From then on, the session of this client observes what the last holder wrote.
    * @param {string} name
    * @param {string} holder
    * @param {{ ttl?: number, wait?: number, signal?: AbortSignal }} [options]
    * @returns {Promise<Lease>}
    */
   acquire(name, holder, { ttl = 15, wait = 0, signal } = {}) {
-    const timeoutMs = (wait + 10) * 1_000;
+    const timeoutMs = (wait + 15) * 1_000;
     return this.#client.request("POST", path("leases", name, "acquire"), {
       json: { holder, ttl, wait },
       ...idempotent(),
@@ -125,7 +126,9 @@ export class Leases {
    * @returns {Promise<Lease>}
    */
   renew({ name, token, ttl }, signal) {
-    const call = { json: { token }, repeatable: true, timeoutMs: (ttl * 1_000) / 6, signal };
+    // Two nodes can be asked in time, unless that leaves too little for a long round trip.
+    const timeoutMs = Math.max((ttl * 1_000) / 6, 1_000);
+    const call = { json: { token }, repeatable: true, timeoutMs, signal };
     return this.#client.request("POST", path("leases", name, "renew"), call);
   }
   /** @param {Pick<Lease, "name" | "token">} lease @returns {Promise<void>} */
@@ -185,7 +188,8 @@ export class Leadership {
   /** Releases the lease, so that the next one gets it at once. */
   async resign() {
     this.#controller.abort(new Error("the lease was released"));
-    await this.#leases.release(this.lease);
+    // The next holder observes the session that has written.
+    await this.client.leases.release(this.lease);
   }
 
   /** Renews the lease until it is lost. @param {number} renewed */

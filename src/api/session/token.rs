@@ -100,6 +100,16 @@ impl SessionToken {
         self.moments.remove(&origin);
     }
 
+    /// Keeps only the writes and the moments of the incarnations for which `keep` returns true.
+    pub fn retain(&mut self, keep: impl Fn(Origin) -> bool) {
+        self.moments.retain(|origin, _| keep(*origin));
+        for writes in self.writes.values_mut() {
+            let kept = writes.iter().filter(|(replica, _)| keep((*replica).into()));
+            *writes = kept.collect();
+        }
+        self.writes.retain(|_, vector| !vector.is_empty());
+    }
+
     /// Adds the writes of another session.
     pub fn join(&mut self, other: &Self) {
         for (partition, vector) in &other.writes {

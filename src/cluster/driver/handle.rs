@@ -383,6 +383,12 @@ impl Driver {
         self.changes.clone()
     }
 
+    /// Returns a channel that changes whenever a peer connects or disconnects.
+    #[must_use]
+    pub fn up_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
+        self.shared.up.subscribe()
+    }
+
     /// Returns the counts since the start.
     #[must_use]
     pub fn totals(&self) -> DriverTotals {

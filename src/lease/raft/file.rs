@@ -1,27 +1,26 @@
 //! `lease.redb`: what a node must remember about leases. It is not part of the store, of a bundle
 //! or of a backup.
 //!
-//! It has the log of the voters, the id under which this node votes, and the group to which it has
-//! agreed. Every write is durable when it returns.
+//! It has the log of the voters, and the [`Record`] of this node. Every write is durable when it
+//! returns.
 //!
-//! Invariant: a copy of the file gives up its vote. Two nodes with one vote could elect two
-//! leaders, and an old copy has forgotten for whom it voted. A copy is recognized by its inode.
+//! Invariant: a seat ends with its log. A file with another inode is a copy, and gives up its seat:
+//! two nodes with one vote could elect two leaders. This does not find every copy; `witness` finds
+//! more.
 
 use std::{ops::RangeBounds, path::Path, sync::Arc};
 
 use grapevine_util::codec::{self, CodecError};
 use redb::{Database, ReadableDatabase, TableDefinition};
-use serde::{Serialize, de::DeserializeOwned};
-use uuid::Uuid;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::group::VoterId;
+use crate::{bootstrap::NodeState, messages::Handover};
 
 const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log_v1");
 const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta_v1");
-const VOTER: &str = "voter";
-/// The key of the group to which this node has agreed.
-pub(super) const GROUP: &str = "group";
-const FORMAT: u8 = 2;
+const INODE: &str = "inode";
+const RECORD: &str = "record";
+const FORMAT: u8 = 3;
 const CACHE_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// The lease file cannot be read or written.
@@ -43,13 +42,21 @@ fn failed(error: impl Into<redb::Error>) -> LeaseFileError {
     LeaseFileError::File(Box::new(error.into()))
 }
 
+/// What a node must remember besides the log.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) state: NodeState,
+    /// The leases of former groups that the current group has not taken over yet.
+    pub(crate) handovers: Vec<Handover>,
+}
+
 /// The open file. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LeaseFile(Arc<Database>);
 
 impl LeaseFile {
-    /// Opens the file at `path`, or creates it. Returns it with the id under which this node votes.
-    pub(crate) fn open(path: &Path) -> Result<(Self, VoterId), LeaseFileError> {
+    /// Opens the file at `path`, or creates it.
+    pub(crate) fn open(path: &Path) -> Result<(Self, Record), LeaseFileError> {
         let mut options = Database::builder();
         options.set_cache_size(CACHE_BYTES);
         let file = Self(Arc::new(options.create(path).map_err(failed)?));
@@ -57,36 +64,34 @@ impl LeaseFile {
         writing.open_table(LOG).map_err(failed)?;
         writing.open_table(META).map_err(failed)?;
         writing.commit().map_err(failed)?;
+        // Earlier formats have this row. Reading it fails with their version.
+        file.read::<()>("voter")?;
+        let mut record: Record = file.read(RECORD)?.unwrap_or_default();
         let inode = inode(path);
-        if let Some((voter, known)) = file.read::<(VoterId, u64)>(VOTER)? {
-            if known == inode {
-                return Ok((file, voter));
+        if file.read(INODE)? != Some(inode) {
+            if record.state.seat.take().is_some() {
+                tracing::warn!(
+                    "lease.redb is a copy, so this node gives up its vote on leases; to let it vote again, repeat `grapevine cluster voters set`"
+                );
             }
-            tracing::warn!(
-                "lease.redb is a copy, so this node gives up its vote on leases; to let it vote again, repeat `grapevine cluster voters set`"
-            );
+            file.save(&record, true)?;
+            file.write(INODE, &inode)?;
         }
-        let voter = Uuid::now_v7();
-        file.forget_votes(VOTER, &(voter, inode))?;
-        Ok((file, voter))
+        Ok((file, record))
     }
 
-    /// Deletes the log and the votes, and writes the value `key` in the same step. The id of the
-    /// voter and its group stay.
-    pub(super) fn forget_votes(
-        &self,
-        key: &str,
-        value: &impl Serialize,
-    ) -> Result<(), LeaseFileError> {
-        let row = codec::encode_versioned(FORMAT, value)?;
+    /// Writes `record`. With `clears_log`, deletes the log and the votes in the same step.
+    pub(crate) fn save(&self, record: &Record, clears_log: bool) -> Result<(), LeaseFileError> {
+        let row = codec::encode_versioned(FORMAT, record)?;
         let writing = self.0.begin_write().map_err(failed)?;
         {
-            let mut log = writing.open_table(LOG).map_err(failed)?;
-            log.retain(|_, _| false).map_err(failed)?;
             let mut meta = writing.open_table(META).map_err(failed)?;
-            meta.retain(|key, _| [VOTER, GROUP].contains(&key))
-                .map_err(failed)?;
-            meta.insert(key, row.as_slice()).map_err(failed)?;
+            if clears_log {
+                let mut log = writing.open_table(LOG).map_err(failed)?;
+                log.retain(|_, _| false).map_err(failed)?;
+                meta.retain(|key, _| key == INODE).map_err(failed)?;
+            }
+            meta.insert(RECORD, row.as_slice()).map_err(failed)?;
         }
         writing.commit().map_err(failed)
     }
@@ -190,28 +195,38 @@ fn inode(_path: &Path) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::cmp::Reverse;
+
+    use uuid::Uuid;
+
     use super::*;
+    use crate::{bootstrap::Seat, group::GroupId};
 
     #[test]
     #[cfg(unix)]
     fn a_copy_of_the_file_gives_up_its_vote() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let (path, copy) = (directory.path().join("one"), directory.path().join("two"));
-        let (file, voter) = LeaseFile::open(&path).expect("a new file");
+        let (file, mut record) = LeaseFile::open(&path).expect("a new file");
+        let seat = Seat {
+            group: GroupId {
+                epoch: 0,
+                uuid: Reverse(Uuid::nil()),
+            },
+            id: Uuid::nil(),
+            since: 0,
+        };
+        record.state.seat = Some(seat);
+        file.save(&record, true).expect("it is written");
         file.write("vote", &7_u64).expect("it is written");
-        file.write(GROUP, &1_u64).expect("it is written");
-        drop(file);
-        let (file, again) = LeaseFile::open(&path).expect("the file opens again");
-        assert_eq!(again, voter);
-        assert_eq!(
-            file.read::<u64>("vote").expect("it can be read"),
-            Some(7_u64)
-        );
         drop(file);
         std::fs::copy(&path, &copy).expect("the file can be copied");
-        let (file, other) = LeaseFile::open(&copy).expect("the copy opens");
-        assert_ne!(other, voter);
-        assert_eq!(file.read::<u64>("vote").expect("it can be read"), None);
-        assert_eq!(file.read::<u64>(GROUP).expect("it can be read"), Some(1));
+        let reopened = |path| {
+            let (file, record) = LeaseFile::open(path).expect("the file opens");
+            let vote = file.read::<u64>("vote").expect("it can be read");
+            (record.state.seat, vote)
+        };
+        assert_eq!(reopened(&path), (Some(seat), Some(7)));
+        assert_eq!(reopened(&copy), (None, None));
     }
 }

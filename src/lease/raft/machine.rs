@@ -11,52 +11,52 @@ use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
 };
-use tokio::sync::watch;
 
 use super::{
     LeaseFile, LeaseFileError, Types,
-    file::GROUP,
     log::{on_disk, storage_error},
-    types::{LogId, Membership, Snapshot, SnapshotMeta},
+    types::{Entry, LogId, Membership, Snapshot, SnapshotMeta},
 };
 use crate::{
     board::Board,
-    group::VoterGroup,
     leases::{Leases, Outcome},
 };
 
 const SNAPSHOT: &str = "snapshot";
 
-/// The group to which this node has agreed. Cheap to clone.
-#[derive(Clone)]
-pub(crate) struct KnownGroup {
-    file: LeaseFile,
-    group: watch::Sender<Option<VoterGroup>>,
-}
-
-impl KnownGroup {
-    /// Reads the group from `file`.
-    pub(crate) fn read(file: &LeaseFile) -> Result<Self, LeaseFileError> {
-        Ok(Self {
-            group: watch::Sender::new(file.read(GROUP)?),
-            file: file.clone(),
-        })
+impl LeaseFile {
+    fn snapshot(&self) -> Result<Option<(SnapshotMeta, Vec<u8>)>, LeaseFileError> {
+        self.read(SNAPSHOT)
     }
 
-    pub(crate) fn get(&self) -> Option<VoterGroup> {
-        self.group.borrow().clone()
+    /// Returns true if the log reaches `index`.
+    pub(super) fn reaches(&self, index: u64) -> Result<bool, LeaseFileError> {
+        let reaches = |id: LogId| id.index >= index;
+        // In this order, because entries are deleted after a snapshot has them.
+        Ok(self
+            .last_entry::<Entry>()?
+            .is_some_and(|last| reaches(last.log_id))
+            || self
+                .snapshot()?
+                .and_then(|(meta, _)| meta.last_log_id)
+                .is_some_and(reaches))
     }
 
-    /// Remembers `group`. If it is another epoch, the log and the votes of the previous epoch are
-    /// deleted.
-    pub(crate) fn set(&self, group: &VoterGroup) -> Result<(), LeaseFileError> {
-        if self.get().is_some_and(|known| known.epoch != group.epoch) {
-            self.file.forget_votes(GROUP, group)?;
-        } else {
-            self.file.write(GROUP, group)?;
+    /// Returns the leases after the whole log, with the entries that may not be committed.
+    pub(crate) fn replay(&self) -> Result<Leases, LeaseFileError> {
+        let (mut leases, first) = match self.snapshot()? {
+            Some((meta, leases)) => {
+                let first = meta.last_log_id.map_or(0, |id| id.index + 1);
+                (codec::decode(&leases)?, first)
+            }
+            None => (Leases::default(), 0),
+        };
+        for entry in self.entries::<Entry>(first..)? {
+            if let EntryPayload::Normal(change) = &entry.payload {
+                leases.apply(change, entry.log_id.leader_id.term);
+            }
         }
-        self.group.send_replace(Some(group.clone()));
-        Ok(())
+        Ok(leases)
     }
 }
 
@@ -64,29 +64,20 @@ impl KnownGroup {
 pub(crate) struct Machine {
     file: LeaseFile,
     board: Arc<Board>,
-    known: KnownGroup,
-    epoch: u16,
     applied: Option<LogId>,
     membership: Membership,
 }
 
 impl Machine {
     /// Puts the leases of the last snapshot on `board`.
-    pub(crate) fn open(
-        file: LeaseFile,
-        known: KnownGroup,
-        epoch: u16,
-        board: Arc<Board>,
-    ) -> Result<Self, LeaseFileError> {
+    pub(crate) fn open(file: LeaseFile, board: Arc<Board>) -> Result<Self, LeaseFileError> {
         let mut machine = Self {
             file,
             board,
-            known,
-            epoch,
             applied: None,
             membership: Membership::default(),
         };
-        if let Some((meta, leases)) = machine.file.read::<(SnapshotMeta, Vec<u8>)>(SNAPSHOT)? {
+        if let Some((meta, leases)) = machine.file.snapshot()? {
             machine.replace(&meta, &leases)?;
         }
         Ok(machine)
@@ -96,29 +87,7 @@ impl Machine {
         self.board.replace(codec::decode::<Leases>(leases)?);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        match self.membership.log_id() {
-            Some(id) => self.learn(id.index),
-            None => Ok(()),
-        }
-    }
-
-    /// Remembers the voters after they have changed.
-    fn learn(&self, index: u64) -> Result<(), LeaseFileError> {
-        let membership = self.membership.membership();
-        if membership.get_joint_config().len() > 1 {
-            return Ok(());
-        }
-        let voters = membership.voter_ids();
-        let voters = voters.filter_map(|id| Some((id, membership.get_node(&id)?.clone())));
-        let group = VoterGroup {
-            epoch: self.epoch,
-            revision: index + 1,
-            voters: voters.collect(),
-        };
-        match self.known.get() {
-            Some(known) if !known.is_older_than(&group) => Ok(()),
-            _ => self.known.set(&group),
-        }
+        Ok(())
     }
 }
 
@@ -138,11 +107,11 @@ impl RaftStateMachine<Types> for Machine {
             self.applied = Some(entry.log_id);
             let outcome = match entry.payload {
                 EntryPayload::Blank => Outcome::Nothing,
-                EntryPayload::Normal(change) => self.board.apply(&change),
+                EntryPayload::Normal(change) => {
+                    self.board.apply(&change, entry.log_id.leader_id.term)
+                }
                 EntryPayload::Membership(membership) => {
                     self.membership = Membership::new(Some(entry.log_id), membership);
-                    self.learn(entry.log_id.index)
-                        .map_err(|error| storage_error(&error))?;
                     Outcome::Nothing
                 }
             };
@@ -157,7 +126,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
             file: self.file.clone(),
-            leases: self.board.leases(),
+            leases: self.board.read(Leases::clone),
             meta: SnapshotMeta {
                 last_log_id: self.applied,
                 last_membership: self.membership.clone(),
@@ -178,7 +147,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         let file = self.file.clone();
-        let stored = on_disk(move || file.read::<(SnapshotMeta, Vec<u8>)>(SNAPSHOT)).await?;
+        let stored = on_disk(move || file.snapshot()).await?;
         Ok(stored.map(|(meta, leases)| Snapshot {
             meta,
             snapshot: leases,

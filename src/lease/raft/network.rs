@@ -1,6 +1,13 @@
 //! Carries the messages of `openraft` to the other voters.
 
-use std::{future::Future, time::Duration};
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
@@ -11,7 +18,7 @@ use openraft::{
     },
 };
 
-use super::{Snapshot, Types, Vote};
+use super::{Snapshot, Types, Vote, Witness};
 use crate::{
     group::{Voter, VoterId},
     messages::{Call, RaftCall, RaftResponse, Response},
@@ -21,19 +28,22 @@ use crate::{
 /// The pause before a voter that could not be reached is tried again.
 const RETRIED_AFTER: Duration = Duration::from_millis(100);
 
-/// How long a voter may take to install the leases of a snapshot.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a voter may take for a message. `openraft` would allow only the time of a heartbeat,
+/// which is too short for a slow disk or many entries. A dead connection ends the call sooner.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reaches the voters of one group.
+#[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) peers: Peers,
-    pub(crate) epoch: u16,
+    pub(crate) witness: Arc<Witness>,
+    /// True while this voter leads, and a majority responds to it.
+    pub(crate) has_quorum: Arc<AtomicBool>,
 }
 
 /// Reaches one voter.
 pub(crate) struct ToVoter {
-    peers: Peers,
-    epoch: u16,
+    network: Network,
     id: VoterId,
     voter: Voter,
 }
@@ -43,8 +53,7 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, target: VoterId, node: &Voter) -> ToVoter {
         ToVoter {
-            peers: self.peers.clone(),
-            epoch: self.epoch,
+            network: self.clone(),
             id: target,
             voter: node.clone(),
         }
@@ -56,20 +65,31 @@ impl ToVoter {
     async fn call<T>(
         &self,
         call: RaftCall,
-        within: Duration,
         expected: fn(RaftResponse) -> Option<T>,
     ) -> Result<T, Unreachable<Types>> {
+        let network = &self.network;
         let call = Call::Raft {
-            epoch: self.epoch,
             to: self.id,
+            min_indexes: network.witness.min_indexes(),
+            has_quorum: network.has_quorum.load(Ordering::Relaxed),
             call: Box::new(call),
         };
-        let response = self.peers.call(&self.voter, call, within).await;
+        let response = network.peers.call(&self.voter, call, CALL_TIMEOUT).await;
         let response = match response.map_err(|error| Unreachable::new(&error))? {
-            Response::Raft(response) => expected(response),
+            Response::Raft(response, indexes) if network.witness.check(&indexes) => {
+                expected(response)
+            }
             _ => None,
         };
         response.ok_or_else(|| Unreachable::new(&CallError::unexpected()))
+    }
+
+    async fn call_vote(&self, call: RaftCall) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let response = self.call(call, |response| match response {
+            RaftResponse::Vote(response) => Some(response),
+            _ => None,
+        });
+        Ok(response.await?)
     }
 }
 
@@ -79,27 +99,39 @@ impl RaftNetworkV2<Types> for ToVoter {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let call = RaftCall::Append(rpc);
-        let response = self.call(call, option.hard_ttl(), |response| match response {
+        let (witness, vote) = (&self.network.witness, rpc.vote);
+        if let Some(committed) = rpc.leader_commit {
+            witness.committed(vote, committed.index);
+        }
+        let last = rpc.entries.last().map(|entry| entry.log_id);
+        let last = last.or(rpc.prev_log_id);
+        let response = self.call(RaftCall::Append(rpc), |response| match response {
             RaftResponse::Append(response) => Some(response),
             _ => None,
         });
-        Ok(response.await?)
+        let response = response.await?;
+        if let (AppendEntriesResponse::Success, Some(last)) = (&response, last) {
+            witness.acknowledged(self.id, vote, last.index);
+        }
+        Ok(response)
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<Types>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.call_vote(RaftCall::PreVote(rpc)).await
     }
 
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let call = RaftCall::Vote(rpc);
-        let response = self.call(call, option.hard_ttl(), |response| match response {
-            RaftResponse::Vote(response) => Some(response),
-            _ => None,
-        });
-        Ok(response.await?)
+        self.call_vote(RaftCall::Vote(rpc)).await
     }
 
     async fn full_snapshot(
@@ -114,7 +146,7 @@ impl RaftNetworkV2<Types> for ToVoter {
             meta: snapshot.meta,
             leases: snapshot.snapshot,
         };
-        let installed = self.call(call, SNAPSHOT_TIMEOUT, |response| match response {
+        let installed = self.call(call, |response| match response {
             RaftResponse::Snapshot(vote) => Some(SnapshotResponse::new(vote)),
             _ => None,
         });

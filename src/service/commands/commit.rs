@@ -49,6 +49,7 @@ impl Service {
             ));
         }
         self.wait_for_writes(caller, &session, &partitions).await?;
+        self.wait_for_earlier_holders(caller, &writes).await?;
         for write in writes.iter_mut().flatten() {
             self.renew_message_id(write)?;
         }

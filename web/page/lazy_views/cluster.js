@@ -136,7 +136,7 @@ function Leases() {
     if (isForbidden.current) return undefined;
     const response = grapevine.request("GET", "/v1/cluster/voters");
     response.catch(({ status }) => (isForbidden.current = status === 403));
-    /** @type {{ voters: { name: string, reachable: boolean, leading: boolean }[], working: boolean }} */
+    /** @type {{ voters: { name: string, voting: boolean, leading: boolean }[], working: boolean }} */
     const { voters, working } = await response;
     /** @type {{ items: { name: string, holder: string, since: string }[] }} */
     const { items } = working ? await grapevine.request("GET", "/v1/leases", { query: { limit: MAX_LEASES } }) : { items: [] };
@@ -144,8 +144,8 @@ function Leases() {
   };
   const { data } = useData(read, [], { everyMs: REFRESH_MS });
   if (!data?.voters.length) return null;
-  const names = data.voters.map(({ name, reachable, leading }) => {
-    const state = leading ? t.cluster.leads : reachable ? "" : t.cluster.silent;
+  const names = data.voters.map(({ name, voting, leading }) => {
+    const state = leading ? t.cluster.leads : voting ? "" : t.cluster.silent;
     return state ? `${name} (${state})` : name;
   });
   return html`<h2>${t.cluster.leases}</h2>

@@ -1,0 +1,342 @@
+//! What the leader of the voters does: it gives out the leases, renews them and ends them.
+//!
+//! Invariants: before the leader responds, more than half of the voters have confirmed that it
+//! still leads, after the request arrived. So a leader that was replaced without knowing it gives
+//! no response. A renewal needs no write to a disk: a later leader gives every lease its full time
+//! again. While it waits for the leases of a former group, it serves no client.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use openraft::{ChangeMembers, ServerState};
+use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
+
+use super::{
+    board::HeldLease,
+    bootstrap::Seat,
+    group::{Voter, VoterGroup, VoterId},
+    leases::{AcquireRequest, Change, Outcome, Token},
+    messages::{Call, Command, Handover, NotDone, Reply, Response},
+    running_voter::{AGREE_TIMEOUT, RunningVoter},
+};
+
+/// How long a change of the voters may take.
+pub(super) const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long a node may take to become a learner: it writes to its disk and starts its voter.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of leases that end in one change.
+const MAX_ENDED_AT_ONCE: usize = 500;
+/// How often somebody who waits for a lease makes sure that the leader still leads.
+const CONFIRMED_EVERY: Duration = Duration::from_secs(1);
+
+fn count(total: &AtomicU64, number: usize) {
+    total.fetch_add(u64::try_from(number).unwrap_or(u64::MAX), Ordering::Relaxed);
+}
+
+impl RunningVoter {
+    /// Does something that only the leader can do.
+    pub(super) async fn command(&self, command: Command) -> Result<Reply, NotDone> {
+        match command {
+            Command::Acquire {
+                acquisition,
+                wait_ms,
+            } => self.acquire(acquisition, wait_ms).await,
+            Command::Renew { name, token } => {
+                let requested_ms = self.board.now_ms();
+                self.confirm().await?;
+                let renewed = self.renew(&name, token, requested_ms, Reply::Renewed);
+                let is_renewed = matches!(renewed, Reply::Renewed(_));
+                count(&self.context.totals.renewed, is_renewed.into());
+                Ok(renewed)
+            }
+            Command::Release {
+                name,
+                token,
+                session,
+            } => {
+                // The token of a former group may be equal to that of another holder here.
+                self.check_not_paused()?;
+                let release = Change::Release {
+                    name,
+                    token,
+                    session,
+                };
+                if let Outcome::Ended(number) = self.write(release).await? {
+                    count(&self.context.totals.released, number);
+                }
+                Ok(Reply::Done)
+            }
+            Command::LastRelease { name } => Ok(Reply::LastRelease(self.last_release(&name))),
+            Command::Observe {
+                name,
+                seen,
+                wait_ms,
+            } => self.observe(&name, seen, wait_ms).await,
+            Command::List {
+                prefix,
+                after,
+                limit,
+            } => {
+                self.confirm().await?;
+                let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+                Ok(Reply::Page(self.board.list(&prefix, &after, limit)))
+            }
+            Command::Reconfigure { voters, above } => {
+                let _one = self.reconfiguring.lock().await;
+                self.confirm().await?;
+                self.write(Change::Raise(above)).await?;
+                let changed = timeout(RECONFIGURE_TIMEOUT, self.reconfigure(voters)).await;
+                let changed = changed.unwrap_or_else(|_| Err("it took too long".to_owned()));
+                Ok(changed.map_or_else(Reply::Interrupted, Reply::Voters))
+            }
+            Command::TakeOver(handover) => self.take_over(handover).await,
+        }
+    }
+
+    async fn acquire(&self, acquisition: AcquireRequest, wait_ms: u64) -> Result<Reply, NotDone> {
+        let name = &acquisition.name;
+        let deadline = Instant::now() + Duration::from_millis(wait_ms);
+        let has_it = self.board.get(name);
+        let has_it = has_it.is_some_and(|current| acquisition.is_retry_of(&current.lease));
+        let _permit = if wait_ms > 0 && !has_it {
+            let permit = timeout_at(deadline, self.wait_queues.acquire(name)).await;
+            permit.ok()
+        } else {
+            None
+        };
+        loop {
+            let requested_ms = self.board.now_ms();
+            self.confirm().await?;
+            let token = match self.board.get(name) {
+                None => {
+                    let change = Change::Acquire {
+                        acquisition: acquisition.clone(),
+                        now_ms: self.context.clock.unix_ms(),
+                        above: self.group()?.above,
+                    };
+                    match self.write(change).await? {
+                        Outcome::Granted(lease) => {
+                            count(&self.context.totals.acquired, 1);
+                            lease.token
+                        }
+                        Outcome::Full => return Ok(Reply::Full),
+                        Outcome::NoRoom => return Ok(Reply::NoRoom),
+                        // Another holder was faster.
+                        Outcome::Held(_) | Outcome::Ended(_) | Outcome::Nothing => continue,
+                    }
+                }
+                // The holder sends its request again, because it got no response.
+                Some(current) if acquisition.is_retry_of(&current.lease) => current.lease.token,
+                Some(current) if Instant::now() >= deadline => {
+                    return Ok(Reply::Refused(Some(current)));
+                }
+                Some(current) => {
+                    let token = Some(current.lease.token);
+                    self.wait_for_another(name, token, deadline).await;
+                    continue;
+                }
+            };
+            let acquired = |lease| Reply::Acquired(lease, self.last_release(name));
+            return Ok(self.renew(name, token, requested_ms, acquired));
+        }
+    }
+
+    fn last_release(&self, name: &str) -> Option<String> {
+        self.board
+            .read(|leases| leases.released(name).map(str::to_owned))
+    }
+
+    fn group(&self) -> Result<VoterGroup, NotDone> {
+        let group = self.groups().get(self.seat().group).cloned();
+        group.ok_or(NotDone::OtherGroups)
+    }
+
+    /// Gives a lease its full time from `requested_ms` on, unless it has ended or is ending.
+    fn renew(
+        &self,
+        name: &str,
+        token: Token,
+        requested_ms: u64,
+        reply: impl FnOnce(HeldLease) -> Reply,
+    ) -> Reply {
+        let renewed = self.board.renew(name, token, requested_ms);
+        match self.board.get(name) {
+            Some(current) if current.lease.token != token => Reply::Refused(Some(current)),
+            Some(current) if renewed => reply(current),
+            Some(_) | None => Reply::Refused(None),
+        }
+    }
+
+    async fn observe(
+        &self,
+        name: &str,
+        seen: Option<Token>,
+        wait_ms: u64,
+    ) -> Result<Reply, NotDone> {
+        let deadline = Instant::now() + Duration::from_millis(wait_ms);
+        loop {
+            self.confirm().await?;
+            let current = self.board.get(name);
+            let is_other = current.as_ref().map(|current| current.lease.token) != seen;
+            if is_other || Instant::now() >= deadline {
+                return Ok(Reply::State(current));
+            }
+            self.wait_for_another(name, seen, deadline).await;
+        }
+    }
+
+    /// Waits until the lease has another holder than `seen`, or for a while.
+    async fn wait_for_another(&self, name: &str, seen: Option<Token>, deadline: Instant) {
+        let mut changes = self.board.changes();
+        let another = changes.wait_for(|_| {
+            let current = self.board.get(name);
+            current.map(|current| current.lease.token) != seen
+        });
+        let until = deadline.min(Instant::now() + CONFIRMED_EVERY);
+        let _later = timeout_at(until, another).await;
+    }
+
+    /// Makes sure that this voter may serve a client.
+    async fn confirm(&self) -> Result<(), NotDone> {
+        self.confirm_leading().await?;
+        self.note_contact(false);
+        self.check_not_paused()
+    }
+
+    fn check_not_paused(&self) -> Result<(), NotDone> {
+        let awaited = self.awaited().pop_first();
+        awaited.map_or(Ok(()), |group| Err(NotDone::Paused(group)))
+    }
+
+    /// Makes the voters agree on `change`.
+    async fn write(&self, change: Change) -> Result<Outcome, NotDone> {
+        match timeout(AGREE_TIMEOUT, self.raft.client_write(change)).await {
+            Ok(Ok(written)) => Ok(written.data),
+            Ok(Err(_)) | Err(_) => Err(NotDone::NoLeader),
+        }
+    }
+
+    /// Ends the leases whose time is over, if this voter leads. `led` is the last term in which it
+    /// has begun to lead.
+    pub(super) async fn end_expired(&self, led: &mut Option<u64>) {
+        let (state, term) = self.metrics(|metrics| (metrics.state, metrics.current_term));
+        if state != ServerState::Leader {
+            return;
+        }
+        if *led != Some(term) {
+            if self.confirm_leading().await.is_ok() {
+                // The holders may have renewed their leases at the leader before.
+                self.board.restart();
+                *led = Some(term);
+                tracing::info!(term, "this node leads the voters for leases");
+            }
+            return;
+        }
+        let leases = self.board.expired(MAX_ENDED_AT_ONCE);
+        if leases.is_empty() {
+            return;
+        }
+        let names: Vec<&str> = leases.iter().map(|(name, _)| name.as_str()).collect();
+        let names = names.join(",");
+        if let Ok(Outcome::Ended(number)) = self.write(Change::Expire { leases, term }).await {
+            tracing::info!(leases = names, "leases were not renewed in time");
+            count(&self.context.totals.expired, number);
+        }
+    }
+
+    /// Blocks the leases that a former group has given out, and continues above its tokens.
+    async fn take_over(&self, handover: Handover) -> Result<Reply, NotDone> {
+        self.confirm_leading().await?;
+        let (groups, own) = (self.groups(), self.group()?);
+        let former = groups.get(handover.group);
+        let is_complete = self.board.read(|leases| {
+            former.is_none_or(|former| former.has_majority(|id, _| leases.has_taken_over(id)))
+        });
+        // A lost voter that starts again after weeks must not end the leases of today.
+        let is_awaited =
+            !own.replaces.contains(&handover.group) || own.survivors.contains(&handover.voter);
+        let may_be_held = !is_complete && (is_awaited || handover.had_leader);
+        let former_above = former.map(|former| former.above).unwrap_or_default();
+        let change = Change::TakeOver {
+            voter: handover.voter,
+            leases: if may_be_held {
+                handover.leases
+            } else {
+                Vec::new()
+            },
+            now_ms: self.context.clock.unix_ms(),
+            above: own.above.max(former_above).max(handover.last_token),
+        };
+        self.write(change).await.map(|_| Reply::Done)
+    }
+
+    /// Replaces the voters. A node that does not vote now gets a new id, and first learns the log.
+    async fn reconfigure(
+        &self,
+        voters: Vec<(Option<VoterId>, Voter)>,
+    ) -> Result<VoterGroup, String> {
+        let stored = self.metrics(|metrics| metrics.membership_config.clone());
+        // They are left from a change that was interrupted.
+        let learners: BTreeSet<VoterId> = stored.membership().learner_ids().collect();
+        let mut since = stored.log_id().map_or(0, |id| id.index + 1);
+        if !learners.is_empty() {
+            since = self
+                .change_members(ChangeMembers::RemoveNodes(learners))
+                .await?;
+        }
+        let mut next = BTreeMap::new();
+        for (id, voter) in voters {
+            let id = match id.filter(|id| stored.voter_ids().any(|voting| voting == *id)) {
+                Some(id) => id,
+                None => self.add_learner(&voter, since).await?,
+            };
+            next.insert(id, voter);
+        }
+        let ids = next.keys().copied().collect();
+        Ok(VoterGroup {
+            revision: self
+                .change_members(ChangeMembers::ReplaceAllVoters(ids))
+                .await?,
+            voters: next,
+            ..self.group().map_err(|_| "other voters were set")?
+        })
+    }
+
+    /// Returns the revision of the group after the change.
+    async fn change_members(&self, change: ChangeMembers<VoterId, Voter>) -> Result<u64, String> {
+        let changed = self.raft.change_membership(change, false).await;
+        Ok(changed.map_err(|error| error.to_string())?.log_id.index + 1)
+    }
+
+    /// Gives a node a seat, and waits until it has the log.
+    async fn add_learner(&self, voter: &Voter, since: u64) -> Result<VoterId, String> {
+        let seat = Seat {
+            group: self.seat().group,
+            id: Uuid::now_v7(),
+            since,
+        };
+        let failed = |why: String| format!("{} cannot become a voter: {why}", voter.name);
+        let join = Call::Join(self.groups(), seat);
+        let joined = self.context.peers.call(voter, join, JOIN_TIMEOUT).await;
+        let Response::Accepted(true) = joined.map_err(|error| failed(error.to_string()))? else {
+            return Err(failed("it has accepted other voters".to_owned()));
+        };
+        let added = self.raft.add_learner(seat.id, voter.clone(), false).await;
+        let added = added.map_err(|error| failed(error.to_string()))?.log_id;
+        // Without its votes, the group could lose its majority for good.
+        let wait = self.raft.wait(Some(RECONFIGURE_TIMEOUT));
+        let caught_up = wait.metrics(
+            |metrics| {
+                let replication = metrics.replication.as_ref();
+                replication.is_none_or(|all| all.get(&seat.id).is_some_and(|it| *it >= Some(added)))
+            },
+            "the learner has the log",
+        );
+        let late = |_| failed("it does not get the leases".to_owned());
+        caught_up.await.map(|_| seat.id).map_err(late)
+    }
+}

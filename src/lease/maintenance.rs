@@ -1,0 +1,112 @@
+//! The background work of leases. A node that is no voter sends nothing while nothing changes.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use grapevine_crdt::ReplicaId;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    Leasing,
+    group::{Groups, Voter},
+    messages::{Command, Reply},
+};
+
+/// How often the voter and the connections are checked.
+const CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// The first pause before a member that did not respond is told again. It doubles each time.
+const MIN_RETRY_PAUSE: Duration = Duration::from_millis(500);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
+
+impl Leasing {
+    /// Runs for ever.
+    pub(super) async fn maintain(self) {
+        tokio::join!(self.announce(), self.hand_over(), self.watch_voter());
+    }
+
+    /// Tells each connected member the groups, once after each change. So all nodes come to know
+    /// the same groups, also those that were away or belonged to another cluster.
+    async fn announce(&self) {
+        if self.0.peers.is_metered() {
+            // It learns them when it uses a lease.
+            return;
+        }
+        let mut told: BTreeMap<ReplicaId, Groups> = BTreeMap::new();
+        let (mut record, mut peers) = (self.0.participant.changes(), self.0.driver.up_changes());
+        let mut pause = MIN_RETRY_PAUSE;
+        loop {
+            let (groups, connected) = (self.0.participant.groups(), self.connected().await);
+            told.retain(|replica, known| connected.contains_key(replica) && *known == groups);
+            let mut exchanges = Vec::new();
+            for (replica, member) in &connected {
+                if groups.current().is_some() && !told.contains_key(replica) {
+                    exchanges.push(self.tell(*replica, member));
+                }
+            }
+            let responses = join_all(exchanges).await;
+            let is_done = responses.iter().all(Option::is_some);
+            told.extend(
+                responses
+                    .into_iter()
+                    .flatten()
+                    .map(|it| (it, groups.clone())),
+            );
+            tokio::select! {
+                Ok(()) = record.changed() => pause = MIN_RETRY_PAUSE,
+                Ok(()) = peers.changed() => pause = MIN_RETRY_PAUSE,
+                () = sleep(pause), if !is_done => pause = MAX_RETRY_PAUSE.min(pause * 2),
+                else => return,
+            }
+        }
+    }
+
+    async fn tell(&self, replica: ReplicaId, member: &Voter) -> Option<ReplicaId> {
+        self.exchange(member).await.map(|_| replica)
+    }
+
+    /// Hands the leases of stopped groups to the current one.
+    async fn hand_over(&self) {
+        let mut changes = self.0.participant.changes();
+        loop {
+            let record = changes.borrow_and_update().clone();
+            let current = record.state.groups.current_id();
+            let mut due = record.handovers.iter();
+            let Some(handover) = due.find(|handover| Some(handover.group) < current) else {
+                let _never_closed = changes.changed().await;
+                continue;
+            };
+            let taken = self.command(Command::TakeOver(handover.clone())).await;
+            let participant = &self.0.participant;
+            if !matches!(taken, Ok(Reply::Done))
+                || participant.forget_handover(handover.voter).await.is_err()
+            {
+                let _late = timeout(MIN_RETRY_PAUSE, changes.changed()).await;
+            }
+        }
+    }
+
+    /// Stores what the voter of this node has found out.
+    async fn watch_voter(&self) {
+        let participant = &self.0.participant;
+        loop {
+            sleep(CHECK_PERIOD).await;
+            self.0.peers.close_idle();
+            let Some(voter) = participant.voter() else {
+                continue;
+            };
+            if voter.is_reverted() {
+                tracing::error!(
+                    "the log in lease.redb went back, so this node gives up its vote on leases; \
+                     to let it vote again, repeat `grapevine cluster voters set`"
+                );
+                if let Err(error) = participant.give_up(voter.seat()).await {
+                    tracing::warn!(%error, "cannot store that this node has given up its vote");
+                }
+            } else if let Some(group) = voter.committed_group() {
+                let mut groups = participant.groups();
+                groups.insert(&group);
+                participant.learn(&groups).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Decides which members this node talks to about leases, and calls them.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use grapevine_cluster::Member;
+use grapevine_crdt::ReplicaId;
+use tokio::task::spawn_blocking;
+use uuid::Uuid;
+
+use super::{
+    Leasing,
+    group::Voter,
+    messages::{Call, Report, Response},
+    peers::CallError,
+};
+
+/// How long a node may take to say what it knows, with a new connection.
+pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const METERED_ASK_TIMEOUT: Duration = Duration::from_secs(6);
+/// How long after its start a node may still lack connections to members that it can reach.
+const CONNECTED_WITHIN: Duration = Duration::from_secs(10);
+
+impl Leasing {
+    /// Returns the unmetered members to which this node has a direct connection for sync.
+    pub async fn connected(&self) -> BTreeMap<ReplicaId, Voter> {
+        let peers = self.0.driver.peers().await;
+        let up = peers.into_iter().filter_map(|peer| peer.info);
+        up.filter(|info| !info.metered)
+            .map(|info| {
+                let member = Voter {
+                    name: info.name,
+                    store: info.store,
+                    peer: info.peer,
+                };
+                (info.replica, member)
+            })
+            .collect()
+    }
+
+    /// Reads the entries of the member list.
+    pub(super) async fn listed(&self) -> Vec<Member> {
+        let members = self.0.members.clone();
+        let listed = spawn_blocking(move || members.members()).await;
+        let listed = listed.ok().and_then(Result::ok).unwrap_or_default();
+        listed.into_iter().map(|(_, member)| member).collect()
+    }
+
+    /// Returns the members of the cluster by their stores, this node included. Nobody dials a
+    /// metered member, so it only counts if it was named as a voter.
+    pub(super) async fn members(&self) -> BTreeMap<Uuid, Voter> {
+        let groups = self.0.participant.groups();
+        let is_voter = |store| {
+            let all = groups.current().into_iter().chain(groups.former());
+            all.flat_map(|it| it.voters.values())
+                .any(|it| it.store == store)
+        };
+        let listed = self.listed().await.into_iter();
+        let listed = listed.filter(|member| !member.metered || is_voter(member.store_id));
+        // A later incarnation of a store replaces an earlier one.
+        let listed = listed.map(|member| Voter {
+            name: member.name,
+            store: member.store_id,
+            peer: member.peer,
+        });
+        // The member list of a peer arrives a moment after its connection.
+        let connected = self.connected().await.into_values();
+        let ours = (!self.0.peers.is_metered()).then(|| self.0.ours.clone());
+        let all = listed.chain(connected).chain(ours);
+        all.map(|member| (member.store, member)).collect()
+    }
+
+    /// Returns the other members from which writes can arrive directly, now or in a moment.
+    pub async fn neighbours(&self) -> Vec<Voter> {
+        let connected = self.connected().await;
+        let is_new = self.0.started.elapsed() < CONNECTED_WITHIN;
+        // A metered node keeps only one connection.
+        let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_metered());
+        let refused = self.0.driver.refused();
+        let mut members = self.members().await;
+        members.remove(&self.0.ours.store);
+        members.retain(|store, member| {
+            let may_connect = (is_connecting || self.0.peers.is_open(*store))
+                && !refused.iter().any(|refused| refused.name == member.name);
+            may_connect || connected.values().any(|peer| peer.store == *store)
+        });
+        members.into_values().collect()
+    }
+
+    /// Sends a query to the [`LocalData`](super::LocalData) of a member. Returns `None` if it does
+    /// not respond in time.
+    pub async fn ask(&self, member: &Voter, query: Vec<u8>) -> Option<Vec<u8>> {
+        match self
+            .call(member, Call::Data(query), self.ask_timeout())
+            .await
+        {
+            Ok(Response::Data(response)) => Some(response),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    /// Tells a node the groups that this one knows, and learns those that it knows.
+    pub(super) async fn exchange(&self, node: &Voter) -> Option<Report> {
+        let call = Call::Exchange(self.0.participant.groups());
+        let Ok(Response::Report(report)) = self.call(node, call, self.ask_timeout()).await else {
+            return None;
+        };
+        self.0.participant.learn(&report.state.groups).await;
+        Some(*report)
+    }
+
+    /// Exchanges the groups with several nodes at once. Returns the reports by their stores.
+    pub(super) async fn exchange_all<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a Voter>,
+    ) -> BTreeMap<Uuid, Report> {
+        let mut exchanges = Vec::new();
+        for node in nodes {
+            exchanges.push(async { Some((node.store, self.exchange(node).await?)) });
+        }
+        join_all(exchanges).await.into_iter().flatten().collect()
+    }
+
+    fn ask_timeout(&self) -> Duration {
+        if self.0.peers.is_metered() {
+            METERED_ASK_TIMEOUT
+        } else {
+            ASK_TIMEOUT
+        }
+    }
+
+    /// Asks a node, which may be this one.
+    pub(super) async fn call(
+        &self,
+        node: &Voter,
+        call: Call,
+        within: Duration,
+    ) -> Result<Response, CallError> {
+        if node.store == self.0.ours.store {
+            return Ok(self.handle_call(call).await);
+        }
+        self.0.peers.call(node, call, within).await
+    }
+}

@@ -1,0 +1,281 @@
+//! The part of this node in the groups of voters: its durable state, and its voter if it has one.
+//!
+//! Invariants: a voter runs only in the active seat of the state. It has stopped before a state
+//! without this seat is stored. If its group was stopped, the same write stores its leases, until
+//! the current group has taken them over.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use arc_swap::ArcSwapOption;
+use tokio::{sync::watch, task::spawn_blocking, time::Instant};
+
+use super::{
+    LeaseFileError,
+    bootstrap::{NodeState, Seat},
+    group::{Groups, VoterId},
+    messages::{Handover, Report},
+    peers::lock,
+    raft::{LeaseFile, Record},
+    running_voter::{RunningVoter, VoterContext},
+};
+
+/// Maximum number of handovers that wait. Only failed bootstraps in a row make more than one.
+const MAX_HANDOVERS: usize = 16;
+/// How long after its last contact with this voter a leader may have confirmed a renewal.
+const CONTACT_MARGIN: Duration = Duration::from_secs(2);
+
+/// The part of this node in the groups of voters.
+pub(super) struct Participant {
+    path: PathBuf,
+    context: VoterContext,
+    /// The lease file, once there is something to store. Locked during each change.
+    storage: tokio::sync::Mutex<Storage>,
+    record: watch::Sender<Arc<Record>>,
+    voter: ArcSwapOption<RunningVoter>,
+    /// When this node last saw two groups meet.
+    last_conflict: Mutex<Option<Instant>>,
+}
+
+enum Storage {
+    NoFile,
+    Open(LeaseFile),
+    Closed,
+}
+
+impl Participant {
+    /// Opens the lease file if there is one, and votes if this node is a voter.
+    pub(super) async fn start(
+        path: PathBuf,
+        context: VoterContext,
+    ) -> Result<Arc<Self>, LeaseFileError> {
+        let (mut storage, mut record) = (Storage::NoFile, Record::default());
+        if path.exists() {
+            let path = path.clone();
+            let (file, stored) = blocking(move || LeaseFile::open(&path)).await?;
+            (storage, record) = (Storage::Open(file), stored);
+        }
+        let participant = Arc::new(Self {
+            path,
+            context,
+            storage: tokio::sync::Mutex::new(storage),
+            record: watch::Sender::new(Arc::new(record)),
+            voter: ArcSwapOption::empty(),
+            last_conflict: Mutex::default(),
+        });
+        participant.update(|_| ()).await?;
+        Ok(participant)
+    }
+
+    /// Stops to vote, and closes the file.
+    pub(super) async fn stop(&self) {
+        let mut storage = self.storage.lock().await;
+        if let Some(voter) = self.voter.swap(None) {
+            voter.stop().await;
+        }
+        *storage = Storage::Closed;
+    }
+
+    pub(super) fn record(&self) -> Arc<Record> {
+        self.record.borrow().clone()
+    }
+
+    pub(super) fn groups(&self) -> Groups {
+        self.record.borrow().state.groups.clone()
+    }
+
+    /// Returns a channel that changes with the record.
+    pub(super) fn changes(&self) -> watch::Receiver<Arc<Record>> {
+        self.record.subscribe()
+    }
+
+    pub(super) fn voter(&self) -> Option<Arc<RunningVoter>> {
+        self.voter.load_full()
+    }
+
+    pub(super) fn report(&self) -> Report {
+        let record = self.record();
+        let seat = record.state.active_seat();
+        let voter = self
+            .voter()
+            .filter(|it| Some(it.seat()) == seat && it.is_running());
+        let voter = voter.as_ref();
+        Report {
+            state: record.state.clone(),
+            voter: voter.map(|voter| voter.seat().id),
+            leader: voter.and_then(|voter| voter.leader()).map(|(id, _)| id),
+            awaited: voter.map(|voter| voter.awaited()).unwrap_or_default(),
+            handovers: record.handovers.iter().map(|it| it.voter).collect(),
+        }
+    }
+
+    pub(super) fn last_conflict(&self) -> Option<Instant> {
+        *lock(&self.last_conflict)
+    }
+
+    /// Adds the groups that another node knows.
+    pub(super) async fn learn(self: &Arc<Self>, groups: &Groups) {
+        let before = self.record();
+        self.note_conflict(&before.state.groups, groups);
+        let mut after = before.state.clone();
+        after.learn(groups);
+        if after == before.state {
+            return;
+        }
+        let groups = groups.clone();
+        let learned = self.update(move |record| record.state.learn(&groups));
+        if let Err(error) = learned.await {
+            tracing::warn!(%error, "cannot store the voters for leases");
+        }
+    }
+
+    /// Raises the alarm if two nodes follow groups that may both have given out leases.
+    fn note_conflict(&self, ours: &Groups, theirs: &Groups) {
+        let (Some(ours), Some(theirs)) = (ours.current(), theirs.current()) else {
+            return;
+        };
+        let (winner, loser) = if ours.id < theirs.id {
+            (theirs, ours)
+        } else {
+            (ours, theirs)
+        };
+        let has_leader = || self.voter().is_some_and(|voter| voter.leader().is_some());
+        let is_expected = winner.replaces.contains(&loser.id) && !(loser == ours && has_leader());
+        if winner.id == loser.id || is_expected {
+            return;
+        }
+        let previous = lock(&self.last_conflict).replace(Instant::now());
+        if previous.is_none_or(|previous| previous.elapsed() > Duration::from_secs(60)) {
+            tracing::error!(
+                continues = winner.names(),
+                stops = loser.names(),
+                "two groups of voters have met; a lease may have had two holders"
+            );
+        }
+    }
+
+    /// Gives up the vote of a voter whose log went back.
+    pub(super) async fn give_up(self: &Arc<Self>, seat: Seat) -> Result<(), LeaseFileError> {
+        let give_up = move |record: &mut Record| record.state.seat.take_if(|it| *it == seat);
+        self.update(give_up).await.map(drop)
+    }
+
+    /// Forgets leases that the current group has taken over.
+    pub(super) async fn forget_handover(
+        self: &Arc<Self>,
+        voter: VoterId,
+    ) -> Result<(), LeaseFileError> {
+        self.update(move |record| record.handovers.retain(|it| it.voter != voter))
+            .await
+    }
+
+    /// Changes the record, stores it, and starts or stops the voter. It runs to its end even if the
+    /// caller gives up.
+    pub(super) async fn update<T: Send + 'static>(
+        self: &Arc<Self>,
+        change: impl FnOnce(&mut Record) -> T + Send + 'static,
+    ) -> Result<T, LeaseFileError> {
+        let participant = self.clone();
+        let updated = tokio::spawn(async move {
+            let mut storage = participant.storage.lock().await;
+            let mut record = Record::clone(&participant.record());
+            let result = change(&mut record);
+            participant.save(&mut storage, record).await?;
+            participant.start_voter(&storage).await?;
+            Ok(result)
+        });
+        updated.await.unwrap_or(Err(LeaseFileError::Closed))
+    }
+
+    async fn save(&self, storage: &mut Storage, mut record: Record) -> Result<(), LeaseFileError> {
+        let before = self.record();
+        if record.state == before.state && record.handovers.len() == before.handovers.len() {
+            return Ok(());
+        }
+        let clears_log = record.state.seat != before.state.seat;
+        if !clears_log && record.state.proposal == before.state.proposal {
+            // It promises nothing. So a node whose disk fails still finds the voters.
+            self.record.send_replace(Arc::new(record.clone()));
+        }
+        let file = self.open(storage).await?;
+        let mut silence = None;
+        if clears_log && let Some(voter) = self.voter.swap(None) {
+            voter.stop().await;
+            silence = voter.silence();
+        }
+        let stopped = before.state.active_seat();
+        let stopped = stopped.filter(|seat| is_stopped(*seat, &record.state));
+        let saved = blocking(move || {
+            if let Some(seat) = stopped {
+                record.handovers.insert(0, handover(&file, seat, silence)?);
+                record.handovers.truncate(MAX_HANDOVERS);
+            }
+            file.save(&record, clears_log).map(|()| record)
+        });
+        self.record.send_replace(Arc::new(saved.await?));
+        Ok(())
+    }
+
+    async fn open(&self, storage: &mut Storage) -> Result<LeaseFile, LeaseFileError> {
+        match storage {
+            Storage::Open(file) => Ok(file.clone()),
+            Storage::Closed => Err(LeaseFileError::Closed),
+            Storage::NoFile => {
+                let path = self.path.clone();
+                let (file, _empty) = blocking(move || LeaseFile::open(&path)).await?;
+                *storage = Storage::Open(file.clone());
+                Ok(file)
+            }
+        }
+    }
+
+    async fn start_voter(&self, storage: &Storage) -> Result<(), LeaseFileError> {
+        if let (Storage::Open(file), Some(seat)) = (storage, self.record().state.active_seat())
+            && self.voter.load().is_none()
+            // A voter that has become metered counts as down.
+            && !self.context.peers.is_metered()
+        {
+            let (file, context) = (file.clone(), self.context.clone());
+            let voter = RunningVoter::start(seat, file, self.changes(), context).await?;
+            self.voter.store(Some(voter));
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if another group takes the place of that of `seat`.
+fn is_stopped(seat: Seat, state: &NodeState) -> bool {
+    state.proposal.is_some() || state.groups.current_id() != Some(seat.group)
+}
+
+/// Reads the leases of a voter that has stopped. `silence` is the time since it had a leader. A
+/// renewal needs a majority, so a majority of the handovers covers every lease that still lasts.
+fn handover(
+    file: &LeaseFile,
+    seat: Seat,
+    silence: Option<Duration>,
+) -> Result<Handover, LeaseFileError> {
+    let leases = file.replay()?;
+    let over = silence.unwrap_or_default().saturating_sub(CONTACT_MARGIN);
+    let lasting = leases.after("");
+    let lasting = lasting.filter(|(_, lease)| Duration::from_millis(lease.ttl_ms) > over);
+    Ok(Handover {
+        group: seat.group,
+        voter: seat.id,
+        last_token: leases.last_token(),
+        leases: lasting
+            .map(|(name, lease)| (name.to_owned(), lease.ttl_ms))
+            .collect(),
+        had_leader: silence.is_some(),
+    })
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, LeaseFileError> + Send + 'static,
+) -> Result<T, LeaseFileError> {
+    let done = spawn_blocking(work).await;
+    done.unwrap_or(Err(LeaseFileError::Closed))
+}

@@ -1,0 +1,210 @@
+//! Passes commands to the leader of the voters.
+//!
+//! A node asks all voters at once who leads, so a voter that hangs delays nobody. If it has no
+//! connection to the leader, a follower relays the command.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures_util::future::select_all;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{
+    LeaseError, Leasing,
+    group::{GroupId, Voter, VoterGroup},
+    leader::RECONFIGURE_TIMEOUT,
+    messages::{Call, Command, NotDone, Reply, Response},
+    peers::lock,
+};
+
+/// How long a request waits for a leader. The voters need about 2 s to elect a new one.
+const LED_WITHIN: Duration = Duration::from_secs(5);
+/// How long the leader may take for a request, besides the time that the request wants to wait. A
+/// dead connection ends the call sooner.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before a voter is asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The way to the leader.
+#[derive(Clone, Debug)]
+pub(super) struct Route {
+    leader: Voter,
+    /// The voter that has named it.
+    via: Voter,
+}
+
+impl Leasing {
+    /// Passes `command` to the leader. Tries again while the voters elect one.
+    pub(super) async fn command(&self, command: Command) -> Result<Reply, LeaseError> {
+        self.current_group().await.ok_or(LeaseError::NoVoters)?;
+        let wait_ends = Instant::now() + command.wait();
+        let mut deadline = Instant::now() + LED_WITHIN;
+        let mut paused_by = None;
+        while let Ok(voter) = timeout_at(deadline, self.route()).await {
+            let wait = wait_ends.saturating_duration_since(Instant::now());
+            let call = Call::Command {
+                groups: self.0.participant.groups().ids(),
+                command: command.clone().waiting(wait),
+                may_relay: true,
+            };
+            let sent = Instant::now();
+            paused_by = None;
+            match self.call(&voter, call, RESPONSE_TIMEOUT + wait).await {
+                Ok(Response::Done(reply)) => return Ok(reply),
+                Ok(Response::NotDone(NotDone::Paused(group))) => paused_by = Some(group),
+                // The search for the leader exchanges the groups too.
+                Ok(_) | Err(_) => *lock(&self.0.route) = None,
+            }
+            // The time that the command has waited at a leader does not count.
+            deadline += Instant::now()
+                .min(wait_ends)
+                .saturating_duration_since(sent);
+            sleep(RETRY_PAUSE).await;
+            if Instant::now() >= deadline {
+                break;
+            }
+        }
+        let groups = self.0.participant.groups();
+        Err(match paused_by.and_then(|id| groups.get(id)) {
+            Some(former) => LeaseError::Paused(former.names()),
+            None => self.no_majority().await,
+        })
+    }
+
+    /// Runs a command if this node leads, or relays it.
+    pub(super) async fn handle_command(
+        &self,
+        groups: BTreeSet<GroupId>,
+        command: Command,
+        may_relay: bool,
+    ) -> Response {
+        if groups != self.0.participant.record().state.groups.ids() {
+            return Response::NotDone(NotDone::OtherGroups);
+        }
+        let no_leader = Response::NotDone(NotDone::NoLeader);
+        let Some(voter) = self.0.participant.voter() else {
+            return no_leader;
+        };
+        match voter.leader() {
+            Some((id, _)) if id == voter.seat().id => {
+                let done = voter.command(command).await;
+                done.map_or_else(Response::NotDone, Response::Done)
+            }
+            Some((_, leader)) if may_relay && self.0.peers.is_open(leader.store) => {
+                let within = RESPONSE_TIMEOUT + command.wait();
+                let call = Call::Command {
+                    groups,
+                    command,
+                    may_relay: false,
+                };
+                let response = self.0.peers.call(&leader, call, within).await;
+                response.unwrap_or(no_leader)
+            }
+            Some(_) | None => no_leader,
+        }
+    }
+
+    /// Returns the current group. Asks the other members if this node knows none.
+    pub(super) async fn current_group(&self) -> Option<VoterGroup> {
+        let current = || self.0.participant.record().state.groups.current().cloned();
+        if current().is_none() {
+            self.exchange_all(&self.neighbours().await).await;
+        }
+        current()
+    }
+
+    /// Waits for a voter that takes commands.
+    async fn route(&self) -> Voter {
+        loop {
+            if let Some(voter) = self.known_route() {
+                return voter;
+            }
+            // One request searches for all.
+            let _one = self.0.searching.lock().await;
+            if self.known_route().is_none() {
+                let found = self.find_route().await;
+                *lock(&self.0.route) = found;
+            }
+        }
+    }
+
+    fn known_route(&self) -> Option<Voter> {
+        let Route { leader, via } = lock(&self.0.route).clone()?;
+        let is_open = |it: &Voter| it.store == self.0.ours.store || self.0.peers.is_open(it.store);
+        if !is_open(&leader) {
+            self.0.peers.connect(&leader);
+        }
+        [leader, via].into_iter().find(is_open)
+    }
+
+    /// Asks all voters until one knows a leader. Returns `None` if the voters change meanwhile.
+    async fn find_route(&self) -> Option<Route> {
+        let mut changes = self.0.participant.changes();
+        let group = self.0.participant.groups().current()?.clone();
+        let mut polls = Vec::new();
+        for voter in group.voters.values() {
+            polls.push(Box::pin(self.poll_for_leader(voter, group.id)));
+        }
+        tokio::select! {
+            (route, ..) = select_all(polls) => Some(route),
+            _ = changes.changed() => None,
+        }
+    }
+
+    async fn poll_for_leader(&self, via: &Voter, group: GroupId) -> Route {
+        loop {
+            if let Some(report) = self.exchange(via).await
+                && let (Some(id), Some(group)) = (report.leader, report.state.groups.get(group))
+            {
+                // The voters may be changing, so that the group does not name the leader yet.
+                let leader = group.voters.get(&id).unwrap_or(via).clone();
+                let via = via.clone();
+                return Route { leader, via };
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Names the voters that do not vote.
+    async fn no_majority(&self) -> LeaseError {
+        // The voters may have changed while this node was away.
+        let (_, status) = tokio::join!(
+            async { self.exchange_all(&self.neighbours().await).await },
+            self.status()
+        );
+        let names = status.voters.iter().map(|voter| voter.name.as_str());
+        let missing = status.voters.iter().filter(|voter| !voter.is_voting);
+        LeaseError::NoMajority {
+            voters: names.collect::<Vec<_>>().join(", "),
+            missing: missing.map(|voter| voter.name.clone()).collect(),
+        }
+    }
+}
+
+impl Command {
+    /// Returns how long the command may wait.
+    fn wait(&self) -> Duration {
+        match self {
+            Self::Acquire { wait_ms, .. } | Self::Observe { wait_ms, .. } => {
+                Duration::from_millis(*wait_ms)
+            }
+            Self::Reconfigure { .. } => RECONFIGURE_TIMEOUT,
+            Self::Renew { .. }
+            | Self::Release { .. }
+            | Self::LastRelease { .. }
+            | Self::List { .. }
+            | Self::TakeOver(_) => Duration::ZERO,
+        }
+    }
+
+    /// Returns the command with the rest of its wait.
+    fn waiting(mut self, rest: Duration) -> Self {
+        if let Self::Acquire { wait_ms, .. } | Self::Observe { wait_ms, .. } = &mut self {
+            *wait_ms = milliseconds(rest);
+        }
+        self
+    }
+}
+
+pub(super) fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,306 @@
+//! Shows and sets the voters. `bootstrap` has the rules for a new group.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use tokio::{net::lookup_host, time::timeout};
+use uuid::Uuid;
+
+use super::{
+    LeaseError, Leasing,
+    bootstrap::{self, Plan, Request, Survey},
+    data::Fences,
+    group::{Groups, VOTER_COUNTS, Voter},
+    leases::{FENCE_LIMIT, Token},
+    members::ASK_TIMEOUT,
+    messages::{Call, Command, Reply, Report, Response},
+};
+
+/// How long a node may take to read its fences, or to store a proposal.
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The voters, as this node sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupStatus {
+    /// The id of the group; `None` until somebody has named voters.
+    pub id: Option<Uuid>,
+    /// The voters, in the order of their names.
+    pub voters: Vec<VoterStatus>,
+    /// True if a leader with a majority serves this node.
+    pub is_working: bool,
+    /// The other groups that this one has met.
+    pub rivals: Vec<RivalStatus>,
+}
+
+/// A voter, as this node sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VoterStatus {
+    /// The name of the node.
+    pub name: String,
+    /// Whether it responds to this node.
+    pub is_reachable: bool,
+    /// Whether it responds, and still has its vote.
+    pub is_voting: bool,
+    /// Whether it leads, with a majority.
+    pub is_leading: bool,
+}
+
+/// A group that has to stop, because it has met the current one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RivalStatus {
+    /// The sorted names of its voters.
+    pub voters: Vec<String>,
+    /// True if it is known to have stopped, and to have handed over its leases.
+    pub has_stopped: bool,
+}
+
+impl Leasing {
+    /// Asks the voters for their state.
+    pub async fn status(&self) -> GroupStatus {
+        let Some(known) = self.current_group().await else {
+            return GroupStatus::default();
+        };
+        let mut reports = self.exchange_all(known.voters.values()).await;
+        let groups = self.0.participant.groups();
+        let group = groups.current().unwrap_or(&known);
+        if *group != known {
+            reports = self.exchange_all(group.voters.values()).await;
+        }
+        let voters = group.voters.iter().map(|(id, voter)| {
+            let report = reports.get(&voter.store);
+            let leads = |report: &Report| report.leader == Some(*id);
+            VoterStatus {
+                name: voter.name.clone(),
+                is_reachable: report.is_some(),
+                is_voting: report.is_some_and(|report| report.voter == Some(*id)),
+                is_leading: report.map_or_else(|| reports.values().any(leads), leads),
+            }
+        });
+        let mut voters: Vec<VoterStatus> = voters.collect();
+        voters.sort_by(|one, other| one.name.cmp(&other.name));
+        let rivals = groups.rivals().map(|rival| RivalStatus {
+            voters: rival.sorted_names(),
+            has_stopped: reports
+                .values()
+                .any(|report| report.voter.is_some() && !report.awaited.contains(&rival.id)),
+        });
+        GroupStatus {
+            id: Some(group.id.uuid.0),
+            voters,
+            is_working: reports.values().any(|it| it.serving() == Some(group.id)),
+            rivals: rivals.collect(),
+        }
+    }
+
+    /// Makes the members with these names the voters. All later tokens are greater than `min_token`
+    /// and than the fences of the members. Returns the leases whose fences leave no room for that.
+    ///
+    /// With `anew`, a new group replaces one that has lost its majority for good.
+    pub async fn set_voters(
+        &self,
+        names: &[String],
+        anew: bool,
+        min_token: Token,
+    ) -> Result<Vec<String>, LeaseError> {
+        if min_token.get() >= FENCE_LIMIT {
+            let why = format!("the least token leaves no room; it must be below {FENCE_LIMIT}");
+            return Err(LeaseError::Refused(why));
+        }
+        let mut listed = self.listed().await.into_iter();
+        if let Some(member) = listed.find(|it| it.metered && names.contains(&it.name)) {
+            return Err(LeaseError::Refused(format!(
+                "{:?} has a metered link and cannot vote, because voters need direct links to \
+                 each other; name another member",
+                member.name
+            )));
+        }
+        let members = self.members().await;
+        let voters = named(&members, names).map_err(LeaseError::Refused)?;
+        let request = Request {
+            voters: voters.into_iter().map(|it| (Uuid::now_v7(), it)).collect(),
+            uuid: Uuid::now_v7(),
+            anew,
+            min_token,
+        };
+        let reports = self.exchange_all(members.values()).await;
+        let responders = members
+            .values()
+            .filter(|it| reports.contains_key(&it.store));
+        let responders: Vec<&Voter> = responders.collect();
+        let fences = self.fences(&responders).await?;
+        let survey = survey(&members, &reports, fences.greatest);
+        match bootstrap::plan(&request, &survey).map_err(LeaseError::Refused)? {
+            Plan::Reconfigure => {
+                let above = min_token.max(fences.greatest);
+                self.reconfigure(request, &reports, above).await?;
+            }
+            Plan::Propose(proposal) => {
+                if members.len() == 1 && proposal.former().next().is_none() {
+                    self.check_seeds().await?;
+                }
+                self.propose(&proposal, &survey.members, &responders)
+                    .await?;
+            }
+        }
+        // The first voter begins, so it is told last.
+        let groups = self.0.participant.groups();
+        let first = groups.current().and_then(|it| it.voters.values().next());
+        let others = responders.iter().copied().filter(|it| Some(*it) != first);
+        self.exchange_all(others.collect::<Vec<_>>()).await;
+        self.exchange_all(first).await;
+        self.wait_for_leader()
+            .await
+            .map_err(|error| interrupted(&error))?;
+        Ok(fences.without_room.into_iter().collect())
+    }
+
+    /// Asks members for the fences in their data.
+    async fn fences(&self, members: &[&Voter]) -> Result<Fences, LeaseError> {
+        let mut calls = Vec::new();
+        for member in members {
+            calls.push(self.call(member, Call::Fences, DISK_TIMEOUT));
+        }
+        let mut all = Fences::default();
+        for (member, response) in members.iter().zip(join_all(calls).await) {
+            let Ok(Response::Fences(fences)) = response else {
+                let why = format!("{} does not report its fences", member.name);
+                return Err(LeaseError::Refused(why));
+            };
+            all.merge(&fences);
+        }
+        Ok(all)
+    }
+
+    /// Refuses to found a group on a node that is alone, although it has other nodes as seeds.
+    async fn check_seeds(&self) -> Result<(), LeaseError> {
+        let own = self.0.ours.peer.parse::<SocketAddr>().ok();
+        let is_own = |seed: SocketAddr| {
+            own.is_some_and(|own| {
+                let is_local = own.ip().is_loopback() && seed.ip().is_loopback();
+                seed == own || (is_local && seed.is_ipv4() != own.is_ipv4())
+            })
+        };
+        for seed in self.0.seeds.iter().filter(|it| **it != self.0.ours.peer) {
+            let resolved = timeout(ASK_TIMEOUT, lookup_host(seed.as_str())).await;
+            let resolved = resolved.ok().and_then(Result::ok);
+            let resolved: Vec<SocketAddr> = resolved.into_iter().flatten().collect();
+            if !resolved.iter().any(|it| Some(*it) == own) || !resolved.into_iter().all(is_own) {
+                return Err(LeaseError::Refused(format!(
+                    "this node has not reached its seed {seed}, whose cluster may have voters; \
+                     connect it, or start this node without seeds"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the members to accept `proposal`, and founds it if enough do.
+    async fn propose(
+        &self,
+        proposal: &Groups,
+        members: &BTreeSet<Uuid>,
+        responders: &[&Voter],
+    ) -> Result<(), LeaseError> {
+        let mut agreeing = BTreeSet::new();
+        // All commands ask the same member first. So of two at the same moment, one changes nothing.
+        let (first, rest) = responders.split_at(responders.len().min(1));
+        for nodes in [first, rest] {
+            let mut calls = Vec::new();
+            for node in nodes {
+                calls.push(self.call(node, Call::Accept(proposal.clone()), DISK_TIMEOUT));
+            }
+            for (node, response) in nodes.iter().zip(join_all(calls).await) {
+                match response {
+                    Ok(Response::Accepted(true)) => {
+                        agreeing.insert(node.store);
+                    }
+                    Ok(Response::Accepted(false)) if first.contains(node) => {
+                        let why = "another command sets the voters at the same moment";
+                        return Err(LeaseError::Refused(why.to_owned()));
+                    }
+                    Ok(_) | Err(_) => {}
+                }
+            }
+        }
+        bootstrap::check_quorum(proposal, members, &agreeing).map_err(LeaseError::Interrupted)?;
+        self.0.participant.learn(&bootstrap::found(proposal)).await;
+        Ok(())
+    }
+
+    /// Lets the voters replace themselves.
+    async fn reconfigure(
+        &self,
+        request: Request,
+        reports: &BTreeMap<Uuid, Report>,
+        above: Token,
+    ) -> Result<(), LeaseError> {
+        self.wait_for_leader().await?;
+        let id = |voter: &Voter| reports.get(&voter.store).and_then(|report| report.voter);
+        let voters = request.voters.into_values();
+        let voters = voters.map(|voter| (id(&voter), voter)).collect();
+        let changed = self.command(Command::Reconfigure { voters, above }).await;
+        match changed.map_err(|error| interrupted(&error))? {
+            Reply::Voters(group) => {
+                let mut groups = self.0.participant.groups();
+                groups.insert(&group);
+                self.0.participant.learn(&groups).await;
+                Ok(())
+            }
+            Reply::Interrupted(why) => Err(LeaseError::Interrupted(why)),
+            _ => Err(interrupted(&self.unexpected_reply())),
+        }
+    }
+
+    async fn wait_for_leader(&self) -> Result<(), LeaseError> {
+        self.list(String::new(), String::new(), 1).await.map(drop)
+    }
+}
+
+fn interrupted(error: &LeaseError) -> LeaseError {
+    LeaseError::Interrupted(error.to_string())
+}
+
+/// Finds the members with these names.
+fn named(members: &BTreeMap<Uuid, Voter>, names: &[String]) -> Result<Vec<Voter>, String> {
+    if !VOTER_COUNTS.contains(&names.len()) {
+        return Err("name one, three or five voters".to_owned());
+    }
+    let mut named: Vec<Voter> = Vec::new();
+    for name in names {
+        let mut found = members.values().filter(|member| member.name == *name);
+        let Some(member) = found.next() else {
+            return Err(format!("there is no member with the name {name:?}"));
+        };
+        if found.next().is_some() {
+            return Err(format!(
+                "several members have the name {name:?}; remove the old one with \
+                 `grapevine cluster forget`"
+            ));
+        }
+        if named.contains(member) {
+            return Err(format!("{name:?} is named twice"));
+        }
+        named.push(member.clone());
+    }
+    Ok(named)
+}
+
+fn survey(
+    members: &BTreeMap<Uuid, Voter>,
+    reports: &BTreeMap<Uuid, Report>,
+    fence: Token,
+) -> Survey {
+    let states = reports.iter().map(|(store, it)| (*store, it.state.clone()));
+    let handovers = reports.values().flat_map(|report| &report.handovers);
+    Survey {
+        members: members.keys().copied().collect(),
+        states: states.collect(),
+        serving: reports.values().filter_map(Report::serving).collect(),
+        handovers: handovers.copied().collect(),
+        fence,
+    }
+}

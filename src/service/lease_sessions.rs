@@ -1,0 +1,292 @@
+//! Carries the writes of one holder of a lease to the next.
+//!
+//! A new holder must observe what the last one wrote. That is what the last release has recorded,
+//! and what the neighbours of this node have: the members from which writes arrive directly. The
+//! node asks them for the version vectors that differ from its own.
+//!
+//! Invariant: nothing waits for writes that only a member has which is not alive. So a lost member
+//! blocks no lease, and its last writes may be lost to the next holder.
+
+use std::{
+    collections::BTreeSet,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    ops::ControlFlow,
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use grapevine_crdt::{Dot, Fence, ReplicaId, VersionVector};
+use grapevine_lease::{Fences, Leasing, LocalData, Token, Voter};
+use grapevine_model::{Collection, Origin, PartitionId, SessionToken};
+use grapevine_store::{Listing, Snapshot, Store, StoreError};
+use grapevine_util::codec;
+use serde::{Deserialize, Serialize};
+use tokio::{task::spawn_blocking, time::timeout};
+
+use super::{Caller, Checkpoints, Service, ServiceError, Session, Write, session::behind};
+
+/// How long `acquire` waits for writes that are on their way. After that, the reads and writes of
+/// the holder wait for them.
+const ACQUIRE_WAIT: Duration = Duration::from_secs(1);
+
+/// What a node asks a neighbour.
+#[derive(Debug, Serialize, Deserialize)]
+enum Query {
+    /// Which of your version vectors do not have these hashes? The response is [`Vectors`].
+    Vectors(Vec<(PartitionId, u64)>),
+    /// Which session token stands for all that you have? The response is its text.
+    Everything,
+}
+
+type Vectors = Vec<(PartitionId, VersionVector)>;
+
+/// The data of this node, for the leases.
+pub(super) struct StoredData {
+    pub(super) store: Store,
+    pub(super) checkpoints: Arc<Checkpoints>,
+}
+
+#[async_trait::async_trait]
+impl LocalData for StoredData {
+    async fn fences(&self) -> Result<Fences, String> {
+        let snapshot = self.store.snapshot();
+        let fences = spawn_blocking(move || fences(&snapshot)).await;
+        let fences = fences.map_err(|error| error.to_string())?;
+        fences.map_err(|error| error.to_string())
+    }
+
+    async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String> {
+        let response = match codec::decode(query).map_err(|error| error.to_string())? {
+            Query::Vectors(hashes) => {
+                let snapshot = self.store.snapshot();
+                let vectors = hashes.into_iter().take(PartitionId::all().len());
+                let vectors = vectors.filter_map(|(partition, theirs)| {
+                    let vector = &snapshot.state().partition(partition).vector;
+                    (hash(vector) != theirs).then(|| (partition, vector.clone()))
+                });
+                codec::encode(&vectors.collect::<Vectors>())
+            }
+            Query::Everything => {
+                let mut token = SessionToken::default();
+                let covered = cover_stored(&self.checkpoints, &mut token).await;
+                covered.map_err(|error| error.to_string())?;
+                codec::encode(&token.to_text())
+            }
+        };
+        response.map_err(|error| error.to_string())
+    }
+}
+
+fn fences(snapshot: &Snapshot) -> Result<Fences, StoreError> {
+    let listing = Listing {
+        collection: Collection::Fences,
+        prefix: "",
+        after: None,
+    };
+    let mut fences = Fences::default();
+    snapshot.list(&listing, &mut |_, entity| {
+        if let Some(Fence { token, lease }) = entity.fence() {
+            fences.insert(lease, Token::new(*token));
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(fences)
+}
+
+/// Another version of the program may hash differently. It then only sends more vectors.
+fn hash(vector: &VersionVector) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for (replica, seq) in vector.iter() {
+        (replica, seq.get()).hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+/// Makes `token` cover all that this node holds. The checkpoint that explains it is written at
+/// once, so the token stays good if this node is lost a moment later.
+async fn cover_stored(
+    checkpoints: &Checkpoints,
+    token: &mut SessionToken,
+) -> Result<(), StoreError> {
+    checkpoints.begin().await?;
+    checkpoints.shorten(token);
+    checkpoints.publish().await
+}
+
+/// What earlier holders may have written.
+#[derive(Default)]
+struct EarlierWrites {
+    /// What the last release has recorded, without what lost members have.
+    released: SessionToken,
+    /// The writes of the neighbours that responded.
+    neighbours: Vec<(Voter, SessionToken)>,
+}
+
+impl EarlierWrites {
+    fn all(&self) -> SessionToken {
+        let mut all = self.released.clone();
+        self.neighbours.iter().for_each(|(_, it)| all.join(it));
+        all
+    }
+}
+
+impl Service {
+    /// Returns the session token for a new holder. It covers `session`, and what the last holder
+    /// wrote.
+    pub(super) async fn session_of_new_holder(
+        &self,
+        caller: &Caller,
+        leasing: &Leasing,
+        Session(session): Session,
+        released: Option<String>,
+    ) -> Result<String, ServiceError> {
+        let all = PartitionId::user_partitions().collect();
+        let earlier = self.earlier_writes(leasing, &all, async { released }).await;
+        let mut token = earlier.all();
+        let waiting = self.wait_until(caller, |snapshot| self.lacking(&token, snapshot));
+        let _in_the_token = timeout(ACQUIRE_WAIT, waiting).await;
+        let session = session.unwrap_or_default();
+        token.join(&session);
+        if let Some(text) = self.covering_text(token).await {
+            return Ok(text);
+        }
+        // Too much is on its way to name each write.
+        let mut token = earlier.released;
+        token.join(&session);
+        for (member, writes) in &earlier.neighbours {
+            if self.lacking(writes, &self.store.snapshot()) > 0 {
+                let text = ask::<String>(leasing, member, &Query::Everything).await;
+                let theirs = text.and_then(|text| SessionToken::from_text(&text).ok());
+                token.join(theirs.as_ref().unwrap_or(writes));
+            }
+        }
+        self.covering_text(token).await.ok_or_else(|| {
+            let detail =
+                "this node is far behind the other members; try again, or ask another node";
+            behind(detail.to_owned())
+        })
+    }
+
+    /// Returns the session token that a release records: `session`, and all that this node holds.
+    /// So it also covers a client that keeps no session, and writes through this node.
+    pub(super) async fn session_of_release(&self, session: &SessionToken) -> String {
+        let text = self.covering_text(session.clone()).await;
+        text.unwrap_or_else(|| session.to_text())
+    }
+
+    /// Adds all that this node holds to `token`. Returns its text, unless that is too long.
+    async fn covering_text(&self, mut token: SessionToken) -> Option<String> {
+        let mut covering = token.clone();
+        match cover_stored(&self.checkpoints, &mut covering).await {
+            Ok(()) => token = covering,
+            // A full disk must not stop the leases.
+            Err(error) => tracing::debug!(%error, "cannot write a checkpoint for a lease"),
+        }
+        token.to_short_text()
+    }
+
+    /// Waits for the writes of earlier holders, before a later one first writes to an entity. That
+    /// write replaces the entity by what this node has.
+    pub(super) async fn wait_for_earlier_holders(
+        &self,
+        caller: &Caller,
+        writes: &[Result<Write, ServiceError>],
+    ) -> Result<(), ServiceError> {
+        let (mut lease, mut partitions) = (None, BTreeSet::new());
+        for write in writes.iter().flatten() {
+            // All writes of a request name the same lease.
+            if let Some(fence) = &write.preconditions.lease {
+                let stored = self.store.snapshot().entity(&write.id)?;
+                if stored.is_none_or(|entity| entity.fence() < Some(fence)) {
+                    lease = Some(fence.lease.clone());
+                    partitions.insert(write.id.partition());
+                }
+            }
+        }
+        let (Some(leasing), Some(lease)) = (&self.leasing, lease) else {
+            return Ok(());
+        };
+        let released = leasing.last_release(lease);
+        let earlier = self
+            .earlier_writes(leasing, &partitions, released)
+            .await
+            .all();
+        self.wait_until(caller, |it| self.lacking_in(&earlier, &partitions, it))
+            .await
+    }
+
+    /// Asks the neighbours what they have in `partitions`.
+    async fn earlier_writes(
+        &self,
+        leasing: &Leasing,
+        partitions: &BTreeSet<PartitionId>,
+        released: impl Future<Output = Option<String>>,
+    ) -> EarlierWrites {
+        let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
+        let snapshot = self.store.snapshot();
+        let hashed = |it: &PartitionId| (*it, hash(&snapshot.state().partition(*it).vector));
+        let query = Query::Vectors(partitions.iter().map(hashed).collect());
+        drop(snapshot);
+        let mut asking = Vec::new();
+        for member in &neighbours {
+            asking.push(ask::<Vectors>(leasing, member, &query));
+        }
+        let (responses, released) = tokio::join!(join_all(asking), released);
+        let (mut earlier, mut silent) = (EarlierWrites::default(), BTreeSet::new());
+        for (member, vectors) in neighbours.into_iter().zip(responses) {
+            match vectors {
+                Some(vectors) => earlier.neighbours.push((member, token_of(vectors))),
+                None => {
+                    let own = connected
+                        .iter()
+                        .filter(|(_, peer)| peer.name == member.name);
+                    silent.extend(own.map(|(replica, _)| *replica));
+                }
+            }
+        }
+        let released = released.and_then(|text| SessionToken::from_text(&text).ok());
+        earlier.released = self
+            .without_lost(released.unwrap_or_default(), &silent)
+            .await;
+        earlier
+    }
+
+    /// Removes from `token` what only members can send that are dead, or connected but `silent`.
+    async fn without_lost(
+        &self,
+        mut token: SessionToken,
+        silent: &BTreeSet<ReplicaId>,
+    ) -> SessionToken {
+        if self.lacking(&token, &self.store.snapshot()) > 0 {
+            let members = self.cluster.members().await.into_iter();
+            let alive = members.filter(|member| member.alive && !silent.contains(&member.replica));
+            let alive: BTreeSet<Origin> = alive.map(|member| member.replica.into()).collect();
+            let before = token.clone();
+            token.retain(|origin| alive.contains(&origin));
+            if token != before {
+                tracing::info!("a holder of a lease does not wait for a member that is not alive");
+            }
+        }
+        token
+    }
+}
+
+async fn ask<T: serde::de::DeserializeOwned>(
+    leasing: &Leasing,
+    member: &Voter,
+    query: &Query,
+) -> Option<T> {
+    let response = leasing.ask(member, codec::encode(query).ok()?).await?;
+    codec::decode(&response).ok()
+}
+
+fn token_of(vectors: Vectors) -> SessionToken {
+    let mut token = SessionToken::default();
+    for (partition, vector) in vectors {
+        for (replica, seq) in vector.iter() {
+            token.insert(partition, Dot::new(replica, seq));
+        }
+    }
+    token
+}

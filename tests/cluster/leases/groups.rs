@@ -1,0 +1,161 @@
+//! One group of voters gives out the leases, whatever operators do.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::sites::{NAMES, Response, Site, Sites};
+use crate::support::wait::{eventually, until};
+
+const CONFLICT: &str = "grapevine_lease_group_conflict 1";
+
+/// Waits until `node` follows the group that `leading` shows, and that works.
+async fn follows(node: &Site, leading: &Site) {
+    until("the same working group", async || {
+        let (own, other) = (node.voters().await, leading.voters().await);
+        let is_same = own["group"] == other["group"] && own["working"] == true;
+        is_same.then_some(()).ok_or((own, other))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_command_changes_nothing_however_often_it_is_repeated() {
+    let sites = Sites::start(5, 3).await;
+    let nodes = &sites.nodes;
+    let group = nodes[0].voters().await["group"].clone();
+    sites.cut(&[0, 1], &[2, 3, 4]);
+    until("no leader on the larger side", async || {
+        let voters = nodes[2].voters().await;
+        (voters["working"] == false).then_some(()).ok_or(voters)
+    })
+    .await;
+    for _ in 0..2 {
+        let refused = nodes[2].set_voters(&NAMES[2..], true).await;
+        refused.assert_conflict("may still work");
+        refused.assert_conflict("Nothing was changed");
+    }
+    sites.heal();
+    // Without n0, leases need the vote of n2.
+    sites.cut(&[0], &[1, 2, 3, 4]);
+    let isolated = nodes[0].set_voters(&["n0"], true).await;
+    isolated.assert_conflict("Nothing was changed");
+    follows(&nodes[2], &nodes[1]).await;
+    sites.heal();
+    for (node, lease) in nodes.iter().zip(NAMES) {
+        follows(node, &nodes[1]).await;
+        node.acquire(lease, 3, 0).await.ok();
+        assert_eq!(node.voters().await["group"], group);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_command_says_so_and_succeeds_when_it_is_repeated() {
+    let sites = Sites::start(3, 0).await;
+    let nodes = &sites.nodes;
+    // It opens the connections.
+    assert_eq!(nodes[0].voters().await["group"], json!(null));
+    sites.set_round_trip(&[0], &[2], 600);
+    let interrupt = async {
+        let has_accepted = async || nodes.iter().find(|node| node.lease_file.exists());
+        eventually("a node that accepts the voters", has_accepted).await;
+        sites.cut(&[2], &[0, 1]);
+    };
+    let (interrupted, ()) = tokio::join!(nodes[0].set_voters(&NAMES[..3], false), interrupt);
+    interrupted.assert_conflict("safe to repeat");
+    sites.set_round_trip(&[0], &[2], 0);
+    sites.heal();
+    let other = nodes[1].set_voters(&["n1"], false).await;
+    other.assert_conflict("has not finished");
+    nodes[1].set_voters(&NAMES[..3], false).await.ok();
+    nodes[2].acquire("job", 3, 0).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_groups_that_meet_one_stops_and_contested_leases_wait_for_their_holders() {
+    let sites = Sites::apart(2).await;
+    let nodes = &sites.nodes;
+    for (node, name) in nodes.iter().zip(NAMES) {
+        node.set_voters(&[name], false).await.ok();
+        assert_eq!(node.acquire("job", 3_600, 0).await.token(), 1);
+    }
+    let older = nodes[0].voters().await["group"].clone();
+    let healthy = nodes[0].acquire("own", 3_600, 0).await.token();
+    nodes[1].acquire("more", 3_600, 0).await.ok();
+    let sent = Instant::now();
+    let short = nodes[1].acquire("short", 4, 0).await.token();
+
+    sites.join().await;
+    follows(&nodes[1], &nodes[0]).await;
+    for node in nodes {
+        let voters = node.voters().await;
+        assert_eq!(voters["group"], older);
+        let others = json!([{"voters": ["n1"], "stopped": true}]);
+        assert_eq!(voters["other_groups"], others);
+        assert!(node.has_metric(CONFLICT));
+        // Two holders have this token, so neither may go on.
+        assert_eq!(node.renew(1).await.status, 409);
+        for lease in ["job", "more"] {
+            assert_eq!(node.acquire(lease, 3, 0).await.status, 409);
+        }
+    }
+    let renewal = nodes[1].lease("own/renew", &json!({ "token": healthy }));
+    Response::of(renewal).await.ok();
+    assert!(nodes[0].acquire("short", 3, 30).await.token() > short);
+    assert!(sent.elapsed() > Duration::from_secs(4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn voters_that_were_wrongly_given_up_stop_when_they_return() {
+    let sites = Sites::start(2, 1).await;
+    let (old, new) = (&sites.nodes[0], &sites.nodes[1]);
+    sites.cut(&[0], &[1]);
+    new.forget(old).await;
+    // The connection counts as a sign of membership until it ends.
+    until("new voters", async || {
+        let set = new.set_voters(&["n1"], true).await;
+        (set.status == 200).then_some(()).ok_or(set)
+    })
+    .await;
+    let token = old.acquire("job", 3_600, 0).await.token();
+    assert!(new.acquire("other", 3, 0).await.token() > token);
+
+    sites.heal();
+    follows(old, new).await;
+    assert!(old.has_metric(CONFLICT));
+    assert_eq!(old.renew(token).await.status, 409);
+    eventually("the lease of the old voters", async || {
+        let lease = Response::of(new.request("GET", "/v1/leases/job")).await;
+        (lease.status == 200).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_continue_above_fences_and_the_least_token_and_stay_below_two_to_the_53() {
+    let sites = Sites::start(1, 0).await;
+    let node = &sites.nodes[0];
+    let write = |lease: &'static str, token: u64| {
+        let request = node.request("PUT", &format!("/v1/kv/{lease}"));
+        let request = request.header("grapevine-lease", lease).body("value");
+        Response::of(request.header("grapevine-fencing-token", token))
+    };
+    write("job", 70).await.ok();
+    write("full", (1 << 53) - 1).await.ok();
+    assert_eq!(write("over", 1 << 53).await.status, 422);
+    let too_great = json!({"voters": ["n0"], "min_token": 1_u64 << 53});
+    node.put_voters(too_great).await.assert_conflict("no room");
+
+    let set = node.set_voters(&["n0"], false).await.ok();
+    assert_eq!(set.body["leases_without_room"], json!(["full"]));
+    assert!(node.acquire("any", 3, 0).await.token() > 70);
+    node.acquire("full", 3, 0).await.assert_conflict("no room");
+
+    let least = 1_u64 << 45;
+    let raise = json!({"voters": ["n0"], "min_token": least});
+    node.put_voters(raise).await.ok();
+    assert_eq!(node.acquire("raised", 3, 0).await.token(), least + 1);
+    // This fence arrives after the voters were set.
+    write("late", 2 * least).await.ok();
+    assert_eq!(node.acquire("late", 3, 0).await.token(), 2 * least + 1);
+}

@@ -1,0 +1,195 @@
+//! A holder of a lease observes what the holders before it wrote.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use grapevine_cluster::{MemberStatus, Route, TransferStatus};
+use serde_json::{Value, json};
+
+use super::sites::{NAMES, Response, Site, Sites};
+use crate::support::wait::until;
+
+const MAP: &str = "/v1/maps/state";
+
+async fn release(node: &Site, lease: &Response, session: Option<&str>) {
+    let mut request = node.lease("job/release", &json!({ "token": lease.token() }));
+    if let Some(session) = session {
+        request = request.header("grapevine-token", session);
+    }
+    Response::of(request).await.ok();
+}
+
+async fn patch(node: &Site, lease: &Response, fields: Value) -> Response {
+    let request = node.under(lease.token(), "PATCH", MAP).json(&fields);
+    Response::of(request).await.ok()
+}
+
+async fn read(node: &Site, session: &str) -> Value {
+    let request = node.request("GET", MAP).header("grapevine-token", session);
+    Response::of(request).await.body
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_field_vanishes_when_workers_take_turns_through_different_nodes() {
+    const ROUNDS: u64 = 5;
+    let sites = Sites::start(3, 3).await;
+    sites.set_round_trip(&[0, 1, 2], &[0, 1, 2], 20);
+    let work = async |(node, name): (&Site, &str)| {
+        for round in 0..ROUNDS {
+            let lease = node.acquire("job", 60, 60).await.ok();
+            let count = read(node, &lease.session).await["count"].as_u64();
+            let fields = json!({format!("{name}-{round}"): true, "count": count.unwrap_or(0) + 1});
+            let written = patch(node, &lease, fields).await;
+            release(node, &lease, Some(&written.session)).await;
+        }
+    };
+    let other_writes = async {
+        for (number, node) in sites.nodes.iter().cycle().enumerate() {
+            let request = node.request("PUT", &format!("/v1/kv/{number}"));
+            Response::of(request.body("other")).await.ok();
+        }
+    };
+    tokio::select! {
+        _ = join_all(sites.nodes.iter().zip(NAMES).map(work)) => {}
+        () = other_writes => {}
+    }
+    let last = sites.nodes[0].acquire("job", 60, 0).await.ok();
+    let state = read(&sites.nodes[1], &last.session).await;
+    assert_eq!(state["count"], 3 * ROUNDS, "{state}");
+    assert_eq!(state.as_object().map(serde_json::Map::len), Some(16));
+}
+
+/// Makes `node` believe that `member`, which is n1, is alive.
+fn count_as_alive(node: &Site, member: &Site) {
+    let status = MemberStatus {
+        name: NAMES[1].to_owned(),
+        replica: member.peer.store.replica().expect("it has written"),
+        http: String::new(),
+        peer: String::new(),
+        alive: true,
+        agrees: false,
+        lag: None,
+        last_heard: Some(Duration::ZERO),
+        clock_offset_ms: None,
+        route: Route::Direct,
+        transfer: TransferStatus::default(),
+    };
+    node.cluster.members.lock().expect("no panic").push(status);
+}
+
+/// The voter is near to both other nodes, which are far from each other.
+async fn far_apart() -> Sites {
+    let sites = Sites::start(3, 1).await;
+    sites.set_round_trip(&[1], &[2], 300);
+    sites
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_reads_what_the_last_one_wrote_although_that_one_kept_no_session() {
+    let sites = far_apart().await;
+    let [voter, near, far] = &sites.nodes[..] else {
+        panic!("there are three nodes");
+    };
+    let first = near.acquire("job", 60, 0).await.ok();
+    let (second, ()) = tokio::join!(far.acquire("job", 60, 30), async {
+        patch(near, &first, json!({"first": 1})).await;
+        release(voter, &first, None).await;
+    });
+    assert_eq!(read(far, &second.session).await, json!({"first": 1}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_write_without_a_session_keeps_the_fields_of_the_last_holder() {
+    let sites = far_apart().await;
+    let [voter, near, far] = &sites.nodes[..] else {
+        panic!("there are three nodes");
+    };
+    let first = voter.acquire("job", 60, 0).await.ok();
+    let (second, ()) = tokio::join!(voter.acquire("job", 60, 30), async {
+        patch(near, &first, json!({"first": 1})).await;
+        release(voter, &first, None).await;
+    });
+    let written = patch(far, &second, json!({"second": 2})).await;
+    assert_eq!(written.body, json!({"first": 1, "second": 2}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_waits_for_what_a_release_recorded_although_no_neighbour_has_it_yet() {
+    let sites = Sites::apart(3).await;
+    let [voter, ship, next] = &sites.nodes[..] else {
+        panic!("there are three nodes");
+    };
+    voter.set_voters(&NAMES[..1], false).await.ok();
+    next.peer.knows(&NAMES[..1]);
+    count_as_alive(next, ship);
+    let first = voter.acquire("job", 60, 0).await.ok();
+    let written = patch(ship, &first, json!({"first": 1})).await;
+    release(voter, &first, Some(&written.session)).await;
+    let second = until("the lease", async || {
+        let second = next.acquire("job", 60, 0).await;
+        if second.status == 200 {
+            Ok(second)
+        } else {
+            Err(second)
+        }
+    })
+    .await;
+    sites.set_round_trip(&[1], &[0], 100);
+    ship.peer.knows(&NAMES[..1]);
+    assert_eq!(read(next, &second.session).await, json!({"first": 1}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_a_backlog_gives_out_a_lease_whose_holder_reads_all_of_it() {
+    let sites = Sites::start(2, 1).await;
+    let (near, far) = (&sites.nodes[0], &sites.nodes[1]);
+    let first = near.acquire("job", 60, 0).await.ok();
+    sites.set_speed(&[0], &[1], 50_000);
+    // Too many partitions for a session token, and bytes that cannot be compressed.
+    for number in 0..100 {
+        let value: Vec<u8> = (0..5_000).map(|_| rand::random()).collect();
+        let request = near.request("PUT", &format!("/v1/kv/{number}"));
+        Response::of(request.body(value)).await.ok();
+    }
+    release(near, &first, None).await;
+    let second = far.acquire("job", 60, 0).await.ok();
+    sites.set_speed(&[0], &[1], 1_000_000);
+    let list = far.request("GET", "/v1/kv?limit=200");
+    let list = Response::of(list.header("grapevine-token", &second.session))
+        .await
+        .ok();
+    assert_eq!(list.body["items"].as_array().map(Vec::len), Some(100));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_member_with_the_last_writes_blocks_no_lease() {
+    let sites = Sites::start(3, 1).await;
+    let [voter, lost, next] = &sites.nodes[..] else {
+        panic!("there are three nodes");
+    };
+    // It has failed a moment ago, so it still counts as alive.
+    count_as_alive(next, lost);
+    let first = voter.acquire("job", 60, 0).await.ok();
+    sites.cut(&[1], &[0, 2]);
+    let written = patch(lost, &first, json!({"first": 1})).await;
+    release(voter, &first, Some(&written.session)).await;
+
+    let second = next.acquire("job", 3, 0).await.ok();
+    next.renew(second.token()).await.ok();
+    let write = voter.under(second.token(), "PATCH", MAP);
+    let write = write.header("grapevine-token", &second.session);
+    let written = Response::of(write.json(&json!({"second": 2}))).await.ok();
+    assert_eq!(written.body, json!({"second": 2}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_holders_with_the_same_idempotency_key_do_not_both_get_the_lease() {
+    let sites = Sites::start(1, 1).await;
+    let acquire = |holder: &str| {
+        let request = sites.nodes[0].lease("job/acquire", &json!({"holder": holder, "ttl": 600}));
+        Response::of(request.header("idempotency-key", "nightly"))
+    };
+    let first = acquire("one").await.token();
+    acquire("two").await.assert_conflict("\"one\" holds");
+    assert_eq!(acquire("one").await.token(), first);
+}
