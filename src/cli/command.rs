@@ -100,9 +100,12 @@ fn with_aliases(command: clap::Command) -> clap::Command {
 pub fn run() -> ExitCode {
     let matches = with_aliases(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    // Only the user may read the files that a command writes: data, backups, dumps, tokens.
+    // Only the user may read the files that a command writes: data, backups, dumps, tokens. The
+    // program that `lock` runs keeps the mask of the user.
     #[cfg(unix)]
-    rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
+    if !matches!(cli.command, Command::Lock(_)) {
+        rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
+    }
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

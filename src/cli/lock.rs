@@ -1,7 +1,14 @@
 //! `grapevine lock`: runs a command on one machine at a time.
 
+#[cfg_attr(not(target_os = "linux"), path = "lock/process_group.rs")]
+mod descendants;
+mod job;
+mod signals;
+#[cfg(target_os = "linux")]
+mod supervisor;
+
 use std::{
-    io::{IsTerminal as _, stdin},
+    io::{Write as _, stderr},
     process::{Child, Command, ExitCode, ExitStatus},
     time::Duration,
 };
@@ -9,22 +16,26 @@ use std::{
 use anyhow::{Context as _, bail};
 use clap::Args;
 use grapevine_client::Leadership;
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep_until, timeout},
+use tokio::time::{sleep, timeout};
+
+use self::{job::Ending, signals::Signals};
+use super::{
+    nodes::{NodeArgs, SESSION_VARIABLE},
+    terminal::{failure::LEASE_LOST, output::printable},
 };
 
-use super::{
-    nodes::NodeArgs,
-    terminal::{output::printable, stop::Stop},
-};
+/// How often and how long `lock` goes on after `--wait`, while no other holder has the lease.
+const FREE_LEASE_CHECKS: usize = 10;
+const FREE_LEASE_CHECK_PERIOD: Duration = Duration::from_millis(500);
 
 /// Run a command while holding a lease, so that only one machine runs it at a time
 ///
 /// Waits until no other holder has the lease, and renews the lease while the command runs. When the
-/// command ends, the next holder starts at once. If the lease is lost, the command gets SIGTERM,
-/// and SIGKILL before another holder can start. The command gets its fencing token in
-/// `GRAPEVINE_FENCING_TOKEN`. Exits with the exit code of the command.
+/// command and all processes that it started have ended, the next holder starts at once. If the
+/// lease is lost, they get SIGTERM, and SIGKILL before another holder can start. The command gets
+/// its fencing token in `GRAPEVINE_FENCING_TOKEN`, and a session token for the writes of the last
+/// holder in `GRAPEVINE_SESSION`. Exits with the exit code of the command, or with 75 if the lease
+/// was lost.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  grapevine lock nightly-report -- ./report.sh\n  \
@@ -44,6 +55,10 @@ pub(super) struct Lock {
     /// Name that others see as the holder [default: the host name and the process id]
     #[arg(long, value_name = "TEXT")]
     holder: Option<String>,
+    /// Be the supervisor of another `lock`, which writes to this pipe
+    #[cfg(target_os = "linux")]
+    #[arg(long, hide = true, value_name = "PATH")]
+    supervise: Option<String>,
     /// Command and its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -52,139 +67,119 @@ pub(super) struct Lock {
 impl Lock {
     /// Runs the command.
     pub(super) async fn run(self) -> anyhow::Result<ExitCode> {
+        #[cfg(target_os = "linux")]
+        if let Some(pipe) = &self.supervise {
+            return Ok(exit_code(supervisor::supervise(&self, pipe).await?));
+        }
         let client = self.nodes.client()?;
         let holder = self.holder.clone().unwrap_or_else(own_name);
-        let mut stop = Stop::catch()?;
+        let mut signals = Signals::catch()?;
         let leases = client.leases();
-        let electing = leases.elect(&self.name, &holder, Duration::from_secs(self.ttl));
+        let electing = leases.elect(&self.name, &holder, self.ttl());
         let electing = async {
             let Some(wait) = self.wait else {
                 return Ok(electing.await?);
             };
-            // A free lease needs a moment too.
-            let wait = Duration::from_secs(wait.max(1));
-            match timeout(wait, electing).await {
-                Ok(elected) => Ok(elected?),
-                Err(_elapsed) => match client.leases().get(&self.name).await? {
-                    Some(current) => bail!("{} holds the lease", printable(&current.holder)),
-                    None => bail!("the lease was not free in time"),
-                },
+            tokio::pin!(electing);
+            if let Ok(elected) = timeout(Duration::from_secs(wait), &mut electing).await {
+                return Ok(elected?);
+            }
+            // A free lease needs a few round trips too.
+            let refusal = async {
+                for _ in 0..FREE_LEASE_CHECKS {
+                    match leases.get(&self.name).await? {
+                        Some(current) if current.holder != holder => {
+                            bail!("{} holds the lease", printable(&current.holder));
+                        }
+                        Some(_) | None => sleep(FREE_LEASE_CHECK_PERIOD).await,
+                    }
+                }
+                bail!("the lease was not free in time")
+            };
+            tokio::select! {
+                elected = electing => Ok(elected?),
+                refusal = refusal => refusal,
             }
         };
         let leadership = tokio::select! {
             elected = electing => elected?,
-            signal = stop.requested() => {
-                signal?;
-                return Ok(ExitCode::SUCCESS);
-            }
+            () = signals.stop_requested() => return Ok(ExitCode::SUCCESS),
         };
-        let started = self.start(leadership.token());
-        let (child, group) = match started {
-            Ok(started) => started,
-            Err(error) => {
-                leadership.resign().await?;
-                return Err(error);
-            }
-        };
-        let status = watch(child, group, &leadership, &mut stop).await?;
-        if let Err(error) = leadership.resign().await {
-            eprintln!("grapevine: the lease was not released and ends by itself: {error}");
+        #[cfg(target_os = "linux")]
+        let ending = supervisor::run(&self, &leadership, &mut signals).await;
+        #[cfg(not(target_os = "linux"))]
+        let ending = self.run_directly(&leadership, &mut signals).await;
+        if let Ok(Ending::LeaseLost) = ending {
+            let message = "the lease was lost; the command was stopped";
+            let _terminal_is_gone = writeln!(stderr(), "grapevine: {message}");
+        } else if let Err(error) = leadership.resign().await {
+            let message = "the lease was not released and ends by itself";
+            let _terminal_is_gone = writeln!(stderr(), "grapevine: {message}: {error}");
         }
-        Ok(exit_code(status))
+        ending.map(exit_code)
     }
 
-    /// Starts the command. Returns it, and whether it has a process group of its own.
-    fn start(&self, token: u64) -> anyhow::Result<(Child, bool)> {
+    const fn ttl(&self) -> Duration {
+        Duration::from_secs(self.ttl)
+    }
+
+    /// Returns the environment variables for the command.
+    fn variables(&self, leadership: &Leadership) -> Vec<(&'static str, String)> {
+        vec![
+            ("GRAPEVINE_LEASE", self.name.clone()),
+            ("GRAPEVINE_FENCING_TOKEN", leadership.token().to_string()),
+            (
+                SESSION_VARIABLE,
+                leadership.client().token().unwrap_or_default(),
+            ),
+        ]
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    async fn run_directly(
+        &self,
+        leadership: &Leadership,
+        signals: &mut Signals,
+    ) -> anyhow::Result<Ending> {
+        #[cfg(unix)]
+        let terminal_group = rustix::process::getpgrp().as_raw_nonzero().get();
+        #[cfg(not(unix))]
+        let terminal_group = 0;
+        let child = self.spawn(self.variables(leadership), terminal_group)?;
+        let ends_at = || leadership.ends_at();
+        Ok(job::watch(child, job::Role::Command, self.ttl(), signals, ends_at).await?)
+    }
+
+    /// Starts the command. To read from a terminal, it has to be in `terminal_group`, the process
+    /// group of `lock`. Otherwise it gets its own.
+    #[cfg_attr(
+        not(unix),
+        allow(unused_variables, reason = "there are no process groups")
+    )]
+    fn spawn(&self, variables: Vec<(&str, String)>, terminal_group: i32) -> anyhow::Result<Child> {
         let Some((program, arguments)) = self.command.split_first() else {
             bail!("there is no command");
         };
         let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .env("GRAPEVINE_LEASE", &self.name)
-            .env("GRAPEVINE_FENCING_TOKEN", token.to_string());
-        // A command that reads from the terminal has to stay in the group of the terminal.
-        let group = cfg!(unix) && !stdin().is_terminal();
+        command.args(arguments).envs(variables);
         #[cfg(unix)]
-        if group {
-            use std::os::unix::process::CommandExt as _;
-            command.process_group(0);
+        {
+            use std::{io::IsTerminal as _, os::unix::process::CommandExt as _};
+            let is_terminal = std::io::stdin().is_terminal();
+            command.process_group(if is_terminal { terminal_group } else { 0 });
         }
         let child = command.spawn();
-        let child = child.with_context(|| format!("cannot run {}", printable(program)))?;
-        Ok((child, group))
+        child.with_context(|| format!("cannot run {}", printable(program)))
     }
-}
-
-/// Waits for the end of the command. Ends it if the lease is lost, or if this process is asked to
-/// stop.
-async fn watch(
-    mut child: Child,
-    group: bool,
-    leadership: &Leadership,
-    stop: &mut Stop,
-) -> anyhow::Result<ExitStatus> {
-    let id = child.id();
-    let mut ended = spawn_blocking(move || child.wait());
-    let mut killed_at = None;
-    loop {
-        tokio::select! {
-            status = &mut ended => return Ok(status??),
-            () = leadership.lost(), if killed_at.is_none() => {
-                eprintln!("grapevine: the lease is lost; stopping the command");
-                end(id, group, false);
-                // A third of the time was left. Most of it is for the command.
-                let left = leadership.ends_at().saturating_duration_since(Instant::now());
-                killed_at = Some(Instant::now() + left * 2 / 3);
-            }
-            () = until(killed_at) => {
-                end(id, group, true);
-                killed_at = Some(Instant::now() + Duration::from_secs(1));
-            }
-            signal = stop.requested() => {
-                signal?;
-                end(id, group, false);
-            }
-        }
-    }
-}
-
-async fn until(at: Option<Instant>) {
-    match at {
-        Some(at) => sleep_until(at).await,
-        None => std::future::pending().await,
-    }
-}
-
-/// Asks the process `id` to end, or kills it. With `group`, all processes that it has started get
-/// the signal too.
-#[cfg(unix)]
-fn end(id: u32, group: bool, kill: bool) {
-    use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-    let signal = if kill { Signal::KILL } else { Signal::TERM };
-    let id = i32::try_from(id).ok().and_then(Pid::from_raw);
-    let Some(id) = id else {
-        return;
-    };
-    let _ended_before = if group {
-        kill_process_group(id, signal)
-    } else {
-        kill_process(id, signal)
-    };
-}
-
-/// Ends the process `id` and all that it has started.
-#[cfg(not(unix))]
-fn end(id: u32, _group: bool, _kill: bool) {
-    let id = id.to_string();
-    let _ended_before = Command::new("taskkill")
-        .args(["/T", "/F", "/PID", &id])
-        .status();
 }
 
 /// Returns the exit code of the command as a shell does: 128 and the number of the signal if one
 /// ended it.
-fn exit_code(status: ExitStatus) -> ExitCode {
+fn exit_code(ending: Ending) -> ExitCode {
+    let status: ExitStatus = match ending {
+        Ending::Exited(status) => status,
+        Ending::LeaseLost => return ExitCode::from(LEASE_LOST),
+    };
     #[cfg(unix)]
     let signal = std::os::unix::process::ExitStatusExt::signal(&status);
     #[cfg(not(unix))]

@@ -34,11 +34,14 @@ const PREFIX: &str = "GRAPEVINE_";
 const FILE_VARIABLE: &str = "GRAPEVINE_CONFIG";
 
 /// Variables for commands that talk to a node. They are not settings of a node.
-const CLIENT_VARIABLES: [&str; 4] = [
+const CLIENT_VARIABLES: [&str; 7] = [
     "GRAPEVINE_NODE",
     "GRAPEVINE_TOKEN",
     "GRAPEVINE_TOKEN_FILE",
     "GRAPEVINE_CA",
+    "GRAPEVINE_LEASE",
+    "GRAPEVINE_FENCING_TOKEN",
+    "GRAPEVINE_SESSION",
 ];
 
 /// One value, or several for a list, and their source.

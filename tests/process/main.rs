@@ -19,6 +19,8 @@ mod hostile;
 mod kill;
 mod leases;
 mod leave;
+#[cfg(target_os = "linux")]
+mod lock;
 mod log_level;
 mod metrics;
 mod nemesis;

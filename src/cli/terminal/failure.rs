@@ -10,7 +10,7 @@ use super::output::{ReaderGone, printable};
 /// The exit codes, for the help text.
 pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success, or stopped by the user; 1 the command failed, or a node answered with an error \
     (also \"not found\"); 2 wrong command line or setting; 3 no node could be reached, or no node answered a read; 4 no answer to \
-    a write, so it may or may not have happened.";
+    a write, so it may or may not have happened; 75 `lock` has lost its lease.";
 
 /// The command failed to start, failed while it ran, or got an error as answer.
 const FAILED: u8 = 1;
@@ -23,6 +23,9 @@ pub(crate) const NOT_REACHED: u8 = 3;
 
 /// A write got no answer. It may or may not have happened.
 const UNKNOWN: u8 = 4;
+
+/// `lock` has lost its lease. Commands rarely use this code, `EX_TEMPFAIL` of `sysexits.h`.
+pub(crate) const LEASE_LOST: u8 = 75;
 
 /// Prints the error and returns the exit code.
 pub(crate) fn report(error: &anyhow::Error) -> ExitCode {

@@ -1,0 +1,88 @@
+//! A child process with all its descendants, and the loop that ends them in time.
+
+use std::{
+    io,
+    process::{Child, ExitStatus},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep};
+
+use super::{descendants, signals::Signals};
+
+/// How often the lease and the processes are checked.
+const POLL_PERIOD: Duration = Duration::from_millis(25);
+/// How long descendants may take to stop after the command has ended. The lease is held meanwhile.
+const LEFTOVERS_KILLED_AFTER: Duration = Duration::from_secs(30);
+
+/// How a job has ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Ending {
+    /// The child has ended like this, and everything ran under the lease.
+    Exited(ExitStatus),
+    /// The lease was lost before all processes had ended.
+    LeaseLost,
+}
+
+/// What the child is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The command of the user.
+    Command,
+    /// It passes SIGTERM on, so that no process gets it twice.
+    #[cfg(target_os = "linux")]
+    Supervisor,
+}
+
+/// Waits until `child` and all its descendants have ended.
+///
+/// `ends_at` returns when the lease ends without a further renewal. The processes get SIGTERM when
+/// a third of `ttl` is left, after a signal to this process, and when the child has ended. They get
+/// SIGKILL when a ninth is left.
+pub(super) async fn watch(
+    mut child: Child,
+    role: Role,
+    ttl: Duration,
+    signals: &mut Signals,
+    mut ends_at: impl FnMut() -> Instant,
+) -> io::Result<Ending> {
+    let (mut status, mut exited_at) = (None, None);
+    let (mut is_lost, mut is_stopping, mut has_terminated) = (false, false, false);
+    let mut ends = ends_at();
+    loop {
+        let has_ended = descendants::reap(&mut child, &mut status)?;
+        // A late renewal does not bring back a job that has begun to stop.
+        ends = if is_lost {
+            ends.min(ends_at())
+        } else {
+            ends_at()
+        };
+        let left = ends.saturating_duration_since(Instant::now());
+        is_lost |= left <= ttl / 3;
+        let exited_at = status.map(|_| *exited_at.get_or_insert_with(Instant::now));
+        let is_overdue = exited_at.is_some_and(|at| at.elapsed() > LEFTOVERS_KILLED_AFTER);
+        if (is_lost || is_stopping || status.is_some()) && !has_ended {
+            if role != Role::Command && status.is_none() {
+                if is_stopping {
+                    descendants::terminate_child(&child);
+                }
+            } else if is_stopping || !has_terminated {
+                descendants::terminate(&child);
+                has_terminated = true;
+            }
+            is_stopping = false;
+        }
+        let is_killed = || (left <= ttl / 9 || is_overdue) && descendants::kill(&child) == 0;
+        if let (true, Some(status)) = (has_ended || is_killed(), status) {
+            return Ok(if is_lost {
+                Ending::LeaseLost
+            } else {
+                Ending::Exited(status)
+            });
+        }
+        tokio::select! {
+            () = sleep(POLL_PERIOD) => {}
+            () = signals.stop_requested() => is_stopping = true,
+        }
+    }
+}

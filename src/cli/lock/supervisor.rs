@@ -1,0 +1,108 @@
+//! The process between `grapevine lock` and its command, on Linux.
+//!
+//! `lock` writes the end of the lease into a pipe after each renewal. Both processes end the job by
+//! that time. So the job ends in time if one of them is killed or paused. The supervisor has its
+//! own process group, so that a signal to the group of `lock` does not reach both.
+
+use std::{
+    fs::{self, File},
+    io::{self, PipeReader, PipeWriter, Read as _, Write as _},
+    os::{fd::AsRawFd as _, unix::process::CommandExt as _},
+    process::{self, Command},
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use grapevine_client::Leadership;
+use rustix::{
+    fs::{Mode, OFlags, fcntl_setfl},
+    process::{Signal, getpgid, getpid, getppid, kill_process},
+};
+use tokio::time::Instant;
+
+use super::{
+    Lock, descendants,
+    job::{self, Ending, Role},
+    signals::Signals,
+};
+
+/// Runs the command of `lock` under a supervisor.
+pub(super) async fn run(
+    lock: &Lock,
+    leadership: &Leadership,
+    signals: &mut Signals,
+) -> anyhow::Result<Ending> {
+    descendants::adopt_orphans()?;
+    let (reader, mut writer): (PipeReader, PipeWriter) = io::pipe()?;
+    // A paused supervisor must not block this process.
+    fcntl_setfl(&writer, OFlags::NONBLOCK)?;
+    let mut sent = None;
+    let mut ends_at = move || {
+        let ends = leadership.ends_at();
+        // Without the lease, `ends` is always the present.
+        if sent.is_none_or(|sent| sent != ends && sent > Instant::now()) {
+            sent = Some(ends);
+            let _paused = writer.write_all(&to_uptime(ends).to_le_bytes());
+        }
+        ends
+    };
+    ends_at();
+    // The command inherits no end of the pipe.
+    let pipe = format!("/proc/{}/fd/{}", process::id(), reader.as_raw_fd());
+    let mut command = Command::new("/proc/self/exe");
+    command
+        .arg0("grapevine")
+        .args(["lock", "supervisor", "--ttl", &lock.ttl.to_string()])
+        .args(["--supervise", &pipe, "--"])
+        .args(&lock.command)
+        .envs(lock.variables(leadership))
+        .process_group(0);
+    let child = command.spawn().context("cannot start the supervisor")?;
+    Ok(job::watch(child, Role::Supervisor, lock.ttl(), signals, ends_at).await?)
+}
+
+/// Is the supervisor. `pipe` is the path of the pipe from `lock`.
+pub(super) async fn supervise(lock: &Lock, pipe: &str) -> anyhow::Result<Ending> {
+    descendants::adopt_orphans()?;
+    let mut signals = Signals::catch()?;
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let pipe = rustix::fs::open(pipe, flags, Mode::empty());
+    let mut pipe = File::from(pipe.context("cannot reach `grapevine lock`")?);
+    let (mut ends, mut is_orphan) = (Instant::now(), false);
+    let mut ends_at = move || {
+        let mut bytes = [0; 8];
+        loop {
+            match pipe.read(&mut bytes) {
+                Ok(8) => ends = from_uptime(u64::from_le_bytes(bytes)),
+                Ok(_) if !is_orphan => {
+                    // `lock` was killed. The job stops at once, as after a signal.
+                    is_orphan = true;
+                    let _alive = kill_process(getpid(), Signal::TERM);
+                }
+                Ok(_) | Err(_) => return ends,
+            }
+        }
+    };
+    if ends_at() <= Instant::now() + lock.ttl() / 3 {
+        return Ok(Ending::LeaseLost);
+    }
+    let terminal_group = getpgid(getppid())?.as_raw_nonzero().get();
+    let child = lock.spawn(Vec::new(), terminal_group)?;
+    Ok(job::watch(child, Role::Command, lock.ttl(), &mut signals, ends_at).await?)
+}
+
+/// Returns the time since the system started, which all processes share.
+fn uptime() -> Option<Duration> {
+    let text = fs::read_to_string("/proc/uptime").ok()?;
+    Duration::try_from_secs_f64(text.split_whitespace().next()?.parse().ok()?).ok()
+}
+
+/// Returns the uptime at `at`, in milliseconds. A pause between the two clocks makes it earlier.
+fn to_uptime(at: Instant) -> u64 {
+    let at = uptime().unwrap_or_default() + at.saturating_duration_since(Instant::now());
+    u64::try_from(at.as_millis()).unwrap_or(0)
+}
+
+fn from_uptime(ms: u64) -> Instant {
+    Instant::now() + Duration::from_millis(ms).saturating_sub(uptime().unwrap_or(Duration::MAX))
+}
