@@ -11,6 +11,7 @@ mod checker_tests;
 mod client;
 mod history;
 mod network;
+mod operator;
 mod port;
 mod schedule;
 mod site;
@@ -32,16 +33,19 @@ use checker::{Expectations, FinalState, expect};
 use client::{Client, parse_read};
 use history::{Call, Entry, Outcome};
 use reqwest::Method;
-use schedule::schedule;
+use schedule::{may_be_unreachable, schedule};
 use site::{Isolation, Site};
 use tokio::task::JoinSet;
-use workers::{LED, LeaseTenure, LockMethod, Worker, judge, judge_data};
+use workers::{LED, LeaseTenure, LockMethod, Worker, judge, judge_data, judge_updates};
 
 use crate::support::{client::NodeClient, cluster::all_see_all};
 
 /// The longest time until all nodes agree after the last fault. Gossip takes some seconds to see
 /// that a node is back.
 const CONVERGES_WITHIN: Duration = Duration::from_secs(30);
+
+/// How long after a fault two nodes may still be without a connection.
+const RECONNECTS_WITHIN: Duration = Duration::from_secs(6);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -89,6 +93,7 @@ async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_en
         let worker = Worker::new(number, LockMethod::Lease, site.http());
         workers.spawn(worker.run(stop.clone()));
     }
+    let operator = tokio::spawn(operator::run(seed, nodes.clone(), stop.clone()));
     let mut working = JoinSet::new();
     for number in 0..clients {
         let client = Client::new(number, seed, site.http(), began, forgetful);
@@ -107,15 +112,10 @@ async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_en
 
     let expected = expect(&histories);
     let mut wrong = expected.violations.clone();
-    let holders = leases.len();
-    for node in &nodes {
-        wrong.extend(later_holders(node, &leases).await);
-    }
-    wrong.extend(judge(leases));
-    assert!(
-        holders > WORKERS,
-        "too few workers got the lease: {holders}"
-    );
+    wrong.extend(judge_leases(&nodes, leases, &planned, began).await);
+    let commands = operator.await.expect("the operator does not panic");
+    println!("commands of the operator: {commands:?}");
+    wrong.extend(operator::recover(&nodes).await);
     wrong.extend(disagreement);
     let mut finals = Vec::new();
     for node in &nodes {
@@ -125,7 +125,6 @@ async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_en
     wrong.extend(site.close());
 
     println!("faults: {}", planned.len());
-    println!("holders of the lease, one after another: {holders}");
     for (what, how_many) in &expected.figures {
         println!("{what}: {how_many}");
     }
@@ -155,6 +154,30 @@ async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_en
         acknowledged.is_some_and(|writes| *writes > clients * 10),
         "too few writes were acknowledged to test anything"
     );
+}
+
+/// Returns what went wrong with the lease of the workers.
+async fn judge_leases(
+    nodes: &[NodeClient],
+    leases: Vec<LeaseTenure>,
+    planned: &[schedule::ScheduledFault],
+    began: Instant,
+) -> Vec<String> {
+    let (compared, mut wrong) = judge_updates(&leases, |during, nodes| {
+        let start = (during.start - began).saturating_sub(RECONNECTS_WITHIN);
+        may_be_unreachable(planned, &(start..during.end - began), nodes)
+    });
+    for node in nodes {
+        wrong.extend(later_holders(node, &leases).await);
+    }
+    let holders = leases.len();
+    println!("holders of the lease, one after another: {holders}");
+    println!("updates of the ledger that were compared with the one before: {compared}");
+    if holders <= WORKERS || compared == 0 {
+        wrong.push("too few workers got the lease to test anything".to_owned());
+    }
+    wrong.extend(judge(leases));
+    wrong
 }
 
 fn setting<T: FromStr>(name: &str) -> Option<T> {

@@ -1,7 +1,7 @@
 //! The schedule of faults. A seed decides it before the run starts, so that it can be printed and
 //! repeated.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use rand::{RngExt, SeedableRng as _, rngs::StdRng};
 
@@ -16,6 +16,10 @@ pub(crate) enum Fault {
     CutPair(usize, usize),
     /// Nothing passes from one node to another. Gossip still passes the other way.
     CutOneWay(usize, usize),
+    /// The network splits into two halves, but this node still reaches both.
+    Bridge { node: usize, sides: u8 },
+    /// All nodes are in different cities: each direction takes this time.
+    Cities { delay_ms: u64 },
     /// All traffic of a node is delayed and partly lost.
     BadLine {
         node: usize,
@@ -72,7 +76,7 @@ pub(crate) fn schedule(seed: u64, length: Duration) -> Vec<ScheduledFault> {
 fn draw(rng: &mut StdRng) -> (Fault, u64) {
     let node = rng.random_range(0..NODES);
     let other = (node + rng.random_range(1..NODES)) % NODES;
-    match rng.random_range(0..12) {
+    match rng.random_range(0..14) {
         0 | 1 => (Fault::Split(rng.random_range(1..(1 << NODES) - 1)), 12_000),
         2 => (Fault::CutPair(node, other), 10_000),
         3 => (Fault::CutOneWay(node, other), 10_000),
@@ -93,7 +97,15 @@ fn draw(rng: &mut StdRng) -> (Fault, u64) {
         ),
         6 => (Fault::Mute(node), 1_500),
         7 => (Fault::Reset(node), 501),
-        8..=10 => (Fault::Kill(node), 6_000),
+        8 => {
+            let sides = rng.random_range(1..(1 << NODES) - 1);
+            (Fault::Bridge { node, sides }, 12_000)
+        }
+        9 => {
+            let delay_ms = rng.random_range(10..=150);
+            (Fault::Cities { delay_ms }, 15_000)
+        }
+        10..=12 => (Fault::Kill(node), 6_000),
         _ => (Fault::Pause(node), 5_000),
     }
 }
@@ -105,6 +117,8 @@ pub(crate) fn process_of(fault: Fault) -> Option<usize> {
         Fault::Split(_)
         | Fault::CutPair(..)
         | Fault::CutOneWay(..)
+        | Fault::Bridge { .. }
+        | Fault::Cities { .. }
         | Fault::BadLine { .. }
         | Fault::BadNetwork { .. }
         | Fault::Mute(_)
@@ -122,6 +136,12 @@ pub(crate) fn conditions(faults: &[Fault], resets: [u64; NODES]) -> Conditions {
         match *fault {
             Fault::Split(side) => change(&mut conditions, |from, to, link| {
                 link.cut |= (side >> from) & 1 != (side >> to) & 1;
+            }),
+            Fault::Bridge { node, sides } => change(&mut conditions, |from, to, link| {
+                link.cut |= from != node && to != node && (sides >> from) & 1 != (sides >> to) & 1;
+            }),
+            Fault::Cities { delay_ms } => change(&mut conditions, |_, _, link| {
+                link.delay_ms += delay_ms;
             }),
             Fault::CutPair(one, two) => {
                 conditions.links[one][two].cut = true;
@@ -149,6 +169,33 @@ pub(crate) fn conditions(faults: &[Fault], resets: [u64; NODES]) -> Conditions {
     conditions
 }
 
+/// Returns true if `reader` may not have reached `writer` at some time in `during`.
+pub(crate) fn may_be_unreachable(
+    planned: &[ScheduledFault],
+    during: &Range<Duration>,
+    (writer, reader): (usize, usize),
+) -> bool {
+    let active = planned
+        .iter()
+        .filter(|it| it.begins < during.end && it.ends > during.start);
+    let active: Vec<Fault> = active.map(|it| it.fault).collect();
+    let links = conditions(&active, [0; NODES]).links;
+    let is_bad = |link: Link| link.cut || link.loss > 0 || link.delay_ms > 150;
+    let interrupts = |fault: &Fault| {
+        process_of(*fault) == Some(writer)
+            || [
+                Fault::Reset(writer),
+                Fault::Reset(reader),
+                Fault::Pause(reader),
+            ]
+            .contains(fault)
+    };
+    writer != reader
+        && (is_bad(links[writer][reader])
+            || is_bad(links[reader][writer])
+            || active.iter().any(interrupts))
+}
+
 fn change(conditions: &mut Conditions, mut each: impl FnMut(usize, usize, &mut Link)) {
     for from in 0..NODES {
         for to in 0..NODES {
@@ -174,5 +221,5 @@ fn a_seed_always_makes_the_same_schedule_with_every_kind_of_fault() {
             name.split(['(', ' ']).next().map(str::to_owned)
         })
         .collect();
-    assert_eq!(kinds.len(), 9, "{kinds:?}");
+    assert_eq!(kinds.len(), 11, "{kinds:?}");
 }

@@ -173,6 +173,8 @@ impl Site {
             Fault::Split(_)
             | Fault::CutPair(..)
             | Fault::CutOneWay(..)
+            | Fault::Bridge { .. }
+            | Fault::Cities { .. }
             | Fault::BadLine { .. }
             | Fault::BadNetwork { .. }
             | Fault::Mute(_) => {}
@@ -189,6 +191,8 @@ impl Site {
             Fault::Split(_)
             | Fault::CutPair(..)
             | Fault::CutOneWay(..)
+            | Fault::Bridge { .. }
+            | Fault::Cities { .. }
             | Fault::BadLine { .. }
             | Fault::BadNetwork { .. }
             | Fault::Mute(_)
