@@ -73,7 +73,10 @@ impl NodeState {
         if own.current_id() == Some(group.id) {
             return true;
         }
-        if !proposal.includes(&self.groups) || !proposal.includes(own) {
+        // An accepted proposal has failed if another group of its epoch was founded.
+        let has_beaten = |other: &VoterGroup| other.revision > 0 && !is_later(own, other.id);
+        let replaces_own = proposal.includes(own) || proposal.former().any(has_beaten);
+        if !replaces_own || !proposal.includes(&self.groups) {
             return false;
         }
         let voter = group.voters.iter().find(|(_, voter)| voter.store == store);
