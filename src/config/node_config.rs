@@ -148,7 +148,7 @@ settings! {
     /// Time between two gossip rounds
     #[arg(long, help_heading = "Replication", value_name = "MS")]
     gossip_interval_ms: u64 = 200, allow number::<u64>(50..=60_000, "milliseconds");
-    /// Time between two probes of a random peer
+    /// Least time between two reports of changed data to the peers
     #[arg(long, help_heading = "Replication", value_name = "MS")]
     pull_interval_ms: u64 = 1_000, allow number::<u64>(50..=60_000, "milliseconds");
     /// Largest allowed difference between the clocks of two nodes
