@@ -34,6 +34,10 @@ use super::{
 /// How often the members are compared again while a request waits for them to agree.
 const CHECK_PERIOD: Duration = Duration::from_millis(50);
 
+/// A member still counts as alive for this long after its links have ended. Links are made again
+/// at once when the cluster secret changes, for example.
+const RECONNECT_WITHIN: Duration = Duration::from_secs(1);
+
 /// Adds the metrics of a server.
 pub(super) type ExportMetrics = Box<dyn Fn(&mut Exposition) + Send + Sync>;
 
@@ -267,11 +271,13 @@ impl View {
                 continue;
             };
             let traffic = traffic.get(&member.name).copied().unwrap_or_default();
-            member.alive = status.is_reachable();
             member.agrees = status.agrees;
             member.lag = status.backlog.map(|backlog| backlog.outgoing);
             member.clock_offset_ms = report.clock_offset_ms;
             member.last_heard = status.last_heard_ms.map(Duration::from_millis);
+            member.alive = member
+                .last_heard
+                .is_some_and(|away| away < RECONNECT_WITHIN);
             member.route = route;
             member.transfer = TransferStatus {
                 bytes_in: traffic.bytes_in,

@@ -1,6 +1,11 @@
 //! A connection that breaks during a large transfer: the node does not claim the incomplete data,
 //! does not start again from the beginning, and completes the transfer.
 
+use rand::{
+    SeedableRng,
+    distr::{Alphanumeric, SampleString},
+    rngs::StdRng,
+};
 use tokio::task::JoinSet;
 
 use crate::support::{
@@ -77,6 +82,8 @@ fn key(index: usize) -> String {
     format!("large-{index:03}")
 }
 
+/// Returns a text that compression cannot make much shorter.
 fn value(index: usize) -> String {
-    format!("{index:08}").repeat(VALUE_BYTES / 8)
+    let mut rng = StdRng::seed_from_u64(index as u64);
+    Alphanumeric.sample_string(&mut rng, VALUE_BYTES)
 }

@@ -19,6 +19,7 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
     clocks::base_ms,
+    dialer::GOOD_AFTER,
     handshakes::HandshakePermit,
     lease_links,
     shared::{Inbound, LinkId, Shared},
@@ -180,10 +181,14 @@ pub(super) async fn run(
     if let Some(partial) = receiver.into_partial() {
         shared.partials.insert(store, partial);
     }
-    SessionEnd::Closed {
-        peer,
-        lasted: since.elapsed(),
-    }
+    // A link that a change of the secret has ended was good, however short, and needs no backoff.
+    let is_rekeyed = !shared.config.keyring.accepts(sealed_with);
+    let lasted = since.elapsed().max(if is_rekeyed {
+        GOOD_AFTER
+    } else {
+        Duration::ZERO
+    });
+    SessionEnd::Closed { peer, lasted }
 }
 
 /// The result of a successful handshake.

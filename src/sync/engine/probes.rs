@@ -40,10 +40,12 @@ impl Engine {
         }
     }
 
-    /// Probes every peer, or soon if the link is slow and was just probed.
+    /// Probes every peer, or soon if the link is slow and was just probed. A metered peer does not
+    /// pay for the callers of this node: its own pushes and reports bring its writes.
     pub(super) fn probe_all(&mut self, step: &mut Step<'_>) {
         for replica in self.peers.all_up() {
             match self.peers.up(replica) {
+                Some(peer) if peer.is_metered && !self.config.metered => {}
                 Some(peer) if probed_within(peer, 0, step.now) => peer.recheck = true,
                 Some(_) | None => self.probe(step, replica),
             }

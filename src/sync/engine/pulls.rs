@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{DeltaPage, PARTITIONS, PartitionId};
+use uuid::Uuid;
 
 use super::{
     View,
@@ -88,7 +89,10 @@ impl Pulls {
     }
 
     /// Returns the pending partition that is pulled next from a peer.
-    fn next_pending(&self, peer: &Peer) -> Option<PartitionId> {
+    ///
+    /// Each `store` has its own order. So several nodes that pull the backlog of one slow peer get
+    /// different partitions from it, and the others from each other.
+    fn next_pending(&self, peer: &Peer, store: Uuid) -> Option<PartitionId> {
         let member_list = PartitionId::member_list();
         let mut pending = peer.pending.iter();
         let gap = pending.find(|(_, reason)| **reason == PullReason::Gap);
@@ -103,10 +107,17 @@ impl Pulls {
         for pull in self.in_flight.values() {
             is_pulled[pull.partition.index()] = true;
         }
-        let mut free = peer.pending.keys().filter(|it| !is_pulled[it.index()]);
-        // The peer may not have to send the beginning of its page again.
-        let resumed = free.clone().find(|it| self.interrupted.contains_key(it));
-        resumed.or_else(|| free.next()).copied()
+        let [.., factor, offset] = *store.as_bytes();
+        let free = peer.pending.keys().filter(|it| !is_pulled[it.index()]);
+        free.copied().min_by_key(|partition| {
+            // An interrupted pull goes first: the peer may not have to send all of its page again.
+            let is_new = !self.interrupted.contains_key(partition);
+            let rank = partition
+                .get()
+                .wrapping_mul(factor | 1)
+                .wrapping_add(offset);
+            (is_new, rank)
+        })
     }
 }
 
@@ -151,7 +162,7 @@ impl Engine {
                 // this peer.
                 return false;
             }
-            let next = self.pulls.next_pending(peer);
+            let next = self.pulls.next_pending(peer, self.config.store);
             let Some((partition, reason)) = next.and_then(|it| peer.pending.remove_entry(&it))
             else {
                 return false;
