@@ -32,7 +32,7 @@ const DRAW_PERIOD: Duration = Duration::from_millis(200);
 #[command(
     after_help = "Example:\n  grapevine stress --node http://127.0.0.1:7801 --node http://127.0.0.1:7802 --connections 100 --duration 30s --mix counter,kv,topic"
 )]
-pub(in super::super) struct Stress {
+pub(crate) struct Stress {
     #[command(flatten)]
     nodes: NodeArgs,
     /// Number of concurrent connections, spread over the nodes
@@ -65,7 +65,7 @@ pub(in super::super) struct Stress {
 
 impl Stress {
     /// Writes, waits for convergence, checks the data, and removes it.
-    pub(in super::super) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.options()?.session(false).rounds(1).connect()?;
         let nodes = client.each_node()?;
         for node in &nodes {
