@@ -34,6 +34,7 @@ use grapevine_server::{
 };
 use grapevine_service::{Caller, MAX_LEASE_WAIT};
 use grapevine_telemetry::traces::RequestSpan;
+use grapevine_util::future::BoxFuture;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
@@ -78,9 +79,18 @@ const COUNTERS: &str = "/v1/counters/";
 const LEASES: &str = "/v1/leases/";
 const VOTERS: &str = "/v1/cluster/voters";
 
-/// Serves the API until `shutdown` is ready. While the node drains, `/readyz` says that it is
+/// Serves the API until `shutdown` is cancelled. While the node drains, `/readyz` says that it is
 /// shutting down, and each connection is closed after its next response.
-pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Future<Output = ()>) {
+#[must_use]
+pub fn serve(
+    listener: TcpListener,
+    state: HttpState,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept_until(listener, state, shutdown))
+}
+
+async fn accept_until(listener: TcpListener, state: HttpState, shutdown: CancellationToken) {
     let headers_within = state.limits.headers_within;
     let service = state.service.clone();
     let meter = state.meter.clone();
@@ -113,7 +123,7 @@ pub async fn serve(listener: TcpListener, state: HttpState, shutdown: impl Futur
             connection(accepted, context, headers_within).await;
         }
     };
-    server.run(shutdown, close, serve).await;
+    server.run(shutdown.cancelled(), close, serve).await;
 }
 
 /// What a connection needs to answer requests.

@@ -15,7 +15,10 @@ use grapevine_redis as redis;
 use grapevine_redis::{RedisLimits, RedisState};
 use grapevine_server::{Tls, TlsError, max_connections};
 use grapevine_service::Service;
-use grapevine_util::clock::{SystemClock, WallClock};
+use grapevine_util::{
+    clock::{SystemClock, WallClock},
+    future::BoxFuture,
+};
 use tokio::{
     net::TcpListener,
     runtime::{Builder, Handle, Runtime},
@@ -41,7 +44,14 @@ impl Node {
     }
 
     /// The same as [`Self::start`], with `clock` as the wall clock.
-    pub async fn start_with_clock(
+    pub fn start_with_clock(
+        config: NodeConfig,
+        clock: Arc<dyn WallClock>,
+    ) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::bind_and_start(config, clock))
+    }
+
+    async fn bind_and_start(
         mut config: NodeConfig,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
@@ -93,9 +103,12 @@ impl Node {
 
     /// Stops the node: the servers finish the accepted requests, sync sends the committed writes,
     /// and the store closes its files.
-    pub async fn shutdown(self) {
-        self.servers.stop().await;
-        self.core.shutdown().await;
+    #[must_use]
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(async {
+            self.servers.stop().await;
+            self.core.shutdown().await;
+        })
     }
 }
 
@@ -142,8 +155,7 @@ impl Servers {
                 tls: tls.clone(),
                 meter,
             };
-            let stopped = stopping.clone().cancelled_owned();
-            running.push(redis_runtime().spawn(redis::serve(listener, state, stopped)));
+            running.push(redis_runtime().spawn(redis::serve(listener, state, stopping.clone())));
         }
         let state = HttpState::new(service, HttpLimits::from(&config))
             .allowing(config.cors_origins)
@@ -153,8 +165,7 @@ impl Servers {
             Some(tls) => state.with_tls(tls),
             None => state,
         };
-        let stopped = stopping.clone().cancelled_owned();
-        running.push(tokio::spawn(http::serve(http, state, stopped)));
+        running.push(tokio::spawn(http::serve(http, state, stopping.clone())));
         Self { stopping, running }
     }
 

@@ -1,11 +1,12 @@
 //! Serves Redis clients on a listener.
 
-use std::{future::Future, sync::Arc};
+use std::sync::Arc;
 
 use grapevine_server::{
     IncomingConnection, NegotiatedStream, RequestMemory, ResponseMemory, Server, Tls,
 };
 use grapevine_service::Service;
+use grapevine_util::future::BoxFuture;
 use tokio::{io::AsyncWriteExt as _, net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -32,8 +33,17 @@ pub struct RedisState {
     pub meter: Arc<Meter>,
 }
 
-/// Serves Redis clients until `shutdown` is ready.
-pub async fn serve(listener: TcpListener, state: RedisState, shutdown: impl Future<Output = ()>) {
+/// Serves Redis clients until `shutdown` is cancelled.
+#[must_use]
+pub fn serve(
+    listener: TcpListener,
+    state: RedisState,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept_until(listener, state, shutdown))
+}
+
+async fn accept_until(listener: TcpListener, state: RedisState, shutdown: CancellationToken) {
     let RedisState {
         service,
         limits,
@@ -66,7 +76,7 @@ pub async fn serve(listener: TcpListener, state: RedisState, shutdown: impl Futu
             connection(accepted, client).await;
         }
     };
-    server.run(shutdown, close, serve).await;
+    server.run(shutdown.cancelled(), close, serve).await;
 }
 
 async fn connection(accepted: IncomingConnection, client: Client) {

@@ -2,5 +2,6 @@
 
 pub mod clock;
 pub mod codec;
+pub mod future;
 pub mod network;
 pub mod warnings;

@@ -22,7 +22,8 @@ use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::{SystemClock, WallClock};
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::Value;
-use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle, time::timeout};
+use tokio::{net::TcpListener, task::JoinHandle, time::timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{responses::send, wait::DEADLINE};
 
@@ -51,7 +52,7 @@ impl WallClock for ShiftedClock {
 pub(crate) struct HttpSide {
     pub(crate) address: SocketAddr,
     client: reqwest::Client,
-    stop: Option<oneshot::Sender<()>>,
+    stop: Option<DropGuard>,
     served: JoinHandle<()>,
 }
 
@@ -59,15 +60,13 @@ impl HttpSide {
     pub(crate) async fn start(state: HttpState) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound listener");
-        let (stop, stopped) = oneshot::channel::<()>();
-        let served = tokio::spawn(serve(listener, state, async {
-            let _dropped = stopped.await;
-        }));
+        let stop = CancellationToken::new();
+        let served = tokio::spawn(serve(listener, state, stop.clone()));
         let client = reqwest::Client::builder().no_proxy().build();
         Self {
             address,
             client: client.expect("the client can be built"),
-            stop: Some(stop),
+            stop: Some(stop.drop_guard()),
             served,
         }
     }
@@ -225,9 +224,7 @@ impl TestServer {
 
     /// Begins an orderly shutdown.
     pub(crate) fn begin_stop(&mut self) {
-        if let Some(stop) = self.http.stop.take() {
-            let _ended = stop.send(());
-        }
+        drop(self.http.stop.take());
     }
 }
 
