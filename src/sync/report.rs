@@ -140,10 +140,20 @@ impl CompactCut {
     }
 
     /// Returns the vector of each partition. Returns `None` if the origin and this node have
-    /// different writes of an incarnation that is not named.
-    pub(crate) fn decode(&self, view: &dyn View) -> Option<Vec<KnownVector>> {
+    /// different writes of an incarnation that is not named. The origin is assumed to have no writes of
+    /// `unknown`, which are not named either.
+    pub(crate) fn decode(
+        &self,
+        view: &dyn View,
+        unknown: &[ReplicaId],
+    ) -> Option<Vec<KnownVector>> {
         let mut named: Vec<_> = (self.named.iter())
             .map(|(replica, entries)| (*replica, entries.iter().peekable()))
+            .chain(
+                unknown
+                    .iter()
+                    .map(|replica| (*replica, [].iter().peekable())),
+            )
             .collect();
         let mut hashes = Vec::with_capacity(PARTITIONS);
         let decode = |id| {

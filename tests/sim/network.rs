@@ -139,7 +139,7 @@ impl World {
             let activity = Activity {
                 page: is_busy(Lane::Page),
                 push: is_busy(Lane::Push),
-                sending: false,
+                ..Activity::default()
             };
             self.feed(to, Event::Activity(peer, activity));
         }

@@ -52,6 +52,7 @@ const MAX_COMMITS_WAITING: usize = 512;
 #[derive(Debug)]
 pub(super) enum Control {
     Peers(oneshot::Sender<Vec<PeerReport>>),
+    Reachable(oneshot::Sender<BTreeSet<ReplicaId>>),
     ProbeAll,
     RequestCheckpoint(ReplicaId),
     ExportReports(oneshot::Sender<Vec<Report>>),
@@ -187,7 +188,7 @@ impl EventLoop {
                 self.step(Event::Activity(replica, activity), None);
             }
             if is_behind {
-                self.step(Event::Lost(replica), None);
+                self.step(Event::PushesDropped(replica), None);
             }
         }
         if self.shared.polls.any() {
@@ -266,6 +267,9 @@ impl EventLoop {
                     collection: self.engine.gc_status(&view, now),
                     divergences: self.engine.divergences(now),
                 });
+            }
+            Control::Reachable(reply) => {
+                let _receiver_gone = reply.send(self.engine.reachable().collect());
             }
             Control::HorizonRose => self.step(Event::HorizonRose, None),
             Control::Carry(to, message) => self.carry(to, message),

@@ -306,6 +306,13 @@ impl Driver {
         reports.await.unwrap_or_default()
     }
 
+    /// Returns the nodes to which links lead, directly or through others.
+    pub async fn reachable(&self) -> BTreeSet<ReplicaId> {
+        let (reply, reachable) = oneshot::channel();
+        let _stopped = self.control.send(Control::Reachable(reply)).await;
+        reachable.await.unwrap_or_default()
+    }
+
     /// Sets the content of the member list. Nothing is garbage-collected before the first call.
     /// Waits for the driver, because this update must not be lost.
     pub async fn set_member_list(&self, member_list: MemberListRead) {

@@ -16,6 +16,7 @@ use grapevine_sync::{
     engine::{MAX_HELLO_TEXT_BYTES, Refusal, check_hello},
 };
 use tokio::{sync::Semaphore, time::timeout};
+use uuid::Uuid;
 
 use super::{
     clocks::base_ms,
@@ -147,9 +148,6 @@ pub(super) async fn run(
         receiver.end_after(3 * period);
     }
     let store = theirs.store;
-    if let Some(partial) = shared.partials.take(store) {
-        receiver.offer(partial);
-    }
     let since = Instant::now();
     let peer = theirs.replica;
     let name = theirs.name.clone();
@@ -163,7 +161,7 @@ pub(super) async fn run(
         sender: sender.clone(),
     };
     if shared.inbound.send(up).await.is_ok() {
-        let result = forward(shared, link, &mut receiver).await;
+        let result = forward(shared, link, store, &mut receiver).await;
         let _stopping = shared.inbound.send(Inbound::Down(link)).await;
         if let Err(error) = result {
             if is_peer_fault(&error) {
@@ -389,6 +387,7 @@ fn log_refusal(shared: &Shared, theirs: &PeerInfo, refusal: &Refusal) {
 async fn forward(
     shared: &Shared,
     link: LinkId,
+    store: Uuid,
     receiver: &mut LinkReceiver,
 ) -> Result<(), FrameError> {
     let memory = Arc::new(Semaphore::new(MAX_ROOM_BYTES));
@@ -400,6 +399,12 @@ async fn forward(
         let Some(Received { message, bytes }) = arrived else {
             return Ok(());
         };
+        // Requests for pages follow these. The link that this one replaces has ended by now.
+        if matches!(message, Message::Summaries { .. } | Message::Reports(_))
+            && let Some(partial) = shared.partials.take(store)
+        {
+            receiver.offer(partial);
+        }
         let permits = u32::try_from(bytes.min(MAX_ROOM_BYTES)).unwrap_or(u32::MAX);
         let Ok(of_link) = Arc::clone(&memory).acquire_many_owned(permits).await else {
             return Ok(());

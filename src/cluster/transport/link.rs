@@ -148,6 +148,7 @@ impl LinkSender {
         (current.page, current.sending) = (false, false);
         Activity {
             sending: activity.sending && is_waiting,
+            congested: self.0.outbox.is_congested(),
             ..activity
         }
     }

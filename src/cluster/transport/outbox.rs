@@ -24,6 +24,9 @@ use super::{
 /// are dropped, so that newer writes need not wait, and the peer pulls them.
 const PUSHES_DROPPED_AFTER: Duration = Duration::from_secs(3);
 
+/// A link is congested if more bytes of control messages wait.
+const CONGESTED_BYTES: usize = 32 * 1024;
+
 /// The frames of one lane.
 #[derive(Debug)]
 struct Queue {
@@ -213,6 +216,10 @@ impl Outbox {
         self.state().queues.iter().map(|queue| queue.bytes).sum()
     }
 
+    pub(super) fn is_congested(&self) -> bool {
+        self.state().queues[Lane::Control as usize].bytes > CONGESTED_BYTES
+    }
+
     /// Accepts no more frames. The queued ones are still sent.
     pub(super) fn finish(&self) {
         self.change(|state| state.finished = true);
@@ -362,8 +369,10 @@ impl State {
             Lane::Control => MAX_CHUNK_BYTES,
             Lane::Push | Lane::Page => MAX_CHUNK_BYTES.min(window / 4),
         };
-        // Each page is compared with the offer before it begins.
-        let is_single = lane == Lane::Page && self.their_offer.is_some();
+        // Each page is compared with the offer before it begins. After a large frame, another lane
+        // may begin one.
+        let is_single = (lane == Lane::Page && self.their_offer.is_some())
+            || self.queues[lane as usize].first_is_large();
         let mut frames = 0;
         while plain.len() < limit && self.may_send(lane) && !(is_single && frames > 0) {
             frames += u64::from(self.queues[lane as usize].take(limit - plain.len(), plain));

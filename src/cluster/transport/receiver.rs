@@ -142,7 +142,8 @@ impl LinkReceiver {
                 || kind.is_some_and(|(kind, _)| kind == Kind::Data(lane))
         };
         let mut activity = self.link.activity();
-        activity.page |= is_arriving(Lane::Page);
+        activity.page |=
+            is_arriving(Lane::Page) || is_arriving(Lane::Control) || self.large.is_some();
         activity.push = is_arriving(Lane::Push);
     }
 

@@ -118,10 +118,11 @@ impl Engine {
             Event::Activity(peer, activity) => self.record_activity(now, peer, activity),
             Event::Lost(replica) => {
                 if let Some(peer) = self.peers.up(replica) {
-                    peer.relay = RelayState::new();
+                    peer.relay = RelayState::new(now);
                 }
                 self.probe(step, replica);
             }
+            Event::PushesDropped(peer) => self.probe(step, peer),
             Event::ProbeAll => self.probe_all(step),
             Event::Poll(number) => self.poll(step, number),
             Event::Reports(reports) => self.import_reports(step, reports),
@@ -133,9 +134,16 @@ impl Engine {
                 alone,
             } => {
                 let has_new = !self.evictions.knows_all(&evicted);
+                let has_evictions = !evicted.is_empty();
                 self.update_evictions(step.view, &members, evicted);
                 if has_new {
-                    self.exclude_evicted(&read);
+                    self.exclude_evicted();
+                }
+                // An eviction can be listed before the vector covers it. Its member leaves the list
+                // only after that.
+                if has_new || (has_evictions && self.gc.members().any(|it| !members.contains(&it)))
+                {
+                    self.gc.require_member_list(step.view);
                 }
                 self.member_list(members, read, alone);
             }
@@ -203,6 +211,9 @@ impl Engine {
         };
         peer.is_pushing |= activity.push;
         peer.has_moved |= activity.page || activity.sending;
+        if activity.congested {
+            peer.relay.record_congestion(now);
+        }
         if activity.page {
             peer.page_bytes_ms = now.monotonic_ms;
         }

@@ -65,7 +65,7 @@ pub(super) struct GcState {
     member_list: PartitionId,
     /// The version vector of that partition when the member list was last read.
     read: VersionVector,
-    /// The version vector of that partition when the newest eviction was first read.
+    /// The version vector of that partition when the newest eviction took effect.
     evictions: VersionVector,
     /// The first operation after that. Earlier ones may have data from an evicted store.
     after_evictions: Ticket,
@@ -136,6 +136,12 @@ impl GcState {
             .flat_map(|members| members.iter().copied())
     }
 
+    /// From now on, a report counts only if its origin has settled with all that this node has of the
+    /// member list.
+    pub(super) fn require_member_list(&mut self, view: &dyn View) {
+        self.evictions = view.partition(self.member_list).vector.clone();
+    }
+
     pub(super) fn is_member(&self, replica: ReplicaId) -> bool {
         (self.members.as_ref()).is_some_and(|members| members.contains(&replica))
     }
@@ -169,10 +175,8 @@ impl Engine {
         self.gc.alone = alone;
     }
 
-    /// Handles a new eviction, which the member list showed at the vector `read`. From now on, a
-    /// report counts only if its origin has settled with it.
-    pub(super) fn exclude_evicted(&mut self, read: &VersionVector) {
-        self.gc.evictions.clone_from(read);
+    /// Handles a new eviction: ends the transfers that it forbids.
+    pub(super) fn exclude_evicted(&mut self) {
         self.gc.after_evictions = self.tickets.next();
         self.interrupted_rejoin = None;
         for replica in self.peers.all_up() {

@@ -237,7 +237,7 @@ impl Peers {
             is_metered,
             last_heard_ms: now.monotonic_ms,
             pushes_applying: peer.pushes_applying,
-            relay: RelayState::new(),
+            relay: RelayState::new(now),
             ..Peer::default()
         };
     }

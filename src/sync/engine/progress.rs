@@ -106,6 +106,11 @@ impl Engine {
         known.into_iter().map(status).collect()
     }
 
+    /// Returns the nodes to which links lead. It is much cheaper than [`Self::peers`].
+    pub fn reachable(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        self.topology.reachable()
+    }
+
     fn status(&self, view: &dyn View, now: Now, replica: ReplicaId) -> PeerStatus {
         let peer = self.peers.get(replica);
         let connected = peer.filter(|peer| peer.up);

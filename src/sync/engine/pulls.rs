@@ -423,12 +423,18 @@ impl Engine {
 
     /// Interrupts the transfers whose request or page was lost. The next probe resumes them.
     pub(super) fn interrupt_stalled(&mut self, step: &mut Step<'_>) {
-        let (now_ms, limit_ms) = (step.now.monotonic_ms, self.config.stalled_after_ms);
-        let is_over = |since_ms: u64| now_ms >= since_ms.saturating_add(limit_ms);
-        let peers = &self.peers;
+        let (now_ms, config, peers) = (step.now.monotonic_ms, &self.config, &self.peers);
+        let is_over = |peer: &Peer, since_ms: u64| {
+            let limit_ms = if peer.is_metered {
+                config.stalled_after_ms.max(2 * config.metered_period_ms)
+            } else {
+                config.stalled_after_ms
+            };
+            now_ms >= since_ms.saturating_add(limit_ms)
+        };
         let is_stalled = |(replica, since_ms): (ReplicaId, u64)| {
             let peer = peers.get(replica);
-            is_over(since_ms.max(peer.map_or(0, |peer| peer.page_bytes_ms)))
+            peer.is_none_or(|peer| is_over(peer, since_ms.max(peer.page_bytes_ms)))
         };
         let waits = |pull: &Pull| Some((pull.peer, pull.waiting_since_ms()?));
         let pulls = self.pulls.in_flight.values();
@@ -456,7 +462,8 @@ impl Engine {
         }
         for replica in stalled {
             if let Some(peer) = self.peers.up(replica) {
-                peer.is_unresponsive = is_over(peer.last_heard_ms);
+                let silent_ms = now_ms.saturating_sub(peer.last_heard_ms);
+                peer.is_unresponsive = silent_ms >= self.config.stalled_after_ms;
             }
             self.probe(step, replica);
         }

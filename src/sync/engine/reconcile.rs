@@ -12,7 +12,7 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::PartitionId;
 
 use super::{
-    Backlog, KnownVector,
+    Backlog, KnownVector, View,
     core::{Engine, Step},
     evictions::Relation,
     peer::PullReason,
@@ -105,12 +105,15 @@ impl Engine {
             || cut.equals(step.view);
         let was_suspect = std::mem::replace(&mut state.is_suspect, is_suspect);
         let newest = stored.vectors.clone().filter(|_| is_normal);
-        let is_pushing = self.peers.iter_up().any(|peer| peer.is_pushing);
+        let mut pushing = self.peers.all_up();
+        pushing.retain(|peer| self.peers.get(*peer).is_some_and(|peer| peer.is_pushing));
+        let is_pushing = pushing.contains(&replica);
         let lacking = |vectors: &[KnownVector]| Backlog::new(vectors, step.view).incoming;
         let mut has_acted = false;
         if let Some((awaited, before)) = state.awaited.take() {
             let now = lacking(&awaited);
-            if now > 0 && (now < before || is_pushing) {
+            let is_awaited = |writer: &ReplicaId| lacks_writes(step.view, &awaited, *writer);
+            if now > 0 && (now < before || is_pushing || pushing.iter().any(is_awaited)) {
                 state.awaited = Some((awaited, now));
                 return false;
             }
@@ -151,4 +154,11 @@ impl Engine {
             (is_pulling && !peer.is_unresponsive) || peer.served_ms.is_some_and(is_recent)
         })
     }
+}
+
+/// Returns true if `vectors` cover writes of `writer` that this node lacks.
+fn lacks_writes(view: &dyn View, vectors: &[KnownVector], writer: ReplicaId) -> bool {
+    let mut partitions = PartitionId::all().zip(vectors);
+    partitions
+        .any(|(id, theirs)| theirs.vector().get(writer) > view.partition(id).vector.get(writer))
 }

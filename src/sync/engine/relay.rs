@@ -10,14 +10,18 @@ use std::collections::BTreeMap;
 use grapevine_crdt::ReplicaId;
 
 use super::{
-    Command, EngineConfig, View,
+    Command, EngineConfig, Now, View,
     core::{Engine, Step},
     reports::StoredReport,
 };
 use crate::{Message, Report};
 
 /// Maximum number of reports in a message.
-const MAX_BATCH: usize = 64;
+pub(super) const MAX_BATCH: usize = 64;
+
+/// No batch is sent for this long after a link was congested, in milliseconds. Newer reports replace
+/// the waiting ones meanwhile.
+const CONGESTED_FOR_MS: u64 = 250;
 
 /// A request for a checkpoint is passed on at most this often.
 const MAX_HOPS: u8 = 32;
@@ -53,15 +57,22 @@ pub(super) struct RelayState {
     pub(super) due: Option<Urgency>,
     /// The time of the last batch.
     sent_ms: Option<u64>,
+    connected_ms: u64,
+    congested_until_ms: u64,
 }
 
 impl RelayState {
     /// Returns the state of a peer that has to get all reports.
-    pub(super) fn new() -> Self {
+    pub(super) fn new(now: Now) -> Self {
         Self {
+            connected_ms: now.monotonic_ms,
             due: Some(Urgency::Prompt),
             ..Self::default()
         }
+    }
+
+    pub(super) const fn record_congestion(&mut self, now: Now) {
+        self.congested_until_ms = now.monotonic_ms + CONGESTED_FOR_MS;
     }
 
     pub(super) fn record_known(&mut self, report: &Report) {
@@ -97,6 +108,7 @@ impl Engine {
     pub(super) fn relay_reports(&mut self, step: &mut Step<'_>) {
         let now_ms = step.now.monotonic_ms;
         self.update_topology(step);
+        let is_polled = self.is_polled();
         for replica in self.peers.all_up() {
             let Some(peer) = self.peers.up(replica) else {
                 continue;
@@ -104,15 +116,22 @@ impl Engine {
             let is_paused = |urgency: &mut Urgency| {
                 let pause_ms = urgency.pause_ms(&self.config);
                 let sent_ms = peer.relay.sent_ms.filter(|_| peer.is_metered);
-                sent_ms.is_some_and(|sent_ms| now_ms < sent_ms.saturating_add(pause_ms))
+                now_ms < peer.relay.congested_until_ms
+                    || sent_ms.is_some_and(|sent_ms| now_ms < sent_ms.saturating_add(pause_ms))
             };
             if peer.relay.due.take_if(|due| !is_paused(due)).is_none() {
                 continue;
             }
+            // A new peer is probably connecting to all members, which send their reports themselves.
+            let settles_ms = peer.relay.connected_ms + self.config.report_period_ms;
+            let is_new = now_ms < settles_ms && !peer.is_metered && !is_polled;
             let mut relay = std::mem::take(&mut peer.relay);
+            relay.due = is_new.then_some(Urgency::Routine);
             let stored = self.reports.stored.values();
             let needed = stored.filter(|stored| {
-                relay.lacks(&stored.report) && self.must_send(step.view, stored, replica)
+                let is_ours = Some(stored.report.origin) == step.view.replica();
+                relay.lacks(&stored.report)
+                    && (is_ours || (!is_new && self.must_relay(step.view, stored, replica)))
             });
             let needed: Vec<&Report> = needed.map(|stored| &stored.report).collect();
             for batch in needed.chunks(MAX_BATCH) {
@@ -127,15 +146,16 @@ impl Engine {
         }
     }
 
-    /// Returns true if `peer` needs the report and no other node is responsible for it.
-    fn must_send(&self, view: &dyn View, stored: &StoredReport, peer: ReplicaId) -> bool {
-        let origin = stored.report.origin;
-        let sends = |node| self.topology.are_linked(node, peer);
-        Some(origin) == view.replica()
-            || (origin != peer
-                && self.is_relayed(view, origin)
-                && !sends(origin)
-                && !(stored.from).is_some_and(|from| self.peers.is_up(from) && sends(from)))
+    /// Returns true if `peer` needs the report of another node, and no other node is responsible.
+    fn must_relay(&self, view: &dyn View, stored: &StoredReport, peer: ReplicaId) -> bool {
+        let Report { origin, links, .. } = &stored.report;
+        let sends = |node| node == peer || self.topology.are_linked(node, peer);
+        // A node that has stopped sent its last report to its peers itself.
+        let has_sent = !self.topology.is_reachable(*origin) && links.contains(&peer);
+        self.is_relayed(view, *origin)
+            && !sends(*origin)
+            && !has_sent
+            && !(stored.from).is_some_and(|from| self.peers.is_up(from) && sends(from))
     }
 
     /// Asks `member` for a checkpoint, or passes such a request on. It has made `hops` hops.

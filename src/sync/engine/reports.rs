@@ -20,7 +20,7 @@ use super::{
     KnownVector, View,
     core::{Engine, Step},
     progress::Progress,
-    relay::Urgency,
+    relay::{MAX_BATCH, Urgency},
     topology::Topology,
     validate::Violation,
 };
@@ -119,7 +119,8 @@ impl Engine {
         sender: ReplicaId,
         reports: Vec<Report>,
     ) -> Result<(), Violation> {
-        if !reports.iter().all(Report::is_valid) {
+        let is_sorted = reports.is_sorted_by(|one, next| one.origin < next.origin);
+        if reports.len() > MAX_BATCH || !is_sorted || !reports.iter().all(Report::is_valid) {
             return Err(Violation::Report);
         }
         let mut is_polled = false;
@@ -134,7 +135,7 @@ impl Engine {
             self.issue_report(step, Urgency::Polled);
         }
         // A caller waits, so these do not wait for the next tick.
-        if self.is_polled() {
+        if is_polled || (self.is_polled() && !self.topology.is_full_mesh()) {
             self.relay_reports(step);
         }
         Ok(())
@@ -173,7 +174,7 @@ impl Engine {
             None if is_full => return false,
             old => old,
         };
-        let mut vectors = new.cut.decode(step.view);
+        let mut vectors = new.cut.decode(step.view, &[]);
         let (links_changed, old_poll) = match old {
             Some(old) => {
                 if !self.config.rules.replaces_reports {
@@ -287,6 +288,9 @@ impl Engine {
         };
         let has_changed = || {
             last.root != step.view.root()
+                || self
+                    .open_polls()
+                    .any(|poll| !last.polls_seen.contains(&poll))
                 || (!last.settled && self.is_settled(step.view))
                 || (self.gc.members().take(MAX_REPORTED)).any(|it| last.cut.entries(it).is_none())
         };
@@ -335,7 +339,15 @@ impl Engine {
         });
         for (origin, stored) in &mut stored {
             if stored.vectors.is_none() && Some(*origin) != step.view.replica() {
-                stored.vectors = stored.report.cut.decode(step.view).map(Arc::from);
+                let cut = &stored.report.cut;
+                let unknown = self.gc.members().filter(|it| cut.entries(*it).is_none());
+                let unknown: Vec<_> = unknown.collect();
+                let without_them =
+                    || (!unknown.is_empty()).then(|| cut.decode(step.view, &unknown))?;
+                stored.vectors = cut
+                    .decode(step.view, &[])
+                    .or_else(without_them)
+                    .map(Arc::from);
             }
         }
         (self.reports.progress).retain(|origin, _| stored.contains_key(origin));

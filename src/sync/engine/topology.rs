@@ -79,6 +79,11 @@ impl Topology {
         self.peers_of(one).binary_search(&other).is_ok()
     }
 
+    /// Returns true if all reachable nodes have links to each other.
+    pub(super) fn is_full_mesh(&self) -> bool {
+        (self.reachable()).all(|node| self.peers_of(node).len() == self.routes.len())
+    }
+
     pub(super) fn is_reachable(&self, node: ReplicaId) -> bool {
         self.routes.contains_key(&node)
     }

@@ -36,7 +36,8 @@ pub struct EngineConfig {
     /// The time after which an unchanged report is repeated, and between two random probes.
     pub refresh_period_ms: u64,
     /// A transfer is stalled if no byte of a page arrives for this long while it waits for one. It
-    /// is longer than the silence after which a connection ends.
+    /// is longer than the silence after which a connection ends. On a metered link, that silence is
+    /// longer, so the limit is two metered periods.
     pub stalled_after_ms: u64,
     /// Maximum number of running pulls from one peer.
     pub max_pulls_per_peer: usize,
@@ -97,13 +98,16 @@ pub trait View {
 
 /// What a link does between two messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub struct Activity {
-    /// More bytes of a page have arrived.
+    /// More bytes of a page have arrived, or of another long frame for which pages may wait.
     pub page: bool,
     /// A push has begun to arrive, and is not complete.
     pub push: bool,
     /// Bytes were sent, and more are waiting.
     pub sending: bool,
+    /// Many control messages are waiting to be sent.
+    pub congested: bool,
 }
 
 /// Links a [`Command::Apply`] to the event with its result.
@@ -130,6 +134,8 @@ pub enum Event {
     Activity(ReplicaId, Activity),
     /// Messages to a peer were lost, although it is still up.
     Lost(ReplicaId),
+    /// The link to a peer was too slow for some pushes.
+    PushesDropped(ReplicaId),
     /// Every peer has to be probed now, because a caller waits for a write.
     ProbeAll,
     /// A caller waits for new reports of all members. A higher number begins a new poll. The same

@@ -257,3 +257,54 @@ fn a_node_that_met_no_member_names_the_absent_ones_or_itself() {
     assert_eq!(bench.cycle(), []);
     assert_eq!(bench.blocked(), [(US, BlockCause::Unmet)]);
 }
+
+#[test]
+fn a_report_from_before_an_eviction_does_not_count_if_the_eviction_came_in_parts() {
+    let mut bench = met();
+    let report = |bench: &mut Bench| Report {
+        settled: true,
+        ..bench.report_of(ANN, bench.view.0.clone())
+    };
+    let evict = |bench: &mut Bench, members: &[ReplicaId]| {
+        let by = EvictionId {
+            by: uuid::Uuid::nil(),
+            mark: 0,
+        };
+        bench.step(Event::MemberList {
+            members: Arc::new(members.iter().copied().collect()),
+            evicted: Arc::new([(uuid::Uuid::max(), [by].into())].into()),
+            read: bench
+                .view
+                .partition(PartitionId::member_list())
+                .vector
+                .clone(),
+            alone: false,
+        });
+    };
+    bench.step(Event::PeerDown(BOB));
+    let before = report(&mut bench);
+    bench.receive(ANN, Message::Reports(vec![before]));
+    // The cells of the eviction are stored, and then the vector covers them.
+    evict(&mut bench, &[US, ANN, BOB]);
+    let mut claimed = PartitionState::default();
+    claimed.advance(ANN, Seq::new(1));
+    bench.view.0.set(PartitionId::member_list(), claimed);
+    evict(&mut bench, &[US, ANN]);
+    assert_eq!(bench.cycle(), []);
+    assert_eq!(bench.blocked(), [(ANN, BlockCause::Unwarned)]);
+    let after = report(&mut bench);
+    bench.receive(ANN, Message::Reports(vec![after]));
+    assert_eq!(bench.cycle(), collect(&[(US, 5)]));
+}
+
+#[test]
+fn a_report_counts_although_it_does_not_know_a_newer_member() {
+    let (mut bench, new) = (met(), ReplicaId::from_bytes([9; 16]));
+    bench.hold(&[(new, 1)]);
+    bench.step(member_list(&[US, ANN, new]));
+    bench.step(Event::PeerDown(BOB));
+    bench.reports_vector(ANN, &[(US, 4)]);
+    let report = bench.report_of(new, bench.view.0.clone());
+    bench.step(Event::Reports(vec![report]));
+    assert_eq!(bench.cycle(), collect(&[(US, 4)]));
+}

@@ -57,6 +57,12 @@ fn a_metered_link_carries_the_reports_on_changes_once_a_minute() {
 fn a_report_is_relayed_only_to_peers_without_a_link_to_its_origin() {
     let mut bench = reported(EngineConfig::default(), &[ANN, BOB]);
     bench.reports_vector(ANN, &[]);
+    assert_eq!(
+        batches(&bench.step(Event::Tick)),
+        [],
+        "Bob has just connected"
+    );
+    bench.now_ms += EngineConfig::default().report_period_ms;
     assert_eq!(batches(&bench.step(Event::Tick)), [(BOB, vec![ANN])]);
     for (origin, other) in [(ANN, BOB), (BOB, ANN)] {
         let mut report = bench.report(origin, &[]);
@@ -73,7 +79,9 @@ fn an_older_report_does_not_replace_a_newer_one() {
         bench.report(BOB, &[(BOB, 1)]),
         bench.report(BOB, &[(BOB, 3)]),
     );
-    bench.receive(ANN, Message::Reports(vec![new, old]));
+    for report in [new, old] {
+        bench.receive(ANN, Message::Reports(vec![report]));
+    }
     assert_eq!(bench.statuses()[1].backlog.map(|it| it.incoming), Some(3));
 }
 
@@ -137,4 +145,53 @@ fn a_report_that_is_not_sorted_is_refused() {
     assert!(disconnected(
         &bench.receive(ANN, Message::Reports(vec![report]))
     ));
+}
+
+#[test]
+fn a_poll_is_answered_when_its_origin_is_reachable_again() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    let poll = Report {
+        poll: Some(7),
+        links: vec![ANN],
+        ..bench.report(BOB, &[])
+    };
+    bench.receive(ANN, Message::Reports(vec![poll]));
+    bench.tick(1_000);
+    let mut relay = bench.report(ANN, &[]);
+    relay.links.push(BOB);
+    bench.receive(ANN, Message::Reports(vec![relay]));
+    bench.now_ms += 1_000;
+    let commands = bench.step(Event::Tick);
+    let [Command::Send(ANN, Message::Reports(sent))] = &commands[..] else {
+        panic!("{commands:?}");
+    };
+    assert_eq!(sent[0].polls_seen, [(BOB, 7)]);
+}
+
+#[test]
+fn a_page_survives_the_longest_silence_of_a_metered_link() {
+    let config = EngineConfig {
+        metered: true,
+        ..EngineConfig::default()
+    };
+    let mut bench = reported(config, &[ANN]);
+    bench.receive(ANN, summaries(&[(ANN, 1)]));
+    assert_eq!(bench.tick(90_000), []);
+    let page = delta(0, written(ANN, 1), &[(ANN, 1)], 5, None);
+    assert_eq!(bench.receive(ANN, page).len(), 1);
+}
+
+#[test]
+fn a_long_push_of_one_peer_does_not_delay_pulls_from_another() {
+    let mut bench = reported(EngineConfig::default(), &[ANN, BOB]);
+    bench.reports_vector(ANN, &[(ANN, 1)]);
+    let activity = Activity {
+        push: true,
+        ..Activity::default()
+    };
+    let mut tick = |pushing| {
+        bench.step(Event::Activity(pushing, activity));
+        bench.tick(500).len()
+    };
+    assert_eq!([ANN, ANN, BOB].map(&mut tick), [0, 0, 1]);
 }
