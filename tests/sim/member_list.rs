@@ -207,7 +207,7 @@ impl World {
             self.write(number, entry_id(incarnation), Change::Put(store));
         }
         for (other, of) in members {
-            let alive = self.nodes[number].sees.contains_key(&other);
+            let alive = self.nodes[number].engine.reachable().any(|it| it == other);
             // The node now runs on another directory: its operator reports that the old one is
             // gone.
             let was_this = self.owners.get(&other) == Some(&number);
