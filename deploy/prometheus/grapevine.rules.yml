@@ -50,6 +50,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} has not received all writes of {{ $labels.instance }} for 30 minutes"
+      - alert: GrapevineSyncStalled
+        expr: grapevine_peer_stalled == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} is alive, but its backlog with {{ $labels.instance }} does not shrink"
       - alert: GrapevineClockSkew
         expr: abs(grapevine_peer_clock_offset_seconds) > 10
         for: 10m

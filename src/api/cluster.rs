@@ -60,7 +60,7 @@ pub struct Member {
     pub http: String,
     /// Its address for peers.
     pub peer: String,
-    /// Whether gossip or a connection shows that it runs.
+    /// Whether connections lead to it, directly or through other members.
     pub alive: bool,
     /// Whether it holds the same data as the node that answers, by digest.
     pub agrees: bool,
@@ -68,12 +68,43 @@ pub struct Member {
     /// has not reported yet.
     #[schema(required)]
     pub lag: Option<u64>,
-    /// The time since its last message, in milliseconds.
+    /// The time since it was last alive, in milliseconds.
     #[schema(required)]
     pub last_heard_ms: Option<u64>,
     /// How far its clock is ahead, in milliseconds; null without a connection.
     #[schema(required)]
     pub clock_offset_ms: Option<i64>,
+    /// How data gets to it.
+    pub route: Route,
+    /// The names of the members that relay, the nearest first; empty unless `route` is `relayed`.
+    pub via: Vec<String>,
+    /// The bytes that came over connections to it, since the answering node started.
+    pub received_bytes: u64,
+    /// The bytes that went over these connections.
+    pub sent_bytes: u64,
+    /// How many of its writes the answering node lacks; null if it has not reported yet.
+    #[schema(required)]
+    pub missing: Option<u64>,
+    /// The estimated time until both have the same writes, in milliseconds; null while the backlog
+    /// does not shrink.
+    #[schema(required)]
+    pub remaining_ms: Option<u64>,
+    /// Whether it is alive, but the backlog has not shrunk for two minutes.
+    pub stalled: bool,
+}
+
+/// How data gets from the answering node to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Route {
+    /// The member is the answering node.
+    Local,
+    /// They have a connection.
+    Direct,
+    /// Other members relay.
+    Relayed,
+    /// No way is known.
+    Unreachable,
 }
 
 /// A peer that the node refuses.

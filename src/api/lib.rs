@@ -30,7 +30,7 @@ pub use batch::{BatchBody, BatchResults, WriteBody, WriteResult};
 pub use bundles::{BundleImported, BundleToken, ExportBody};
 pub use cluster::{
     Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
-    LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer,
+    LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
 };
 pub use contacts::{
     AddressBody, ChangeKind, Conflict, Contact, ContactBody, ContactChange, Email, EmailBody,

@@ -5,8 +5,9 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use grapevine_client::{
-    Client, ClientError, ClusterStatus, Convergence, Member, Voters, VotersBody,
+    Client, ClientError, ClusterStatus, Convergence, Member, Route, Voters, VotersBody,
 };
+use indicatif::DecimalBytes;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -260,27 +261,24 @@ impl Wait {
 }
 
 fn convergence_text(convergence: &Convergence) -> String {
-    let names = |names: &[String]| printable(&names.join(", "));
     let Convergence {
+        converged,
         disagreeing,
         uncompared,
-        ..
     } = convergence;
-    let mut text = if !disagreeing.is_empty() {
-        format!(
-            "these members do not have the same data yet: {}",
-            names(disagreeing)
-        )
-    } else if uncompared.is_empty() {
-        "all members have the same data".to_owned()
-    } else {
-        "all live members have the same data".to_owned()
-    };
-    if !uncompared.is_empty() {
-        text.push_str("; these members are not alive and could not be compared: ");
-        text.push_str(&names(uncompared));
-    }
-    text
+    let live = if uncompared.is_empty() { "" } else { "live " };
+    let success = converged.then(|| format!("all {live}members have the same data"));
+    let lists = [
+        ("these members do not have the same data yet", disagreeing),
+        (
+            "these members are not alive and could not be compared",
+            uncompared,
+        ),
+    ];
+    let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
+    let lists = lists.map(|(what, names)| format!("{what}: {}", printable(&names.join(", "))));
+    let parts: Vec<String> = success.into_iter().chain(lists).collect();
+    parts.join("; ")
 }
 
 /// Returns the replica id of a member. `member` is its name or its replica id. If several members
@@ -314,6 +312,9 @@ fn status_text(status: &ClusterStatus) -> String {
         duration(node.uptime_ms),
         members(&status.members)
     );
+    if status.members.len() > 1 {
+        text.extend(["\n\n", &transfers(&status.members)]);
+    }
     if let Some(fault) = &node.clock_fault {
         text.push_str("\n\nrefuses writes: ");
         text.push_str(&printable(fault));
@@ -327,6 +328,10 @@ fn status_text(status: &ClusterStatus) -> String {
             text.extend([" for ", &duration(lasted_ms)]);
         }
     };
+    for member in status.members.iter().filter(|member| member.stalled) {
+        let why = "it is alive, but the backlog does not shrink";
+        warn("sync is stalled", &member.name, Some(why), None);
+    }
     for peer in &status.refused {
         warn("refused", &peer.name, Some(&peer.reason), None);
     }
@@ -388,7 +393,6 @@ fn members(members: &[Member]) -> String {
     let mut table = table([
         "NAME", "ALIVE", "AGREES", "LAG", "HEARD", "CLOCK", "HTTP", "PEER",
     ]);
-    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     for member in members {
         table.add_row([
             printable(&member.name),
@@ -408,6 +412,36 @@ fn members(members: &[Member]) -> String {
     rendered(&table)
 }
 
+/// Returns the table of the routes to the other members, and of the progress of sync.
+fn transfers(members: &[Member]) -> String {
+    let mut table = table([
+        "NAME", "ROUTE", "LAG", "MISSING", "LEFT", "RECEIVED", "SENT",
+    ]);
+    for member in members {
+        let route = match member.route {
+            Route::Local => continue,
+            Route::Direct => "direct".to_owned(),
+            Route::Relayed => format!("via {}", printable(&member.via.join(", "))),
+            Route::Unreachable => "unreachable".to_owned(),
+        };
+        let left = member.remaining_ms.filter(|ms| *ms > 0).map(duration);
+        table.add_row([
+            printable(&member.name),
+            route,
+            or_dash(member.lag.map(|lag| lag.to_string())),
+            or_dash(member.missing.map(|missing| missing.to_string())),
+            or_dash(member.stalled.then(|| "stalled".to_owned()).or(left)),
+            DecimalBytes(member.received_bytes).to_string(),
+            DecimalBytes(member.sent_bytes).to_string(),
+        ]);
+    }
+    rendered(&table)
+}
+
+fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "-".to_owned())
+}
+
 fn duration(ms: u64) -> String {
     match ms / 1_000 {
         0 => format!("{ms} ms"),
@@ -415,5 +449,36 @@ fn duration(ms: u64) -> String {
         seconds @ 60..3_600 => format!("{} min", seconds / 60),
         seconds @ 3_600..86_400 => format!("{} h", seconds / 3_600),
         seconds => format!("{} d", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_of_transfers_shows_the_relays_the_backlog_and_the_time_left() {
+        let member = |name: &str, route: &str, via: &[&str], stalled: bool| {
+            let member = json!({
+                "name": name, "replica": "", "http": "", "peer": "", "alive": true, "agrees": false,
+                "lag": 3, "last_heard_ms": 0, "clock_offset_ms": null, "route": route, "via": via,
+                "received_bytes": 1_500_000, "sent_bytes": 20, "missing": 700,
+                "remaining_ms": 130_000, "stalled": stalled,
+            });
+            serde_json::from_value(member).expect("a member")
+        };
+        let text = transfers(&[
+            member("here", "local", &[], false),
+            member("home", "direct", &[], false),
+            member("ship", "relayed", &["home", "port"], true),
+        ]);
+        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(
+            text.lines().skip(1).map(words).collect::<Vec<_>>(),
+            [
+                "home direct 3 700 2 min 1.50 MB 20 B",
+                "ship via home, port 3 700 stalled 1.50 MB 20 B"
+            ]
+        );
     }
 }

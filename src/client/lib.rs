@@ -73,7 +73,7 @@ pub use feed::Feed;
 pub use grapevine_api::{
     BundleImported, CardReport, CardStatus, ClusterStatus, ContactName, DuplicateReason,
     Duplicates, ExportFormat, ImportCounts, ImportReport, Member, NewToken, NodeStatus,
-    RejectedProperty, TokenDraft, TokenInfo,
+    RejectedProperty, Route, TokenDraft, TokenInfo,
 };
 pub use import::ContactsFile;
 pub use kv::{KeyEntry, KeyValues, Number, Value};

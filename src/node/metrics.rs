@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_cluster::{
-    ClusterView as _, GossipTotals, Health, MemberStatus, driver::DriverTotals,
+    ClusterView as _, GossipTotals, Health, MemberStatus, Route, driver::DriverTotals,
     transport::TrafficTotals,
 };
 use grapevine_store::Store;
@@ -325,8 +325,15 @@ async fn export_members(view: &View, out: &mut Exposition) {
     };
     out.gauges(
         "grapevine_peer_alive",
-        "1 if the peer is alive, according to gossip or a link",
+        "1 if connections lead to the peer, directly or through other members",
         each(|member| Some(f64::from(u8::from(member.alive)))),
+    );
+    out.gauges(
+        "grapevine_peer_route",
+        "How data gets to the peer; the value is always 1",
+        peers
+            .iter()
+            .map(|(name, member)| (route_labels(name, &member.route), 1.0)),
     );
     out.gauges(
         "grapevine_peer_agrees",
@@ -339,8 +346,23 @@ async fn export_members(view: &View, out: &mut Exposition) {
         each(|member| member.lag.map(to_f64)),
     );
     out.gauges(
+        "grapevine_peer_missing_writes",
+        "Writes of the peer that this node lacks",
+        each(|member| member.transfer.missing.map(to_f64)),
+    );
+    out.gauges(
+        "grapevine_peer_remaining_seconds",
+        "Estimated time until this node and the peer have the same writes",
+        each(|member| member.transfer.remaining.map(|left| left.as_secs_f64())),
+    );
+    out.gauges(
+        "grapevine_peer_stalled",
+        "1 if the peer is alive, but the backlog has not shrunk for two minutes",
+        each(|member| Some(f64::from(u8::from(member.transfer.stalled)))),
+    );
+    out.gauges(
         "grapevine_peer_last_heard_seconds",
-        "Time since the last message from the peer",
+        "Time since the peer was last alive",
         each(|member| member.last_heard.map(|heard| heard.as_secs_f64())),
     );
     out.gauges(
@@ -482,6 +504,20 @@ fn export_health(health: &Health, out: &mut Exposition) {
 
 fn labels(name: &'static str, value: &str) -> Labels {
     vec![(name, value.to_owned())]
+}
+
+fn route_labels(peer: &str, route: &Route) -> Labels {
+    let (route, via) = match route {
+        Route::Local => ("local", String::new()),
+        Route::Direct => ("direct", String::new()),
+        Route::Relayed(via) => ("relayed", via.join(",")),
+        Route::Unreachable => ("unreachable", String::new()),
+    };
+    vec![
+        ("peer", peer.to_owned()),
+        ("route", route.to_owned()),
+        ("via", via),
+    ]
 }
 
 /// Converts milliseconds to seconds, with their sign.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use grapevine_api::{
     Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LogLevel, Member, Namesakes,
-    NodeStatus, RefusedPeer,
+    NodeStatus, RefusedPeer, Route,
 };
 use grapevine_cluster as cluster;
 use grapevine_cluster::{ForgetError, LeaveError, MemberStatus};
@@ -238,6 +238,12 @@ impl Service {
 }
 
 fn member(member: MemberStatus) -> Member {
+    let (route, via) = match member.route {
+        cluster::Route::Local => (Route::Local, Vec::new()),
+        cluster::Route::Direct => (Route::Direct, Vec::new()),
+        cluster::Route::Relayed(via) => (Route::Relayed, via),
+        cluster::Route::Unreachable => (Route::Unreachable, Vec::new()),
+    };
     Member {
         name: member.name,
         replica: member.replica.to_string(),
@@ -248,6 +254,13 @@ fn member(member: MemberStatus) -> Member {
         lag: member.lag,
         last_heard_ms: member.last_heard.map(milliseconds),
         clock_offset_ms: member.clock_offset_ms,
+        route,
+        via,
+        received_bytes: member.transfer.bytes_in,
+        sent_bytes: member.transfer.bytes_out,
+        missing: member.transfer.missing,
+        remaining_ms: member.transfer.remaining.map(milliseconds),
+        stalled: member.transfer.stalled,
     }
 }
 

@@ -1,6 +1,8 @@
 use std::time::Duration;
 
-use grapevine_cluster::{Alarms, BlockReason, Blocker, Divergence, GcStatus, Health, MemberStatus};
+use grapevine_cluster::{
+    Alarms, BlockReason, Blocker, Divergence, GcStatus, Health, MemberStatus, Route, TransferStatus,
+};
 use grapevine_crdt::ReplicaId;
 use serde_json::json;
 
@@ -20,8 +22,8 @@ fn member(name: &str, agrees: bool) -> MemberStatus {
         lag: (!agrees).then_some(3),
         last_heard: agrees.then_some(Duration::from_millis(40)),
         clock_offset_ms: agrees.then_some(-12),
-        route: grapevine_cluster::Route::Direct,
-        transfer: grapevine_cluster::TransferStatus::default(),
+        route: Route::Direct,
+        transfer: TransferStatus::default(),
     }
 }
 
@@ -36,18 +38,35 @@ fn set_members(server: &TestServer, members: Vec<MemberStatus>) {
 #[tokio::test]
 async fn the_cluster_has_the_promised_shape() {
     let server = TestServer::start().await;
-    set_members(&server, vec![member("alpha", true), member("beta", false)]);
+    let beta = MemberStatus {
+        route: Route::Relayed(vec!["home".to_owned(), "port".to_owned()]),
+        transfer: TransferStatus {
+            bytes_in: 10,
+            bytes_out: 20,
+            missing: Some(30),
+            remaining: Some(Duration::from_secs(4)),
+            stalled: true,
+        },
+        ..member("beta", false)
+    };
+    set_members(&server, vec![member("alpha", true), beta]);
     let cluster = expect(server.get("/v1/cluster").await, 200).await;
     assert_eq!(cluster["node"]["name"], "alpha");
     assert_eq!(cluster["node"]["uptime_ms"], 1_500);
     let alpha = json!({
         "name": "alpha", "replica": "07070707-0707-0707-0707-070707070707", "http": "127.0.0.1:1",
         "peer": "127.0.0.1:2", "alive": true, "agrees": true, "lag": null, "last_heard_ms": 40,
-        "clock_offset_ms": -12,
+        "clock_offset_ms": -12, "route": "direct", "via": [], "received_bytes": 0, "sent_bytes": 0,
+        "missing": null, "remaining_ms": null, "stalled": false,
     });
     assert_eq!(cluster["members"][0], alpha);
-    assert_eq!(cluster["members"][1]["lag"], 3);
-    assert_eq!(cluster["members"][1]["last_heard_ms"], json!(null));
+    let beta = json!({
+        "name": "beta", "replica": "07070707-0707-0707-0707-070707070707", "http": "127.0.0.1:1",
+        "peer": "127.0.0.1:2", "alive": true, "agrees": false, "lag": 3, "last_heard_ms": null,
+        "clock_offset_ms": null, "route": "relayed", "via": ["home", "port"], "received_bytes": 10,
+        "sent_bytes": 20, "missing": 30, "remaining_ms": 4_000, "stalled": true,
+    });
+    assert_eq!(cluster["members"][1], beta);
 }
 
 #[tokio::test]

@@ -176,6 +176,8 @@ async fn cluster_shows_the_members_waits_for_them_and_refuses_to_forget_a_live_o
     );
     let text = text_of(&at, &["cluster", "status"]);
     assert!(text.contains("first") && text.contains("second"), "{text}");
+    assert!(text.contains("ROUTE") && text.contains("direct"), "{text}");
+    assert!(status["members"][1]["sent_bytes"].as_u64() > Some(0));
     let alive = run_on(&at, &["cluster", "forget", "second"]);
     assert_eq!(alive.status.code(), Some(1), "{}", error_message(&alive));
     let unknown = run_on(&at, &["cluster", "forget", "third"]);

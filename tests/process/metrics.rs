@@ -148,6 +148,12 @@ async fn the_dashboard_the_alerts_and_the_documentation_use_only_metrics_that_ex
         (r#"grapevine_peer_received_bytes_total{peer="bob"}"#, 1.0),
         (r#"grapevine_peer_sent_bytes_total{peer="cyd"}"#, 1.0),
         (r#"grapevine_peer_alive{peer="bob"}"#, 1.0),
+        (
+            r#"grapevine_peer_route{peer="bob",route="direct",via=""}"#,
+            1.0,
+        ),
+        (r#"grapevine_peer_missing_writes{peer="bob"}"#, 0.0),
+        (r#"grapevine_peer_stalled{peer="bob"}"#, 0.0),
         ("grapevine_members", 3.0),
         ("grapevine_sync_handshakes_total", 2.0),
         ("grapevine_sync_rounds_total", 1.0),
@@ -168,7 +174,11 @@ async fn the_dashboard_the_alerts_and_the_documentation_use_only_metrics_that_ex
         scraped.value(r#"grapevine_alarms_total{kind="damaged"}"#),
         Some(0.0)
     );
+    check_names(&scraped);
+}
 
+/// Compares the metrics of a node with those that the dashboard, the alerts and the docs name.
+fn check_names(scraped: &Scrape) {
     let names = scraped.names();
     let mut queries = Vec::new();
     let dashboard: Value =

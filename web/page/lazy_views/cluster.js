@@ -39,6 +39,8 @@ export default function ClusterView() {
             <th scope="col">${t.cluster.state}</th>
             <th scope="col">${t.cluster.data}</th>
             <th scope="col" class="number" title=${t.cluster.lagHelp}>${t.cluster.lag}</th>
+            <th scope="col" class="number" title=${t.cluster.missingHelp}>${t.cluster.missing}</th>
+            <th scope="col" class="number">${t.cluster.traffic}</th>
             <th scope="col" class="number">${t.cluster.clock}</th>
             <th scope="col" class="number">${t.cluster.disk}</th>
             <th scope="col">${t.cluster.heard}</th>
@@ -58,6 +60,9 @@ export default function ClusterView() {
 /** @param {{ member: Member, isHere: boolean, remove: () => void }} properties */
 function Row({ member, isHere, remove }) {
   const { name, http, alive, agrees, lag, last_heard_ms, clock_offset_ms } = member;
+  const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled } = member;
+  const way = route === "relayed" ? t.cluster.via(via.join(", ")) : route === "direct" && t.cluster.direct;
+  const left = !agrees && !!remaining_ms && t.cluster.left(formatDuration(remaining_ms));
   const { data: disk } = useData(async () => (alive && (isHere || IS_LOCAL) ? diskOf(http) : undefined), [http, alive], {
     isLive: false,
   });
@@ -70,9 +75,17 @@ function Row({ member, isHere, remove }) {
       <span class=${`summary ${alive ? "online" : "offline"}`}
         ><span class="dot"></span>${alive ? t.cluster.alive : t.cluster.silent}</span
       >
+      ${way && html`<span class="muted">${way}</span>`}
     </td>
-    <td>${agrees ? t.cluster.same : alive ? t.cluster.behind : "–"}</td>
+    <td>
+      ${agrees ? t.cluster.same : stalled ? t.cluster.stalled : alive ? t.cluster.behind : "–"}
+      ${left && html`<br /><span class="muted">${left}</span>`}
+    </td>
     <td class="number">${lag === null ? "–" : formatNumber(lag)}</td>
+    <td class="number">${missing === null ? "–" : formatNumber(missing)}</td>
+    <td class="number">
+      ${isHere ? "–" : html`${t.cluster.received(formatSize(received_bytes))}<br />${t.cluster.sent(formatSize(sent_bytes))}`}
+    </td>
     <td class="number">
       ${clock_offset_ms === null ? "–" : `${clock_offset_ms > 0 ? "+" : ""}${formatNumber(clock_offset_ms)} ms`}
     </td>
@@ -93,9 +106,10 @@ async function diskOf(http) {
 }
 
 /** @param {{ status: ClusterStatus }} properties */
-function Problems({ status: { node, refused, namesakes, alarms } }) {
+function Problems({ status: { node, members, refused, namesakes, alarms } }) {
   const problems = [
     node.clock_fault && `${t.cluster.clockFault}: ${node.clock_fault}`,
+    ...members.filter(({ stalled }) => stalled).map(({ name }) => t.cluster.stalledWith(name)),
     ...namesakes.map(({ name }) => t.cluster.namesakes(name)),
     alarms.damaged > 0 && t.cluster.damaged(alarms.damaged),
     alarms.divergences > 0 && t.cluster.divergences(alarms.divergences),

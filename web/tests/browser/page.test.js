@@ -349,6 +349,15 @@ test("nothing that was stored can run", async () => {
   await context.close();
 });
 
+test("the cluster page shows the route and the traffic of each member", async () => {
+  const { page, context, errors } = await visit(browser, `${urls[0]}/#/cluster`);
+  const row = page.getByRole("row", { name: /node-2/ });
+  await row.getByText("direct").waitFor();
+  await row.getByText(/B in.*B out/).waitFor();
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
 test("a page goes on when its node is killed under a live topic", async () => {
   const { page, context, errors } = await visit(browser, `${urls[2]}/#/topics/id/news`);
   await page.getByText("Live", { exact: true }).waitFor();
