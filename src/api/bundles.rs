@@ -28,6 +28,9 @@ pub struct BundleImported {
     pub entities: u64,
     /// How many changes this node did not have yet.
     pub changes: u64,
+    /// How many partitions were left out, because the other node lacks deletions that were
+    /// garbage-collected here. Their data comes after it has imported a new bundle of this node.
+    pub deferred: u64,
     /// The bundle token to use as `since` for the next export.
     pub token: String,
 }

@@ -20,6 +20,7 @@
 //! The [`transport`] carries frames between peers. The [`driver`] runs the sync engine with it and
 //! with the store. This crate does not know clients, or how the two sources are combined.
 
+mod bundle_link;
 mod datagram;
 pub mod driver;
 mod gossip;
@@ -33,6 +34,7 @@ pub mod transport;
 mod view;
 mod window;
 
+pub use bundle_link::BundleLink;
 pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
 pub use gossip::{Gossip, GossipConfig, GossipPeer, GossipTotals};
 pub use member_list::{

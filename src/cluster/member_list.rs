@@ -21,12 +21,15 @@ use std::{
     ops::ControlFlow,
 };
 
-use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value};
+use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value, VersionVector};
 use grapevine_model::{Collection, EntityId, PartitionId, register_cell};
 use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, WriteError};
+use grapevine_sync::engine::{EvictionId, KnownEvictions};
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+use super::driver::LocalPeer;
 
 /// Maximum number of members that are read. If there are more, those with the lowest replica ids
 /// are read.
@@ -62,6 +65,20 @@ pub struct Member {
     pub store_id: Uuid,
 }
 
+impl Member {
+    /// Returns the entry of this node.
+    #[must_use]
+    pub fn new(local: &LocalPeer, store_id: Uuid) -> Self {
+        Self {
+            name: local.name.clone(),
+            http: local.http.clone(),
+            peer: local.peer.clone(),
+            metered: local.metered,
+            store_id,
+        }
+    }
+}
+
 /// An eviction that the evicted node has not cleared yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Eviction {
@@ -73,6 +90,19 @@ pub struct Eviction {
     pub by: Uuid,
     /// Distinguishes several evictions of one incarnation.
     pub mark: u64,
+    /// The write that records it.
+    pub dot: Dot,
+}
+
+impl Eviction {
+    /// Returns the name under which the engine knows it.
+    #[must_use]
+    pub const fn id(&self) -> EvictionId {
+        EvictionId {
+            by: self.by,
+            mark: self.mark,
+        }
+    }
 }
 
 /// The content of the member list.
@@ -85,9 +115,22 @@ pub struct MemberListSnapshot {
     pub unreadable: BTreeSet<ReplicaId>,
     /// The evictions, ordered by incarnation.
     pub evictions: Vec<Eviction>,
+    /// The version vector of the member list.
+    pub vector: VersionVector,
 }
 
 impl MemberListSnapshot {
+    pub(crate) fn known_evictions(self) -> KnownEvictions {
+        let records = self
+            .evictions
+            .iter()
+            .map(|it| ((it.store, it.id()), it.dot));
+        KnownEvictions {
+            records: records.collect(),
+            vector: self.vector,
+        }
+    }
+
     /// Returns the names that more than one store uses, with the incarnations that use them.
     ///
     /// Names are for people. Nothing depends on them, so no node is refused or removed because of
@@ -273,6 +316,7 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     };
     let mut listed = MemberListSnapshot::default();
     let member_list = snapshot.state().partition(PartitionId::member_list());
+    listed.vector.clone_from(&member_list.vector);
     let is_whole = |dot| member_list.vector.covers(dot);
     snapshot.list(&listing, &mut |id, entity| {
         let Ok(incarnation) = Uuid::parse_str(id.key()) else {
@@ -332,6 +376,7 @@ fn evictions_of(
             store: Uuid::parse_str(store).ok()?,
             by: Uuid::parse_str(by).ok()?,
             mark: u64::from_str_radix(mark, 16).ok()?,
+            dot: visible.dot,
         })
     })
 }

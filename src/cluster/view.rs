@@ -9,6 +9,8 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::Root;
 use grapevine_telemetry::metrics::Exposition;
 
+use super::driver::Driver;
+
 /// The status of the answering node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
@@ -257,6 +259,11 @@ pub trait ClusterView: Send + Sync + 'static {
     async fn leave(&self, wait: Duration) -> Result<(), LeaveError> {
         let _not_here = wait;
         Err(LeaveError::Alone)
+    }
+
+    /// Returns the driver of sync, if the node has one.
+    fn driver(&self) -> Option<&Driver> {
+        None
     }
 
     /// Returns true if this node is leaving or has left. It then refuses writes.

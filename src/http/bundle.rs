@@ -44,8 +44,7 @@ pub(super) struct BundleQuery {
     get, path = "/v1/bundle", tag = "bundles", operation_id = "exportBundle",
     params(BundleQuery),
     responses(
-        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))),
-        (status = 410, description = "")
+        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle")))
     )
 )]
 pub(super) async fn get(request: ApiRequest<BundleQuery>) -> ApiResult {
@@ -53,7 +52,8 @@ pub(super) async fn get(request: ApiRequest<BundleQuery>) -> ApiResult {
     respond(
         request
             .state
-            .export_bundle(&request.caller, query.since.as_deref())?,
+            .export_bundle(&request.caller, query.since.as_deref())
+            .await?,
     )
     .await
 }
@@ -63,8 +63,7 @@ pub(super) async fn get(request: ApiRequest<BundleQuery>) -> ApiResult {
     post, path = "/v1/bundle/export", tag = "bundles", operation_id = "exportBundleSince",
     request_body(content = Option<ExportBody>, example = json!({"since": null})),
     responses(
-        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))),
-        (status = 410, description = "")
+        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle")))
     )
 )]
 pub(super) async fn post_export(mut request: ApiRequest) -> ApiResult {
@@ -72,7 +71,8 @@ pub(super) async fn post_export(mut request: ApiRequest) -> ApiResult {
     respond(
         request
             .state
-            .export_bundle(&request.caller, since.as_deref())?,
+            .export_bundle(&request.caller, since.as_deref())
+            .await?,
     )
     .await
 }
@@ -94,7 +94,7 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
 /// Import a bundle
 ///
 /// The file is checked to its end before any of it is applied. A second import of the same file
-/// changes nothing.
+/// changes nothing. A node that was evicted rejoins from a bundle that was exported without a token.
 #[utoipa::path(
     post, path = "/v1/bundle", tag = "bundles", operation_id = "importBundle",
     request_body(
@@ -110,7 +110,8 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
         (
             status = 409,
             description = "The bundle belongs to another cluster, has times far in the future, \
-                needs data that this node does not hold, or one of the two nodes was evicted"
+                needs data that this node does not hold, or one of the two nodes was evicted and \
+                cannot rejoin from it"
         )
     )
 )]
@@ -133,7 +134,7 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     ))
 )]
 pub(super) async fn backup(request: ApiRequest) -> ApiResult {
-    respond(request.state.backup(&request.caller)?).await
+    respond(request.state.backup(&request.caller).await?).await
 }
 
 async fn respond(

@@ -5,6 +5,7 @@ pub(crate) mod compact_vector;
 pub(crate) mod frontier;
 pub(crate) mod pages;
 pub(crate) mod rejoin;
+pub(crate) mod rejoin_builder;
 
 use core::fmt;
 

@@ -16,8 +16,8 @@ use grapevine_cluster::{
 use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{PartitionId, Root};
 use grapevine_store::{Store, StoreError};
-use grapevine_sync::engine::{EvictedStores, EvictionId};
-use grapevine_util::warnings::Warnings;
+use grapevine_sync::engine::{EvictedStores, PeerStatus};
+use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::{
     sync::watch,
     task::spawn_blocking,
@@ -26,7 +26,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    absence::Absence,
+    absence::{Absence, Present},
     advertiser::{AdvertisedAddresses, Advertiser},
     leaving::LeaveState,
 };
@@ -69,6 +69,7 @@ pub(super) struct Membership {
     /// How long a member may be silent before it is evicted.
     pub(super) max_offline: Duration,
     pub(super) advertiser: Advertiser,
+    pub(super) clock: Arc<dyn WallClock>,
     pub(super) absence: Absence,
     /// The incarnations of other nodes with this node's name that were reported last.
     pub(super) namesakes: BTreeSet<ReplicaId>,
@@ -141,7 +142,15 @@ impl Membership {
         self.set_addresses(&known).await;
         let known = Arc::new(known);
         self.known.send_replace(Arc::clone(&known));
-        let alive = self.alive(&known).await;
+        let statuses = self
+            .driver
+            .peers()
+            .await
+            .into_iter()
+            .map(|peer| peer.status);
+        let statuses: Vec<PeerStatus> = statuses.collect();
+        let reachable = statuses.iter().filter(|status| status.is_reachable());
+        let alive = reachable.map(|status| status.replica).collect();
         if read_again {
             let member_list = MemberListRead {
                 members: Arc::new(known.incarnations.clone()),
@@ -159,7 +168,8 @@ impl Membership {
             if entry.is_some_and(|entry| *entry != self.ourselves) {
                 self.member_list.enter(&self.ourselves).await?;
             }
-            self.evict(&known, &alive, uptime).await?;
+            self.note_absence(&known, &alive, &statuses, uptime);
+            self.evict(&known, uptime).await?;
             self.clear(&known).await?;
         }
         Ok(())
@@ -204,17 +214,6 @@ impl Membership {
             .set_addresses(seeds.cloned().collect(), members.cloned().collect());
         self.gossip.exclude(&metered).await;
         self.gossip.advertise(&ours.http, &ours.peer).await;
-    }
-
-    /// Returns the members that are alive according to gossip or the reports.
-    async fn alive(&self, known: &KnownMembers) -> BTreeSet<ReplicaId> {
-        let gossip = known.gossip.iter().filter(|peer| peer.alive);
-        let reports = self.driver.peers().await;
-        let up = reports.iter().filter(|report| report.status.is_reachable());
-        gossip
-            .map(|peer| peer.replica)
-            .chain(up.map(|report| report.status.replica))
-            .collect()
     }
 
     /// Removes the entries of earlier incarnations of this node. Adds this node again if it was
@@ -270,22 +269,44 @@ impl Membership {
         self.namesakes = namesakes;
     }
 
-    /// Evicts members that have been silent for too long while this node was running. A member that
-    /// this node replaces is evicted much sooner.
-    async fn evict(
+    /// Records which members are alive, and what bundles show of the others.
+    fn note_absence(
         &mut self,
         known: &KnownMembers,
         alive: &BTreeSet<ReplicaId>,
+        statuses: &[PeerStatus],
         uptime: Duration,
-    ) -> Result<(), MemberListError> {
-        let others = known
-            .incarnations
-            .iter()
-            .filter(|member| **member != self.replica);
+    ) {
+        let others = known.incarnations.iter();
+        let others = others.filter(|member| **member != self.replica);
         self.absence.note(others, alive, uptime);
+        let members = known.member_list.iter();
+        let absent = members.filter(|(replica, _)| !alive.contains(replica));
+        let absent = absent.map(|(replica, member)| {
+            let status = statuses.iter().find(|status| status.replica == *replica);
+            (
+                *replica,
+                member.store_id,
+                status.and_then(|status| status.bundle),
+            )
+        });
+        let snapshot = self.store.snapshot();
+        let partitions = snapshot.state().partitions();
+        let written = partitions.map(|(_, state)| state.vector.get(self.replica).get());
+        let now = Present {
+            uptime,
+            unix_ms: self.clock.unix_ms(),
+            written: written.sum(),
+        };
+        self.absence.note_bundles(absent, now);
+    }
+
+    /// Evicts members that have been silent for too long while this node was running. A member that
+    /// this node replaces is evicted much sooner.
+    async fn evict(&self, known: &KnownMembers, uptime: Duration) -> Result<(), MemberListError> {
         for replica in self.absence.longer_than(self.max_offline, uptime) {
             let name = known.member_list.get(&replica).map(|member| &member.name);
-            tracing::warn!(%replica, name, "evicting a member that was silent for too long");
+            tracing::warn!(%replica, name, "evicting a member that was silent, or acknowledged no write, for too long");
             self.member_list.evict(replica).await?;
         }
         for replica in self.absence.longer_than(REPLACED_AFTER, uptime) {
@@ -303,7 +324,7 @@ impl Membership {
     async fn clear(&self, known: &KnownMembers) -> Result<(), MemberListError> {
         let returned = self.driver.returned();
         let ours = |eviction: &&Eviction| {
-            eviction.store == self.ourselves.store_id && returned.contains(&evicting(eviction))
+            eviction.store == self.ourselves.store_id && returned.contains(&eviction.id())
         };
         for eviction in known.evictions.iter().filter(ours) {
             let by = eviction.by;
@@ -347,17 +368,9 @@ fn evicted(evictions: &[Eviction]) -> EvictedStores {
     let mut stores = EvictedStores::new();
     for eviction in evictions {
         let by = stores.entry(eviction.store).or_default();
-        by.insert(evicting(eviction));
+        by.insert(eviction.id());
     }
     stores
-}
-
-/// Converts an eviction to the engine's type.
-const fn evicting(eviction: &Eviction) -> EvictionId {
-    EvictionId {
-        by: eviction.by,
-        mark: eviction.mark,
-    }
 }
 
 /// Reads the member list on a thread for blocking work.

@@ -169,7 +169,7 @@ impl NodeCore {
             address: addresses.peer_addr,
             source,
         })?;
-        let member = member(&local, &store);
+        let member = Member::new(&local, store.identity().store_id);
         let member_list = MemberList::new(store.clone());
         let replica = enter(&member_list, &member).await?;
         let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
@@ -197,6 +197,7 @@ impl NodeCore {
             known: known_sender,
             max_offline: Duration::from_secs(config.max_offline_s),
             advertiser,
+            clock: clock.clone(),
             absence: Absence::default(),
             namesakes: BTreeSet::new(),
             leaving: departure.clone(),
@@ -373,17 +374,6 @@ fn driver_config(config: &NodeConfig, local: LocalPeer, keyring: Keyring) -> Dri
         scrub_pause: (config.scrub_pause_ms > 0)
             .then(|| Duration::from_millis(config.scrub_pause_ms)),
         ..DriverConfig::new(local, config.max_clock_skew_ms)
-    }
-}
-
-/// Returns the entry of this node for the member list.
-fn member(local: &LocalPeer, store: &Store) -> Member {
-    Member {
-        name: local.name.clone(),
-        http: local.http.clone(),
-        peer: local.peer.clone(),
-        metered: local.metered,
-        store_id: store.identity().store_id,
     }
 }
 

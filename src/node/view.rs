@@ -157,6 +157,10 @@ impl ClusterView for View {
         departure.run(wait).await
     }
 
+    fn driver(&self) -> Option<&Driver> {
+        Some(&self.driver)
+    }
+
     fn is_leaving(&self) -> bool {
         self.leaving.is_set()
     }

@@ -3,7 +3,7 @@
 use std::{fs::File, io::BufReader};
 
 use grapevine_api::{BundleImported, BundleToken};
-use grapevine_cluster::MemberList;
+use grapevine_cluster::BundleLink;
 use grapevine_model::{Cut, Role};
 use grapevine_store::bundle::{BundleError, BundleHeader, Export, Importer};
 use tokio::{sync::SemaphorePermit, task::spawn_blocking};
@@ -19,7 +19,7 @@ pub struct BundleImport<'a> {
 
 impl Service {
     /// Exports a bundle of all changes that the bundle token `since` does not cover.
-    pub fn export_bundle(
+    pub async fn export_bundle(
         &self,
         caller: &Caller,
         since: Option<&str>,
@@ -29,16 +29,13 @@ impl Service {
         caller.check_sees_cluster()?;
         let since = since.map(Cut::from_text).transpose();
         let since = since.map_err(|error| ServiceError::malformed("since", error.to_string()))?;
-        let pieces = Export::new(
-            self.store.clone(),
-            self.bundle_header(),
-            since.unwrap_or_default(),
-        )?;
+        let header = self.bundle_header(self.bundle_link()).await?;
+        let pieces = Export::new(self.store.clone(), header, since.unwrap_or_default())?;
         Ok(pieces.map(|piece| Ok(piece?)))
     }
 
     /// Makes a backup: a bundle of everything that this node holds at this moment.
-    pub fn backup(
+    pub async fn backup(
         &self,
         caller: &Caller,
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
@@ -48,8 +45,13 @@ impl Service {
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
         let audited = caller.begin(Role::Admin, "backup");
-        let pieces = Export::backup(self.store.snapshot(), self.bundle_header());
-        let pieces = pieces.map_err(ServiceError::from);
+        // A backup is not for another site, so it has no reports.
+        let link = BundleLink {
+            driver: None,
+            ..self.bundle_link()
+        };
+        let header = self.bundle_header(link).await;
+        let pieces = header.and_then(|header| Ok(Export::backup(self.store.snapshot(), header)?));
         audited.end(&pieces);
         Ok(pieces?.map(move |piece| {
             let _until_the_end = &permit;
@@ -86,14 +88,24 @@ impl Service {
         self.store.snapshot().state().cut().to_text()
     }
 
-    fn bundle_header(&self) -> BundleHeader {
+    fn bundle_link(&self) -> BundleLink {
+        BundleLink {
+            store: self.store.clone(),
+            driver: self.cluster.driver().cloned(),
+        }
+    }
+
+    async fn bundle_header(&self, link: BundleLink) -> Result<BundleHeader, ServiceError> {
+        let membership = spawn_blocking(move || link.membership()).await;
         let node = self.cluster.node();
-        BundleHeader {
+        Ok(BundleHeader {
             cluster: node.cluster,
             node: node.name,
             store: self.store.identity().store_id,
             unix_ms: self.clock.unix_ms(),
-        }
+            is_full: false,
+            membership: membership.map_err(ServiceError::internal)??,
+        })
     }
 }
 
@@ -106,12 +118,9 @@ impl BundleImport<'_> {
             store: service.store.clone(),
             cluster: service.cluster.node().cluster,
             now_unix_ms: service.clock.unix_ms(),
-            evicted: |store| {
-                let listed = MemberList::new(store.clone()).read()?;
-                Ok(listed.evictions.iter().map(|of| of.store).collect())
-            },
         };
-        let imported = spawn_blocking(move || import.import(BufReader::new(file))).await;
+        let link = service.bundle_link();
+        let imported = spawn_blocking(move || link.import(&import, BufReader::new(file))).await;
         let imported = imported.map_err(ServiceError::internal)?;
         let imported = imported.map_err(ServiceError::from);
         self.audited.end(&imported);
@@ -121,6 +130,7 @@ impl BundleImport<'_> {
             partitions: imported.partitions,
             entities: imported.entities,
             changes: imported.changes,
+            deferred: imported.deferred,
             token: service.current_token(),
         })
     }
@@ -140,8 +150,10 @@ impl From<BundleError> for ServiceError {
             | BundleError::Clock { .. }
             | BundleError::Base { .. }
             | BundleError::Frontier { .. }
-            | BundleError::Evicted { .. } => Self::conflict(Some("body"), detail),
-            BundleError::Gone => Self::Gone(detail),
+            | BundleError::Omission { .. }
+            | BundleError::TooLarge { .. }
+            | BundleError::ReaderEvicted
+            | BundleError::WriterEvicted => Self::conflict(Some("body"), detail),
             BundleError::Store(error) => error.into(),
             BundleError::Io(_) | BundleError::Codec(_) => Self::Internal(detail),
         }

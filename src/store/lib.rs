@@ -45,8 +45,8 @@ pub use maintenance::offline::{ClockRepair, CompactionStats, compact, repair_clo
 pub use options::{Identity, StoreOptions};
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
 pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
-pub(crate) use reading::delta::read_sound_delta;
 pub use reading::delta::{DeltaBudget, read_delta};
+pub(crate) use reading::delta::{read_omitting, read_sound_delta};
 pub use reading::groups::{
     EntityRow, Range, group_size, group_size_by_name, list_groups, list_range, list_range_reversed,
 };

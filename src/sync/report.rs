@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::{ReplicaId, Seq};
-use grapevine_model::{PARTITIONS, PartitionId, Root, short_hash};
+use grapevine_model::{Cut, PARTITIONS, PartitionId, Root, short_hash};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -33,6 +33,8 @@ pub struct Report {
     /// True if the origin refused data from every store that its member list showed as evicted, and
     /// had stored all that it had accepted from them before.
     pub settled: bool,
+    /// True if it was made for a bundle.
+    pub exported: bool,
     /// The peers to which the origin had a connection, sorted.
     pub links: Vec<ReplicaId>,
     /// While a caller at the origin waits for new reports of all members: the number of that poll.
@@ -58,6 +60,7 @@ impl Report {
             root: view.root(),
             cut: CompactCut::new(view, members),
             settled: false,
+            exported: false,
             links: Vec::new(),
             poll: None,
             polls_seen: Vec::new(),
@@ -112,6 +115,19 @@ impl CompactCut {
             open: open.map(|(id, _)| id).collect(),
             writes: seqs.fold(0, |sum, (_, seq)| sum.saturating_add(seq.get())),
             hash: hash(states.iter().map(|state| state.vector_hash)),
+        }
+    }
+
+    /// Names these replicas too, with their entries in `known`. This changes only the encoding: the
+    /// hash still decides whether the result is what the origin had.
+    pub(crate) fn name(&mut self, replicas: &BTreeSet<ReplicaId>, known: &Cut) {
+        for replica in replicas {
+            let found = self.named.binary_search_by_key(replica, |named| named.0);
+            if let (Err(index), true) = (found, self.named.len() < MAX_REPORTED) {
+                let entries = PartitionId::all().map(|id| (id, known.vector(id).get(*replica)));
+                let written = entries.filter(|(_, seq)| *seq > Seq::ZERO);
+                self.named.insert(index, (*replica, written.collect()));
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod bundles;
 mod checkpoints;
 mod clocks;
 mod embedded;

@@ -1,14 +1,21 @@
 //! Bundles: a node's export is carried to other nodes, late, twice, and in any order.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_model::{Claim, Cut, EntityCells, Op, PartitionId};
-use grapevine_store::{bundle::PartitionHead, read_delta};
+use grapevine_crdt::FieldKey;
+use grapevine_model::{Cut, EntityCells, PartitionId};
+use grapevine_store::{
+    bundle::{PartitionHead, PartitionImport},
+    read_delta, read_entity,
+};
+use grapevine_sync::engine::{BundleMembership, BundleRelation, Event, EvictionId, KnownEvictions};
 use rand::RngExt;
 
 use crate::{
+    client::Change,
     fault::Fault,
-    node::Job,
+    member_list::{entry_id, store_id},
+    node::{Job, NodeView},
     world::{SimEvent, World},
 };
 
@@ -23,6 +30,16 @@ pub(crate) struct Bundle {
     /// The store that wrote it.
     store: u32,
     partitions: Vec<(PartitionHead, Vec<EntityCells>)>,
+    is_full: bool,
+    membership: BundleMembership,
+}
+
+/// What follows when all operations of an import are durable.
+#[derive(Clone, Debug)]
+pub(crate) struct ImportEnd {
+    membership: BundleMembership,
+    /// The evictions after which the node has rejoined.
+    returned: BTreeSet<EvictionId>,
 }
 
 impl World {
@@ -39,10 +56,7 @@ impl World {
         } else {
             Cut::default()
         };
-        let Some(bundle) = self.export(from, &since) else {
-            return;
-        };
-        let bundle = Arc::new(bundle);
+        let bundle = Arc::new(self.export(from, &since));
         for import in 0..self.rng.random_range(1..=MAX_IMPORTS) {
             let other = self.rng.random_range(0..self.nodes.len());
             let carried_to = if import == 0 { to } else { other };
@@ -59,12 +73,40 @@ impl World {
         self.nodes[number].state.cut()
     }
 
-    /// Exports what a node holds beyond the token. Returns `None` if the token is too old.
-    pub(crate) fn export(&self, number: usize, since: &Cut) -> Option<Bundle> {
+    fn known_evictions(&self, number: usize) -> KnownEvictions {
         let node = &self.nodes[number];
+        let records = self.evictions(number).into_iter().map(|(id, store, by)| {
+            let entity = read_entity(&node.rows, &id).expect("rows in memory can be read");
+            let entity = entity.expect("the eviction was listed");
+            let field = entity.field(&FieldKey::Register("value".to_owned()));
+            (
+                (store_id(store), by),
+                field.expect("it has a value").winner().dot,
+            )
+        });
+        KnownEvictions {
+            records: records.collect(),
+            vector: node
+                .state
+                .partition(PartitionId::member_list())
+                .vector
+                .clone(),
+        }
+    }
+
+    /// Exports what a node holds beyond the token.
+    pub(crate) fn export(&mut self, number: usize, since: &Cut) -> Bundle {
+        let (now, evictions) = (self.now(number), self.known_evictions(number));
+        let node = &mut self.nodes[number];
+        let view = NodeView(&node.state, node.incarnation, node.is_importing());
+        let membership = BundleMembership {
+            reports: node.engine.export_reports(now, &view),
+            cut: node.state.cut(),
+            evictions,
+        };
         let mut partitions = Vec::new();
         for id in PartitionId::all() {
-            let Some(head) = PartitionHead::new(&node.state, id, since.vector(id)).ok()? else {
+            let Some(head) = PartitionHead::new(&node.state, id, since.vector(id)) else {
                 continue;
             };
             let (mut entities, mut cursor) = (Vec::new(), None);
@@ -81,57 +123,84 @@ impl World {
             }
             partitions.push((head, entities));
         }
-        Some(Bundle {
+        Bundle {
             store: node.store,
             partitions,
-        })
+            is_full: *since == Cut::default(),
+            membership,
+        }
     }
 
     /// Imports a bundle into a node, or refuses it as a whole. Returns true if the bundle is
     /// accepted; its data then waits for the writer.
     pub(crate) fn import(&mut self, number: usize, bundle: &Bundle) -> bool {
-        let node = &self.nodes[number];
-        if !node.up {
+        let Some(jobs) = self.import_jobs(number, bundle) else {
             return false;
-        }
-        let is_evicted = |store| {
-            let mut evictions = self.evictions(number).into_iter();
-            evictions.any(|(_, who, _)| who == store)
         };
-        if self.fault != Some(Fault::ImportsFromTheEvicted)
-            && (is_evicted(node.store) || is_evicted(bundle.store))
-        {
-            return false;
-        }
-        let misses = |(head, _): &(PartitionHead, _)| {
-            let missing = head.missing(node.state.partition(head.partition));
-            missing.map_or(true, |missing| {
-                missing > 0 && self.fault != Some(Fault::ImportsWithoutTheBase)
-            })
-        };
-        if bundle.partitions.iter().any(misses) {
-            return false;
-        }
-        let node = &mut self.nodes[number];
-        for (head, entities) in &bundle.partitions {
-            let step = |entities, claim| Op {
-                partition: head.partition,
-                entities,
-                claim,
-            };
-            for entity in entities {
-                let op = step(vec![entity.clone()], Claim::Nothing);
-                node.jobs.push_back(Job::Import(op, head.clock));
-            }
-            let claim = Claim::Absorb {
-                vector: head.vector.clone(),
-                frontier: head.frontier.clone(),
-            };
-            let op = step(Vec::new(), claim);
-            node.jobs.push_back(Job::Import(op, head.clock));
-        }
+        self.nodes[number].jobs.extend(jobs);
         self.imports += 1;
         self.kick(number);
         true
+    }
+
+    fn import_jobs(&self, number: usize, bundle: &Bundle) -> Option<Vec<Job>> {
+        let node = Some(&self.nodes[number]).filter(|node| node.up && !node.is_importing())?;
+        let (ours, theirs) = (self.known_evictions(number), &bundle.membership.evictions);
+        let returned = match ours.relation(store_id(node.store), theirs, store_id(bundle.store)) {
+            _ if self.fault == Some(Fault::ImportsFromTheEvicted) => BTreeSet::new(),
+            BundleRelation::Normal => BTreeSet::new(),
+            BundleRelation::ReaderRejoins(evictions) if bundle.is_full => evictions,
+            BundleRelation::ReaderRejoins(_)
+            | BundleRelation::ReaderWaits
+            | BundleRelation::WriterRejoins => return None,
+        };
+        let is_returning = !returned.is_empty();
+        let mut partitions: Vec<_> = bundle.partitions.iter().collect();
+        // The member list comes first, and in a return last.
+        partitions.sort_by_key(|(head, _)| {
+            (head.partition == PartitionId::member_list()) == is_returning
+        });
+        let mut jobs = Vec::new();
+        for (head, entities) in partitions {
+            let ours = node.state.partition(head.partition);
+            if !ours.vector.includes(&head.base) && self.fault != Some(Fault::ImportsWithoutTheBase)
+            {
+                return None;
+            }
+            let plan = head.plan(ours, is_returning).ok()?;
+            let Some(mut import) = PartitionImport::begin(head.clone(), plan, ours) else {
+                continue;
+            };
+            for entity in entities {
+                jobs.push(Job::Import(
+                    import.page(vec![entity.clone()]).ok()?,
+                    head.clock,
+                ));
+            }
+            jobs.push(Job::Import(import.finish(ours), head.clock));
+        }
+        jobs.push(Job::ImportEnds(Box::new(ImportEnd {
+            membership: bundle.membership.clone(),
+            returned,
+        })));
+        Some(jobs)
+    }
+
+    /// A node finishes its return, if it has rejoined, and takes the reports of the bundle.
+    pub(crate) fn end_import(&mut self, number: usize, end: ImportEnd) {
+        let (incarnation, store) = (self.nodes[number].incarnation, self.nodes[number].store);
+        let members = self.members(number).into_iter();
+        let members: BTreeSet<_> = members.map(|(member, _)| member).collect();
+        if !end.returned.is_empty() && !members.contains(&incarnation) {
+            self.write(number, entry_id(incarnation), Change::Put(store));
+        }
+        for (id, who, by) in self.evictions(number) {
+            if who == store && end.returned.contains(&by) {
+                self.write(number, id, Change::Delete);
+            }
+        }
+        let ours = self.nodes[number].state.cut();
+        let reports = end.membership.into_reports(&ours, &members);
+        self.feed(number, Event::Reports(reports));
     }
 }

@@ -14,6 +14,7 @@ mod conflicts;
 mod counts;
 mod directed;
 mod directed_absence;
+mod directed_bundles;
 mod directed_gc;
 mod directed_offline_client;
 mod directed_past;

@@ -19,6 +19,7 @@ use grapevine_sync::engine::{Engine, EvictionId, Ticket, View};
 use uuid::Uuid;
 
 use crate::{
+    bundles::ImportEnd,
     client::{Change, LocalEdit},
     fault::Fault,
     history::is_local,
@@ -40,6 +41,7 @@ pub(crate) enum Job {
     Collect(PartitionId, VersionVector, Cut),
     /// An operation of a bundle.
     Import(Op, Timestamp),
+    ImportEnds(Box<ImportEnd>),
 }
 
 /// A completion to send once a group is durable.
@@ -53,6 +55,7 @@ pub(crate) enum Completion {
     Collected(PartitionId),
     /// An operation of a bundle was applied.
     Imported,
+    ImportEnded(Box<ImportEnd>),
 }
 
 /// A group on its way to the disk.
@@ -173,8 +176,8 @@ pub(crate) struct Node {
     pub(crate) checkpointed: CheckpointState,
 }
 
-/// The latest published state, as the engine sees it.
-pub(crate) struct NodeView<'a>(pub(crate) &'a State, pub(crate) ReplicaId);
+/// The latest published state, as the engine sees it, and whether a bundle is being imported.
+pub(crate) struct NodeView<'a>(pub(crate) &'a State, pub(crate) ReplicaId, pub(crate) bool);
 
 impl View for NodeView<'_> {
     fn root(&self) -> Root {
@@ -191,6 +194,10 @@ impl View for NodeView<'_> {
 
     fn replica(&self) -> Option<ReplicaId> {
         Some(self.1)
+    }
+
+    fn is_importing(&self) -> bool {
+        self.2
     }
 }
 
@@ -306,9 +313,10 @@ impl Node {
                     });
                 }
                 Job::Import(op, announced) => {
-                    import(&mut write_batch, op, announced);
+                    import(&mut write_batch, op, announced, self.incarnation);
                     completions.push(Completion::Imported);
                 }
+                Job::ImportEnds(end) => completions.push(Completion::ImportEnded(end)),
                 Job::Collect(partition, stable, known) => {
                     let within = stable.meet(known.vector(partition));
                     for (table, stable) in [(Table::Garbage, stable), (Table::Remembered, within)] {
@@ -334,7 +342,15 @@ impl Node {
     }
 
     pub(crate) fn view(&self) -> NodeView<'_> {
-        NodeView(&self.state, self.incarnation)
+        NodeView(&self.state, self.incarnation, self.is_importing())
+    }
+
+    pub(crate) fn is_importing(&self) -> bool {
+        let mut staged = self.staged.iter().flat_map(|staged| &staged.completions);
+        self.jobs
+            .iter()
+            .any(|job| matches!(job, Job::ImportEnds(_)))
+            || staged.any(|completion| matches!(completion, Completion::ImportEnded(_)))
     }
 
     /// Returns true if the node is about to add itself to the member list.
@@ -426,8 +442,13 @@ impl Node {
 }
 
 /// Applies an operation of a bundle, unless garbage was collected since the bundle was checked.
-fn import(write_batch: &mut WriteBatch<'_, MemoryRows>, op: Op, announced: Timestamp) {
-    match write_batch.apply(op, announced) {
+fn import(
+    write_batch: &mut WriteBatch<'_, MemoryRows>,
+    op: Op,
+    announced: Timestamp,
+    us: ReplicaId,
+) {
+    match write_batch.apply_as(op, announced, || us) {
         Err(StoreError::BelowFrontier { .. }) => {}
         outcome => {
             outcome.expect("rows in memory can be read");

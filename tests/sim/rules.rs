@@ -433,7 +433,7 @@ fn brought_by_the_evicted(fault: Option<Fault>) -> (World, EntityId) {
     world.evict_for_long(0, &[2]);
     world.collect_at(0);
     assert_eq!((world.holds(0, &id), world.holds(1, &id)), (false, true));
-    let accepted = world.import(1, &bundle.expect("the token is not too old"));
+    let accepted = world.import(1, &bundle);
     assert_eq!(accepted, fault.is_some());
     world.sync(1);
     (world, id)
@@ -487,7 +487,7 @@ fn brought_without_its_base(fault: Option<Fault>) -> (World, EntityId) {
     world.agree();
     let token = world.current_token(2);
     world.write_durably(0, &id, Change::Set("note", 7));
-    let bundle = world.export(0, &token).expect("the token is not too old");
+    let bundle = world.export(0, &token);
     assert_eq!(world.import(1, &bundle), fault.is_some());
     world.sync(1);
     // Node 2, for which the bundle was made, gets it twice.

@@ -316,7 +316,7 @@ impl World {
             eprintln!("{:>6} node {number} <- {event:?}", self.now_ms);
         }
         let mut commands = Vec::new();
-        let view = NodeView(&node.state, node.incarnation);
+        let view = NodeView(&node.state, node.incarnation, node.is_importing());
         node.engine
             .step(now, event, &view, &mut self.rng, &mut commands);
         for command in commands {
@@ -590,7 +590,7 @@ impl World {
     /// Returns true if every node knows that all others hold the same data.
     pub(crate) fn convergence_is_known(&self) -> bool {
         self.nodes.iter().enumerate().all(|(number, node)| {
-            let view = NodeView(&node.state, node.incarnation);
+            let view = node.view();
             let peers = node.engine.peers(&view, self.now(number));
             let up: Vec<_> = peers.iter().filter(|it| it.is_reachable()).collect();
             up.len() + 1 == self.nodes.len()

@@ -158,11 +158,14 @@ impl World {
         {
             // Data that was not written must not be claimed.
             let jobs = &mut self.nodes[number].jobs;
-            jobs.retain(|job| !matches!(job, Job::Import(..)));
+            jobs.retain(|job| !matches!(job, Job::Import(..) | Job::ImportEnds(_)));
         }
         for completion in completions {
             match completion {
-                Completion::Written(..) | Completion::DecidedEdit(..) | Completion::Imported => {}
+                Completion::Written(..)
+                | Completion::DecidedEdit(..)
+                | Completion::Imported
+                | Completion::ImportEnded(_) => {}
                 Completion::Applied(ticket, _) | Completion::Refused(ticket) => {
                     self.feed(number, Event::ApplyFailed(*ticket));
                 }
@@ -340,6 +343,7 @@ impl World {
             self.acknowledge(number, &completion);
             match completion {
                 Completion::Written(..) | Completion::Imported => {}
+                Completion::ImportEnded(end) => self.end_import(number, *end),
                 Completion::DecidedEdit(client, edit, fate) => self.tell(client, edit, &fate),
                 Completion::Applied(ticket, outcome) => {
                     self.feed(number, Event::Applied(ticket, outcome));

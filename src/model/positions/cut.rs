@@ -3,6 +3,8 @@
 //! A cut means the same on every node. The token of a bundle contains a cut as text. The positions
 //! of clients are short names of cuts ([`Position`](crate::Position)).
 
+use std::collections::BTreeSet;
+
 use grapevine_api::session::token_text::{self, InvalidToken, Packed, Vectors};
 use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 use serde::{Deserialize, Serialize};
@@ -91,6 +93,15 @@ impl Cut {
     pub fn writes_of(&self, replica: ReplicaId) -> u64 {
         let writes = self.0.iter().map(|vector| vector.get(replica).get());
         writes.fold(0, u64::saturating_add)
+    }
+
+    /// Returns the replicas of which the two cuts cover different writes.
+    #[must_use]
+    pub fn differing_replicas(&self, other: &Self) -> BTreeSet<ReplicaId> {
+        let pairs = self.0.iter().zip(&other.0);
+        let raised = pairs
+            .flat_map(|(ours, theirs)| ours.raised_above(theirs).chain(theirs.raised_above(ours)));
+        raised.map(|(replica, _)| replica).collect()
     }
 
     /// Reads the text that [`Self::to_text`] writes.

@@ -7,13 +7,13 @@
 use std::sync::Arc;
 
 use grapevine_crdt::VersionVector;
-use grapevine_model::{Cursor, Cut, PartitionId};
+use grapevine_model::{Cursor, Cut, EntityId, PartitionId};
 
 use super::{
     format::{BundleError, BundleHeader, BundleWriter, Section},
     head::PartitionHead,
 };
-use crate::{DeltaBudget, Snapshot, Store};
+use crate::{DeltaBudget, Snapshot, Store, read_omitting};
 
 /// The limits of one page.
 const PAGE: DeltaBudget = DeltaBudget {
@@ -66,6 +66,10 @@ impl Export {
     }
 
     fn from_source(source: Source, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
+        let header = BundleHeader {
+            is_full: since == Cut::default(),
+            ..header
+        };
         Ok(Self {
             source,
             since,
@@ -95,7 +99,7 @@ impl Export {
             Source::Live(store) => store.snapshot(),
             Source::Snapshot(snapshot) => Arc::clone(snapshot),
         };
-        let head = PartitionHead::new(snapshot.state(), id, self.since.vector(id))?;
+        let head = PartitionHead::new(snapshot.state(), id, self.since.vector(id));
         if let Some(head) = head {
             self.open = Some(OpenPartition {
                 id,
@@ -110,12 +114,15 @@ impl Export {
     }
 
     fn page(&mut self, mut open: OpenPartition) -> Result<(), BundleError> {
-        let mut damaged = Vec::new();
-        let page =
-            open.snapshot
-                .sound_delta(open.id, &open.base, open.cursor, PAGE, &mut damaged)?;
-        for id in damaged {
+        let mut is_complete = true;
+        let omitted = &mut |id: &EntityId, _is_marked| {
             tracing::warn!("{id} is damaged in the store and is left out of the bundle");
+            is_complete = false;
+        };
+        let (rows, state) = (&*open.snapshot, open.snapshot.state().partition(open.id));
+        let page = read_omitting(rows, open.id, state, &open.base, open.cursor, PAGE, omitted)?;
+        if !is_complete {
+            self.writer.section(&Section::Omission)?;
         }
         if !page.entities.is_empty() {
             self.written.1 += page.entities.len() as u64;

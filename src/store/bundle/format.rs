@@ -18,7 +18,7 @@ use crate::StoreError;
 const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
 /// The version of the format. Files of other versions are refused.
-pub(crate) const BUNDLE_VERSION: u8 = 6;
+pub(crate) const BUNDLE_VERSION: u8 = 7;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.
 /// One entity must fit, because it is never split.
@@ -38,6 +38,10 @@ pub struct BundleHeader {
     /// The time at which the bundle was begun, by that node's clock, in milliseconds since
     /// 1970-01-01T00:00:00Z.
     pub unix_ms: u64,
+    /// True if it has everything of that node. [`Export`](super::Export) sets it.
+    pub is_full: bool,
+    /// What that node knew of the members. Only the layer above reads it.
+    pub membership: Vec<u8>,
 }
 
 /// One part of a bundle.
@@ -46,7 +50,12 @@ pub(super) enum Section {
     Header(BundleHeader),
     Partition(PartitionHead),
     Page(Vec<EntityCells>),
-    End { partitions: u64, entities: u64 },
+    End {
+        partitions: u64,
+        entities: u64,
+    },
+    /// The pages of this partition lack an entity, because it is damaged in the store.
+    Omission,
 }
 
 /// The reason why a bundle cannot be written or imported. Unless a variant says otherwise, nothing
@@ -101,31 +110,45 @@ pub enum BundleError {
         "this bundle has only a part of the data; restore from a backup, or from a bundle that was exported without a token"
     )]
     Partial,
-    /// One side has garbage-collected deletions that the other side does not have. If this is found
+    /// This node has to rejoin a partition, and the bundle has only a part of it. If this is found
     /// while the bundle is applied, the partitions before this one are imported.
     #[error(
-        "in partition {partition}, one side has garbage-collected deletions that the other has not seen; \
-         connect the nodes over a network"
+        "in partition {partition}, the other node has garbage-collected deletions that this node has not seen; \
+         export again without a token, or with the token of this node"
     )]
     Frontier {
         /// The partition.
         partition: PartitionId,
     },
-    /// One side was evicted and has not rejoined yet. If this is found while the bundle is applied,
-    /// the partitions before this one are imported.
+    /// This node has to rejoin a partition, and would take omitted entities for deleted ones.
     #[error(
-        "the {} was evicted from the cluster while it was away; connect it to a member over a network first",
-        if *.ours { "node that imports the bundle" } else { "node that wrote the bundle" }
+        "this node has to rejoin partition {partition}, but the node that wrote the bundle has damaged entities there; \
+         export on another node, or after their repair"
     )]
-    Evicted {
-        /// True if this node was evicted, false if it was the node that wrote the bundle.
-        ours: bool,
+    Omission {
+        /// The partition.
+        partition: PartitionId,
     },
-    /// The token is so old that later deletions were garbage-collected.
+    /// A partition is too large to be rejoined. The partitions before this one are imported.
+    #[error("cannot rejoin partition {partition}: it is too large")]
+    TooLarge {
+        /// The partition.
+        partition: PartitionId,
+    },
+    /// This node was evicted, and cannot rejoin from this bundle. If this is found while the bundle
+    /// is applied, the partitions before this one are imported.
     #[error(
-        "this token is too old: later deletions were garbage-collected; export without a token"
+        "this node was evicted from the cluster; to rejoin, it needs a full bundle: \
+         export a new one without a token on a member that is not evicted, and import it here"
     )]
-    Gone,
+    ReaderEvicted,
+    /// The node that wrote the bundle was evicted, and has not rejoined yet. If this is found while
+    /// the bundle is applied, the partitions before this one are imported.
+    #[error(
+        "the node that wrote the bundle was evicted from the cluster, and has to rejoin first: \
+         export a bundle here without a token, import it there, and then export there without a token"
+    )]
+    WriterEvicted,
     /// Some data cannot be encoded.
     #[error("{0}")]
     Codec(#[from] CodecError),
@@ -204,7 +227,7 @@ impl<R: Read> BundleReader<R> {
         }
         match reader.section()? {
             Section::Header(header) => Ok((reader, header)),
-            Section::Partition(_) | Section::Page(_) | Section::End { .. } => {
+            Section::Partition(_) | Section::Page(_) | Section::End { .. } | Section::Omission => {
                 Err(BundleError::Damaged("it has no header".to_owned()))
             }
         }
@@ -266,7 +289,7 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = "475642554e444c45060000001e0005666c65657404736869701008080808080808080808080808080808050000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c7565031007070707070707070707070707070707010001017800000003030101502ef43c17d8e8fa5ddfefebda41a486b73dabedf070c2e874b64a3d0fc68208";
+    const GOLDEN: &str = "475642554e444c4507000000210005666c65657404736869701008080808080808080808080808080808050101090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c756503100707070707070707070707070707070701000101780000000303010118fbd8157f83b6c264e6e689e3a89bd92727a8f5a07740ec156d1a9a2a861dde";
 
     fn sections() -> Vec<Section> {
         let replica = ReplicaId::from_bytes([7; 16]);
@@ -306,6 +329,8 @@ mod tests {
             node: "ship".to_owned(),
             store: Uuid::from_bytes([8; 16]),
             unix_ms: 5,
+            is_full: true,
+            membership: vec![9],
         }
     }
 
@@ -353,11 +378,11 @@ mod tests {
         assert!(matches!(read(&longer), Err(BundleError::Damaged(_))));
         assert!(matches!(read(b"GVBUNDL?"), Err(BundleError::NotABundle)));
         assert!(matches!(
-            read(b"GVBUNDLE\x07"),
-            Err(BundleError::Version(7))
+            read(b"GVBUNDLE\x06"),
+            Err(BundleError::Version(6))
         ));
         assert!(matches!(
-            read(b"GVBUNDLE\x06\xff\xff\xff\xff"),
+            read(b"GVBUNDLE\x07\xff\xff\xff\xff"),
             Err(BundleError::Damaged(_))
         ));
     }

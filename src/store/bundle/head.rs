@@ -1,7 +1,7 @@
-//! The head of a partition in a bundle. It decides whether the partition's pages may be imported.
+//! The head of a partition in a bundle. It decides how the partition's pages are imported.
 
 use grapevine_crdt::{Timestamp, VersionVector};
-use grapevine_model::{Frontier, PartitionId, PartitionState};
+use grapevine_model::{Frontier, PartitionId, PartitionState, RejoinCause};
 use serde::{Deserialize, Serialize};
 
 use super::BundleError;
@@ -22,42 +22,71 @@ pub struct PartitionHead {
     pub clock: Timestamp,
 }
 
+/// What an import does with a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Plan {
+    /// It merges the pages like a delta.
+    Merge,
+    /// It takes over the whole state.
+    Rejoin(RejoinCause),
+    /// Nothing: the file is old, and this node has all its writes.
+    Skip,
+    /// Nothing yet: the writer lacks deletions that were garbage-collected here. It rejoins the
+    /// partition from the next bundle of this node, and sends its own edits again after that.
+    Defer,
+}
+
 impl PartitionHead {
     /// Returns the head of a partition for a node that already has `known`. `None` if that node has
     /// everything in `state`.
-    pub fn new(
-        state: &State,
-        partition: PartitionId,
-        known: &VersionVector,
-    ) -> Result<Option<Self>, BundleError> {
+    #[must_use]
+    pub fn new(state: &State, partition: PartitionId, known: &VersionVector) -> Option<Self> {
         let ours = state.partition(partition);
-        // A node without data cannot have anything that was garbage-collected here.
-        if !known.is_empty() && !known.includes(&ours.frontier.vector) {
-            return Err(BundleError::Gone);
-        }
         // The importing node needs only the writes that both vectors cover.
-        let base = known.meet(&ours.vector);
-        Ok((base != ours.vector || ours.unclaimed > 0).then(|| Self {
+        let mut base = known.meet(&ours.vector);
+        if base == ours.vector && ours.unclaimed == 0 {
+            return None;
+        }
+        // It may have to rejoin these partitions, and needs all of them for that.
+        if partition == PartitionId::member_list() || !known.includes(&ours.frontier.vector) {
+            base = VersionVector::default();
+        }
+        Some(Self {
             partition,
             base,
             vector: ours.vector.clone(),
             frontier: ours.frontier.as_ref().clone(),
             clock: state.clock(),
-        }))
+        })
     }
 
-    /// Returns how many of the required writes are missing in `ours`, the same partition of this
-    /// node. Returns an error if one side has garbage-collected deletions that the other does not
-    /// have.
-    pub fn missing(&self, ours: &PartitionState) -> Result<u64, BundleError> {
+    /// Decides how the partition is imported into `ours`, the same partition of this node.
+    /// `is_returning` is true if this node was evicted, and rejoins from this bundle.
+    pub fn plan(&self, ours: &PartitionState, is_returning: bool) -> Result<Plan, BundleError> {
+        let is_member_list = self.partition == PartitionId::member_list();
         // A node without data cannot have anything that was garbage-collected on the other side.
-        let empty = ours.vector.is_empty() && ours.unclaimed == 0;
-        let fits = (empty || ours.vector.includes(&self.frontier.vector))
-            && self.vector.includes(&ours.frontier.vector);
-        if !fits {
+        let is_empty = ours.vector.is_empty() && ours.unclaimed == 0;
+        let cause = if is_empty {
+            return Ok(Plan::Merge);
+        } else if is_returning && !is_member_list {
+            RejoinCause::EvictedByBundle
+        } else if !ours.vector.includes(&self.frontier.vector) {
+            RejoinCause::Frontier
+        } else if self.vector.includes(&ours.frontier.vector) {
+            return Ok(Plan::Merge);
+        } else if ours.vector.includes(&self.vector) {
+            return Ok(Plan::Skip);
+        } else if is_member_list {
+            // It cannot wait: until this node knows the writer as a member, it goes on collecting.
+            RejoinCause::Frontier
+        } else {
+            return Ok(Plan::Defer);
+        };
+        if self.base.is_empty() {
+            Ok(Plan::Rejoin(cause))
+        } else {
             let partition = self.partition;
-            return Err(BundleError::Frontier { partition });
+            Err(BundleError::Frontier { partition })
         }
-        Ok(ours.vector.lag_behind(&self.base))
     }
 }

@@ -6,13 +6,14 @@ use std::{
 };
 
 use grapevine_crdt::{Timestamp, VersionVector};
-use grapevine_model::{Claim, EntityCells, Op, Outcome, PartitionId};
+use grapevine_model::{EntityCells, MAX_REJOIN_BYTES, Op, Outcome, PartitionId};
+use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
-use uuid::Uuid;
 
 use super::{
     format::{BundleError, BundleHeader, BundleReader, Section},
-    head::PartitionHead,
+    head::{PartitionHead, Plan},
+    partition_import::PartitionImport,
 };
 use crate::{Store, StoreError};
 
@@ -35,6 +36,17 @@ pub struct ImportStats {
     pub entities: u64,
     /// The number of steps that changed something. 0 if this node already had everything.
     pub changes: u64,
+    /// The number of partitions that were left out until the writer has rejoined them.
+    pub deferred: u64,
+}
+
+/// How this store takes the data of a bundle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Both stores are members.
+    Merge,
+    /// This store was evicted, and rejoins from the bundle.
+    Rejoin,
 }
 
 /// Imports bundles into a store.
@@ -46,120 +58,170 @@ pub struct Importer {
     pub cluster: String,
     /// The current time, in milliseconds since 1970-01-01T00:00:00Z.
     pub now_unix_ms: u64,
-    /// Reads which stores were evicted and have not rejoined.
-    pub evicted: fn(&Store) -> Result<BTreeSet<Uuid>, StoreError>,
 }
 
 /// A part of a bundle, as `walk` reports it.
 enum Piece {
     Partition(PartitionHead),
     Page(Vec<EntityCells>),
+    /// The partition lacks a damaged entity.
+    Omission(PartitionId),
     /// The end of a partition, after its last page.
-    Done(PartitionHead),
+    Done,
+}
+
+/// What the first reading keeps of a bundle.
+#[derive(Default)]
+struct Outline {
+    heads: Vec<PartitionHead>,
+    omissions: BTreeSet<PartitionId>,
+    /// The pieces of the member list, which is not applied in its turn.
+    member_list: Vec<Piece>,
+    member_list_bytes: usize,
+}
+
+impl Outline {
+    fn add(&mut self, piece: Piece) -> Result<(), BundleError> {
+        match &piece {
+            Piece::Partition(head) => self.heads.push(head.clone()),
+            Piece::Omission(partition) => {
+                self.omissions.insert(*partition);
+                return Ok(());
+            }
+            Piece::Page(_) | Piece::Done => {}
+        }
+        let partition = PartitionId::member_list();
+        if self
+            .heads
+            .last()
+            .is_some_and(|head| head.partition == partition)
+        {
+            if let Piece::Page(entities) = &piece {
+                self.member_list_bytes += size_of::<Piece>() + codec::encode(entities)?.len();
+            }
+            if self.member_list_bytes > MAX_REJOIN_BYTES {
+                return Err(BundleError::TooLarge { partition });
+            }
+            self.member_list.push(piece);
+        }
+        Ok(())
+    }
 }
 
 /// Checks that `input` is a complete bundle, and returns what it contains.
 pub fn verify(input: impl Read) -> Result<ImportStats, BundleError> {
-    let (_, imported) = walk(input, &mut |_, _| Ok(()))?;
+    let (_, imported) = walk(input, &mut |_| Ok(()))?;
     Ok(imported)
 }
 
 /// Checks that `input` is a complete bundle of everything, such as a backup. Returns its header and
 /// what it contains.
 pub(crate) fn verify_backup(input: impl Read) -> Result<(BundleHeader, ImportStats), BundleError> {
-    walk(input, &mut |_, piece| match piece {
+    walk(input, &mut |piece| match piece {
         Piece::Partition(head) if !head.base.is_empty() => Err(BundleError::Partial),
-        Piece::Partition(_) | Piece::Page(_) | Piece::Done(_) => Ok(()),
+        Piece::Partition(_) | Piece::Page(_) | Piece::Omission(_) | Piece::Done => Ok(()),
     })
 }
 
 impl Importer {
     /// Imports the bundle `input`, or refuses it before anything is applied. Blocks, so call it on
     /// a thread of a runtime where that is allowed.
-    pub fn import(&self, mut input: impl Read + Seek) -> Result<ImportStats, BundleError> {
-        let mut missing: u64 = 0;
-        let (header, mut imported) = walk(&mut input, &mut |header, piece| {
-            if let Piece::Partition(head) = piece {
-                missing = missing.saturating_add(self.check(header.store, &head)?);
-            }
-            Ok(())
-        })?;
+    ///
+    /// `admit` decides by the evictions that both stores know. It is asked again for each partition,
+    /// because an eviction may arrive meanwhile.
+    pub fn import(
+        &self,
+        mut input: impl Read + Seek,
+        admit: &mut dyn FnMut(&BundleHeader) -> Result<Admission, BundleError>,
+    ) -> Result<ImportStats, BundleError> {
+        let mut outline = Outline::default();
+        let (header, mut imported) = walk(&mut input, &mut |piece| outline.add(piece))?;
         if header.cluster != self.cluster {
             return Err(BundleError::Foreign {
                 theirs: header.cluster,
                 ours: self.cluster.clone(),
             });
         }
+        let admission = admit(&header)?;
+        let is_returning = admission == Admission::Rejoin;
+        if is_returning && !header.is_full {
+            return Err(BundleError::ReaderEvicted);
+        }
+        let mut missing: u64 = 0;
+        for head in &outline.heads {
+            match self.plan(head, is_returning, &outline.omissions) {
+                Err(BundleError::Base { missing: more }) => missing = missing.saturating_add(more),
+                plan => drop(plan?),
+            }
+        }
         if missing > 0 {
             return Err(BundleError::Base { missing });
         }
-        input.rewind()?;
         let mut ops = PendingOps::new(&self.store);
-        let mut current: Option<(PartitionId, Timestamp)> = None;
-        walk(&mut input, &mut |header, piece| match piece {
+        let mut apply = |piece| match piece {
             Piece::Partition(head) => {
-                let missing = self.check(header.store, &head)?;
-                if missing > 0 {
-                    return Err(BundleError::Base { missing });
+                if admit(&header)? != admission {
+                    return Err(BundleError::ReaderEvicted);
                 }
-                current = Some((head.partition, head.clock));
+                let plan = self.plan(&head, is_returning, &outline.omissions)?;
+                imported.deferred += u64::from(plan == Plan::Defer);
+                ops.begin(head, plan);
                 Ok(())
             }
-            Piece::Page(entities) => {
-                let (partition, clock) = current.expect("a page belongs to a partition");
-                let claim = Claim::Nothing;
-                let op = Op {
-                    partition,
-                    entities,
-                    claim,
-                };
-                ops.enqueue(op, clock)
+            Piece::Page(entities) => ops.page(entities),
+            Piece::Omission(_) => Ok(()),
+            Piece::Done => ops.claim(),
+        };
+        // The member list comes first, so that garbage collection waits for a writer that has
+        // returned before its data arrives. In our own return it comes last: it has the evictions,
+        // which would make this node rejoin from its peers at the same time.
+        let mut member_list = outline.member_list.into_iter();
+        if !is_returning {
+            member_list.try_for_each(&mut apply)?;
+        }
+        input.rewind()?;
+        let mut is_member_list = false;
+        walk(&mut input, &mut |piece| {
+            if let Piece::Partition(head) = &piece {
+                is_member_list = head.partition == PartitionId::member_list();
             }
-            Piece::Done(head) => {
-                // The partition's vector may be claimed only after all its pages were stored.
-                ops.settle()?;
-                let op = Op {
-                    partition: head.partition,
-                    entities: Vec::new(),
-                    claim: Claim::Absorb {
-                        vector: head.vector,
-                        frontier: head.frontier,
-                    },
-                };
-                ops.enqueue(op, head.clock)
-            }
+            if is_member_list { Ok(()) } else { apply(piece) }
         })?;
-        imported.changes = ops.finish()?;
+        member_list.try_for_each(&mut apply)?;
+        ops.settle()?;
+        imported.changes = ops.changes;
         Ok(imported)
     }
 
-    /// Returns how many of the writes that the partition needs are missing here. The bundle comes
-    /// from the store `writer`.
-    ///
-    /// Bundles from an evicted store are refused, because they may bring back what others have
-    /// garbage-collected without it. The store must rejoin first. Data that is on its way when the
-    /// eviction becomes known does no harm: as with peers, nothing that it could bring back has
-    /// been collected yet.
-    fn check(&self, writer: Uuid, head: &PartitionHead) -> Result<u64, BundleError> {
+    fn plan(
+        &self,
+        head: &PartitionHead,
+        is_returning: bool,
+        omissions: &BTreeSet<PartitionId>,
+    ) -> Result<Plan, BundleError> {
         let ahead_ms = head.clock.unix_ms().saturating_sub(self.now_unix_ms);
         if ahead_ms > MAX_CLOCK_AHEAD_MS {
             return Err(BundleError::Clock { ahead_ms });
         }
-        let evicted = (self.evicted)(&self.store)?;
-        if evicted.contains(&self.store.identity().store_id) {
-            return Err(BundleError::Evicted { ours: true });
+        let (snapshot, partition) = (self.store.snapshot(), head.partition);
+        let ours = snapshot.state().partition(partition);
+        let missing = ours.vector.lag_behind(&head.base);
+        if missing > 0 {
+            return Err(BundleError::Base { missing });
         }
-        if evicted.contains(&writer) {
-            return Err(BundleError::Evicted { ours: false });
+        match head.plan(ours, is_returning)? {
+            Plan::Rejoin(_) if omissions.contains(&partition) => {
+                Err(BundleError::Omission { partition })
+            }
+            plan => Ok(plan),
         }
-        head.missing(self.store.snapshot().state().partition(head.partition))
     }
 }
 
 /// Reads a bundle, and checks everything that can be checked without a store.
 fn walk(
     input: impl Read,
-    visit: &mut dyn FnMut(&BundleHeader, Piece) -> Result<(), BundleError>,
+    visit: &mut dyn FnMut(Piece) -> Result<(), BundleError>,
 ) -> Result<(BundleHeader, ImportStats), BundleError> {
     let damaged = |why: &str| BundleError::Damaged(why.to_owned());
     let (mut reader, header) = BundleReader::begin(input)?;
@@ -180,18 +242,23 @@ fn walk(
                     return Err(damaged("its partitions are not in order"));
                 }
                 check_head(&head)?;
-                if let Some(before) = before {
-                    visit(&header, Piece::Done(before))?;
+                if before.is_some() {
+                    visit(Piece::Done)?;
                 }
                 imported.partitions += 1;
-                visit(&header, Piece::Partition(head))?;
+                visit(Piece::Partition(head))?;
             }
             Section::Page(entities) => {
                 let head = current.as_ref();
                 let head = head.ok_or_else(|| damaged("a page belongs to no partition"))?;
                 check_page(head, &entities)?;
                 imported.entities += entities.len() as u64;
-                visit(&header, Piece::Page(entities))?;
+                visit(Piece::Page(entities))?;
+            }
+            Section::Omission => {
+                let head = current.as_ref();
+                let head = head.ok_or_else(|| damaged("an omission belongs to no partition"))?;
+                visit(Piece::Omission(head.partition))?;
             }
             Section::End {
                 partitions,
@@ -201,8 +268,8 @@ fn walk(
                     return Err(damaged("the number of partitions or entities is wrong"));
                 }
                 reader.finish()?;
-                if let Some(head) = current {
-                    visit(&header, Piece::Done(head))?;
+                if current.is_some() {
+                    visit(Piece::Done)?;
                 }
                 return Ok((header, imported));
             }
@@ -250,6 +317,8 @@ fn check_page(head: &PartitionHead, entities: &[EntityCells]) -> Result<(), Bund
 struct PendingOps<'a> {
     store: &'a Store,
     runtime: Handle,
+    /// The partition that is being read, unless it is left out.
+    current: Option<PartitionImport>,
     pending: VecDeque<oneshot::Receiver<Result<Outcome, StoreError>>>,
     changes: u64,
 }
@@ -259,9 +328,35 @@ impl<'a> PendingOps<'a> {
         Self {
             store,
             runtime: Handle::current(),
+            current: None,
             pending: VecDeque::new(),
             changes: 0,
         }
+    }
+
+    fn begin(&mut self, head: PartitionHead, plan: Plan) {
+        let snapshot = self.store.snapshot();
+        let ours = snapshot.state().partition(head.partition);
+        self.current = PartitionImport::begin(head, plan, ours);
+    }
+
+    fn page(&mut self, entities: Vec<EntityCells>) -> Result<(), BundleError> {
+        let Some(current) = &mut self.current else {
+            return Ok(());
+        };
+        let (op, clock) = (current.page(entities)?, current.head().clock);
+        self.enqueue(op, clock)
+    }
+
+    /// Ends the partition. Its vector may be claimed only after all its pages were stored.
+    fn claim(&mut self) -> Result<(), BundleError> {
+        let Some(current) = self.current.take() else {
+            return Ok(());
+        };
+        self.settle()?;
+        let (snapshot, head) = (self.store.snapshot(), current.head());
+        let (ours, clock) = (snapshot.state().partition(head.partition), head.clock);
+        self.enqueue(current.finish(ours), clock)
     }
 
     fn enqueue(&mut self, op: Op, clock: Timestamp) -> Result<(), BundleError> {
@@ -288,10 +383,5 @@ impl<'a> PendingOps<'a> {
             self.settle_one()?;
         }
         Ok(())
-    }
-
-    fn finish(mut self) -> Result<u64, BundleError> {
-        self.settle()?;
-        Ok(self.changes)
     }
 }

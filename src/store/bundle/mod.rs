@@ -6,9 +6,10 @@
 //! store. A backup is a bundle of everything, at one moment; `restore` makes a store from it.
 //!
 //! Invariants: a file is refused as a whole, before anything is applied, if it is damaged,
-//! incomplete or from another cluster, if it needs writes that are missing here, or if it comes
-//! from or goes to an evicted store. The content is merged like a delta from a peer, so importing a
-//! bundle twice, or an older one after a newer one, changes nothing.
+//! incomplete or from another cluster, if it needs writes that are missing here, or if the
+//! caller does not admit it. The content is merged like a delta from a peer, or taken over like the
+//! state of a peer in a rejoin. Importing a bundle twice, or an older one after a newer one, changes
+//! nothing.
 //!
 //! This module must not know HTTP, peers, or the command line.
 
@@ -16,13 +17,15 @@ mod export;
 mod format;
 mod head;
 mod import;
+mod partition_import;
 mod restore;
 #[cfg(test)]
 mod tests;
 
 pub use export::Export;
 pub use format::{BundleError, BundleHeader, MAX_SECTION_BYTES};
-pub use head::PartitionHead;
+pub use head::{PartitionHead, Plan};
 pub(crate) use import::verify_backup;
-pub use import::{ImportStats, Importer, verify};
+pub use import::{Admission, ImportStats, Importer, verify};
+pub use partition_import::PartitionImport;
 pub use restore::{RestoreError, RestoreSummary, restore};

@@ -13,7 +13,6 @@
 //! their final names only when everything is durable, and one of them alone does not open.
 
 use std::{
-    collections::BTreeSet,
     fs::{self, File},
     io::{self, BufReader},
     path::{Path, PathBuf},
@@ -24,7 +23,7 @@ use grapevine_model::Schema;
 use grapevine_util::clock::WallClock;
 use tokio::runtime::Handle;
 
-use super::{BundleError, BundleHeader, ImportStats, Importer, verify_backup};
+use super::{Admission, BundleError, BundleHeader, ImportStats, Importer, verify_backup};
 use crate::{STORE_FILES, Store, StoreError, StoreOptions, create_directory};
 
 /// The directory in which the store is made before its files are moved to their place.
@@ -141,10 +140,9 @@ fn fill(
         store: store.clone(),
         cluster: header.cluster.clone(),
         now_unix_ms,
-        // A new store has no evictions and imports everything.
-        evicted: |_| Ok(BTreeSet::new()),
     };
-    let import_result = importer.import(input);
+    // A new store has no evictions and imports everything.
+    let import_result = importer.import(input, &mut |_| Ok(Admission::Merge));
     Handle::current().block_on(store.close());
     import_result?;
     Ok(())
@@ -212,6 +210,8 @@ mod tests {
             node: "ann".to_owned(),
             store: uuid::Uuid::nil(),
             unix_ms: 1,
+            is_full: true,
+            membership: Vec::new(),
         }
     }
 

@@ -1,21 +1,24 @@
 //! Tests with bundles between stores, and with bundles that must be refused.
 
-use std::{collections::BTreeSet, convert::Infallible, io::Cursor, sync::Arc};
+use std::{convert::Infallible, io::Cursor, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, LwwMap, Rank, ReplicaId, Seq, Timestamp, VersionVector};
-use grapevine_model::{Collection, Cut, EntityCells, EntityId, Frontier, PartitionState, Root};
+use grapevine_model::{
+    Collection, Cut, EntityCells, EntityId, Frontier, PartitionId, PartitionState, RejoinCause,
+    Root,
+};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 use super::{
-    BundleError, BundleHeader, Export, ImportStats, Importer,
+    Admission, BundleError, BundleHeader, Export, ImportStats, Importer, Plan,
     format::{BundleWriter, Section},
     head::PartitionHead,
     verify,
 };
-use crate::{Store, StoreError, StoreOptions};
+use crate::{Store, StoreOptions};
 
 fn open(directory: &tempfile::TempDir, name: &str) -> Store {
     let options = StoreOptions::new(directory.path().join(name), SCHEMA);
@@ -58,6 +61,8 @@ fn header(cluster: &str) -> BundleHeader {
         node: "ann".to_owned(),
         store: WRITER,
         unix_ms: 1,
+        is_full: false,
+        membership: Vec::new(),
     }
 }
 
@@ -79,25 +84,23 @@ pub(super) fn whole(export: Result<Export, BundleError>) -> Vec<u8> {
 /// The store id in the headers of the bundles.
 const WRITER: Uuid = Uuid::from_u128(7);
 
-type ReadEvicted = fn(&Store) -> Result<BTreeSet<Uuid>, StoreError>;
-
 async fn import(store: &Store, bytes: &[u8]) -> Result<ImportStats, BundleError> {
-    import_among(store, bytes, |_| Ok(BTreeSet::new())).await
+    import_as(store, bytes, Admission::Merge).await
 }
 
-async fn import_among(
+async fn import_as(
     store: &Store,
     bytes: &[u8],
-    evicted: ReadEvicted,
+    admission: Admission,
 ) -> Result<ImportStats, BundleError> {
     let reader = Importer {
         store: store.clone(),
         cluster: "fleet".to_owned(),
         now_unix_ms: SystemClock.unix_ms(),
-        evicted,
     };
     let bytes = bytes.to_vec();
-    let imported = spawn_blocking(move || reader.import(Cursor::new(bytes)));
+    let imported =
+        spawn_blocking(move || reader.import(Cursor::new(bytes), &mut |_| Ok(admission)));
     imported.await.expect("the task does not panic")
 }
 
@@ -344,7 +347,7 @@ async fn a_complete_bundle_with_impossible_contents_is_refused() {
 }
 
 #[test]
-fn a_bundle_is_refused_if_one_side_lacks_deletions_that_the_other_collected() {
+fn the_side_that_lacks_collected_deletions_rejoins() {
     let replica = ReplicaId::from_bytes([3; 16]);
     let vector = |seq| -> VersionVector { [(replica, Seq::new(seq))].into_iter().collect() };
     let ours = |seq: u64, frontier| PartitionState {
@@ -365,34 +368,69 @@ fn a_bundle_is_refused_if_one_side_lacks_deletions_that_the_other_collected() {
         },
         clock: Timestamp::ZERO,
     };
-    let fit = |ours: &PartitionState, theirs: &PartitionHead| theirs.missing(ours).is_ok();
-    assert!(fit(&ours(5, 2), &theirs(5, 3)));
-    assert!(fit(&ours(3, 0), &theirs(5, 3)));
-    assert!(
-        !fit(&ours(2, 0), &theirs(5, 3)),
-        "this node lacks what the other collected"
-    );
-    assert!(
-        !fit(&ours(9, 6), &theirs(5, 3)),
-        "the other lacks what this node collected"
-    );
-    assert!(fit(&ours(0, 0), &theirs(5, 3)), "this node is empty");
+    let plan = |ours: &PartitionState, theirs: &PartitionHead| theirs.plan(ours, false).ok();
+    let rejoin = Some(Plan::Rejoin(RejoinCause::Frontier));
+    assert_eq!(plan(&ours(5, 2), &theirs(5, 3)), Some(Plan::Merge));
+    assert_eq!(plan(&ours(3, 0), &theirs(5, 3)), Some(Plan::Merge));
+    assert_eq!(plan(&ours(0, 0), &theirs(5, 3)), Some(Plan::Merge));
+    assert_eq!(plan(&ours(2, 0), &theirs(5, 3)), rejoin);
+    let delta = PartitionHead {
+        base: vector(1),
+        ..theirs(5, 3)
+    };
+    assert_eq!(plan(&ours(2, 0), &delta), None);
+    assert_eq!(plan(&ours(9, 6), &theirs(5, 3)), Some(Plan::Skip));
+    let mut edited = theirs(5, 3);
+    edited
+        .vector
+        .advance(ReplicaId::from_bytes([4; 16]), Seq::new(1));
+    assert_eq!(plan(&ours(9, 6), &edited), Some(Plan::Defer));
+    edited.partition = PartitionId::member_list();
+    assert_eq!(plan(&ours(9, 6), &edited), rejoin);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bundle_from_or_for_an_evicted_store_is_refused() {
+async fn an_evicted_store_rejoins_only_from_a_full_bundle_without_omissions() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (ann, bob) = (open(&directory, "ann"), open(&directory, "bob"));
     write(&ann, "a", "ann").await;
-    let bundle = exported(&ann, &current_cut(&bob));
+    let first = exported(&ann, &Cut::default());
+    import(&bob, &first).await.expect("the bundle is accepted");
+    write(&ann, "b", "ann").await;
     let before = root(&bob);
-    let by = import_among(&bob, &bundle, |_| Ok(BTreeSet::from([WRITER]))).await;
-    assert!(matches!(by, Err(BundleError::Evicted { ours: false })));
-    let to = import_among(&bob, &bundle, |store| {
-        Ok(BTreeSet::from([store.identity().store_id]))
-    });
-    assert!(matches!(to.await, Err(BundleError::Evicted { ours: true })));
+    let delta = exported(&ann, &current_cut(&bob));
+    let refused = import_as(&bob, &delta, Admission::Rejoin).await;
+    assert!(matches!(refused, Err(BundleError::ReaderEvicted)));
+    // Bob would drop "a" as collected.
+    let snapshot = ann.snapshot();
+    let head = PartitionHead::new(
+        snapshot.state(),
+        id("a").partition(),
+        &VersionVector::default(),
+    );
+    let end = Section::End {
+        partitions: 1,
+        entities: 0,
+    };
+    let mut omitting = Vec::new();
+    let full = BundleHeader {
+        is_full: true,
+        ..header("fleet")
+    };
+    let mut writer = BundleWriter::begin(&mut omitting, full).expect("memory");
+    for section in [
+        Section::Partition(head.expect("a write")),
+        Section::Omission,
+        end,
+    ] {
+        writer.section(&section).expect("memory");
+    }
+    writer.finish().expect("memory");
+    let refused = import_as(&bob, &omitting, Admission::Rejoin).await;
+    assert!(matches!(refused, Err(BundleError::Omission { .. })));
     assert_eq!(root(&bob), before);
-    import(&bob, &bundle).await.expect("the bundle is accepted");
+    let full = exported(&ann, &Cut::default());
+    let rejoined = import_as(&bob, &full, Admission::Rejoin).await;
+    rejoined.expect("the bundle is accepted");
     assert_eq!(root(&bob), root(&ann));
 }

@@ -59,10 +59,29 @@ pub(crate) fn read_sound_delta<R: Rows + ?Sized>(
     budget: DeltaBudget,
     damaged: &mut Vec<EntityId>,
 ) -> Result<DeltaPage, StoreError> {
+    let omitted = &mut |id: &EntityId, is_marked: bool| {
+        if !is_marked {
+            damaged.push(id.clone());
+        }
+    };
+    read_omitting(rows, partition, state, base, cursor, budget, omitted)
+}
+
+/// Like [`read_sound_delta`], but calls `omitted` for every entity that is left out, and says whether
+/// a recount has marked it.
+pub(crate) fn read_omitting<R: Rows + ?Sized>(
+    rows: &R,
+    partition: PartitionId,
+    state: &PartitionState,
+    base: &VersionVector,
+    cursor: Option<Cursor>,
+    budget: DeltaBudget,
+    omitted: &mut dyn FnMut(&EntityId, bool),
+) -> Result<DeltaPage, StoreError> {
     let decode = &mut |id: &EntityId, row: &[u8]| {
         let sound = layout::decode_sound(id, row)?;
-        if sound.is_none() && layout::stored_hash(row) != 0 {
-            damaged.push(id.clone());
+        if sound.is_none() {
+            omitted(id, layout::stored_hash(row) == 0);
         }
         Ok(sound)
     };

@@ -27,6 +27,7 @@ use std::{
 
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{Frontier, PARTITIONS, PartitionId, PartitionSummary};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
@@ -36,7 +37,7 @@ use super::{
 };
 
 /// One eviction of a store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EvictionId {
     /// The store that evicted it.
     pub by: Uuid,
@@ -73,6 +74,13 @@ pub(super) struct Evictions {
 }
 
 impl Evictions {
+    pub(super) fn new(evicted: EvictedStores) -> Self {
+        Self {
+            evicted: Arc::new(evicted),
+            ..Self::default()
+        }
+    }
+
     /// Returns true if at least one of the evicting stores is not evicted itself. Then members went
     /// on without the evicted store. Otherwise, only stores that are evicted too went on without
     /// it.
@@ -112,7 +120,7 @@ impl Evictions {
 
     /// Returns how this node and a peer exchange data. `first` is true if this node goes first when
     /// both are evicted by evicted stores only.
-    fn between(&self, us: Uuid, peer: Uuid, first: bool) -> Relation {
+    pub(super) fn between(&self, us: Uuid, peer: Uuid, first: bool) -> Relation {
         let (ours, theirs) = match (self.evicted.get(&us), self.evicted.get(&peer)) {
             (None, None) => return Relation::Normal,
             (Some(_), None) => return Relation::WeRejoin,
@@ -311,10 +319,7 @@ mod tests {
             mark: 0,
         };
         let entry = |(who, by): &(u128, &[u128])| (store(*who), by.iter().map(eviction).collect());
-        Evictions {
-            evicted: Arc::new(entries.iter().map(entry).collect()),
-            ..Evictions::default()
-        }
+        Evictions::new(entries.iter().map(entry).collect())
     }
 
     /// Returns how each of two stores sees their exchange.

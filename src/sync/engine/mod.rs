@@ -6,7 +6,8 @@
 //! backlogs. `reconcile` and `probes` decide when to compare, and `pulls` what to fetch. `pull` is the state
 //! of one fetch, and `push` handles writes that arrive unasked. `gc` decides when garbage can be
 //! collected, `frontier` finds peers that are behind the GC frontier, and `rejoin` brings such a
-//! node up to date. `evictions` tracks evicted stores. `divergence` and `repair` handle partitions
+//! node up to date. `evictions` tracks evicted stores, and `bundles` applies
+//! these rules to bundles. `divergence` and `repair` handle partitions
 //! that differ although they must not. `vector_encoding` encodes vectors for peers. `validate` and
 //! `hello` refuse invalid messages. `docs/protocol.md` is the contract between two engines.
 //!
@@ -16,6 +17,7 @@
 //! This module does not know sockets, tasks, redb or clocks. It keeps no cells after a step, except
 //! parked pushes, and the last page of a pull while it waits for earlier pages. Both are bounded.
 
+mod bundles;
 mod core;
 mod divergence;
 mod evictions;
@@ -48,6 +50,7 @@ mod vector_encoding;
 mod tests;
 
 pub use self::core::Engine;
+pub use bundles::{BundleMembership, BundleRelation, BundleSighting, KnownEvictions};
 #[cfg(test)]
 pub(crate) use divergence::MIN_REPAIR_RETRY_MS;
 pub use evictions::{EvictedStores, EvictionId};
@@ -60,7 +63,7 @@ pub(crate) use peer::MAX_PEERS_REMEMBERED;
 pub(crate) use probes::RECHECK_PERIOD_MS;
 pub use progress::STALLED_AFTER_MS;
 pub use pull::MAX_PAGES_APPLYING;
-pub use rejoin::{MAX_REJOIN_BYTES, REJOIN_RETRY_MS};
+pub use rejoin::REJOIN_RETRY_MS;
 pub use repair::MAX_ENTRIES_LISTED;
 pub use reports::POLL_ENDS_AFTER_MS;
 pub use request::{Comparison, FetchRequest, ListRequest, PullRequest, Request, StateRequest};

@@ -3,7 +3,7 @@
 use grapevine_crdt::ReplicaId;
 
 use super::{
-    Backlog, Now, PeerStatus, View,
+    Backlog, BundleSighting, Now, PeerStatus, View,
     core::{Engine, Step},
 };
 
@@ -102,7 +102,22 @@ impl Engine {
         known.sort_unstable();
         known.dedup();
         known.retain(|replica| Some(*replica) != view.replica());
-        let status = |replica| self.status(view, now, replica);
+        let sightings = self.sightings(view);
+        let status = |replica| {
+            let mut status = self.status(view, now, replica);
+            // A connection shows more than an older bundle.
+            let is_newer = |sighting: &_| {
+                let BundleSighting {
+                    exported_unix_ms, ..
+                } = *sighting;
+                let age_ms = now.unix_ms.saturating_sub(exported_unix_ms);
+                status
+                    .last_heard_ms
+                    .is_none_or(|heard_ms| age_ms < heard_ms)
+            };
+            status.bundle = sightings.get(&replica).copied().filter(is_newer);
+            status
+        };
         known.into_iter().map(status).collect()
     }
 
@@ -140,6 +155,7 @@ impl Engine {
                 None => away_ms.map(|since_ms| now.monotonic_ms.saturating_sub(since_ms)),
             },
             relays,
+            bundle: None,
         }
     }
 

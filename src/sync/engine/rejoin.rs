@@ -16,14 +16,15 @@
 //! If both rejoined at once, each would drop data that the other is about to write again.
 //!
 //! Invariants: a node does one rejoin at a time, because the dots of a whole partition are in
-//! memory, and later in one row of the write-ahead log. They take at most [`MAX_REJOIN_BYTES`].
+//! memory, and later in one row of the write-ahead log. They take at most
+//! [`MAX_REJOIN_BYTES`](grapevine_model::MAX_REJOIN_BYTES).
 //! A rejoin that lost its connection goes on with the same peer, unless other data of the partition
 //! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
 
-use grapevine_crdt::{FieldCell, FieldKey, ReplicaId, Timestamp, Value};
+use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{
-    CellName, Claim, CompactVector, EntityCells, EntityId, Frontier, HashedVector, Op, PartitionId,
-    Rejoin, StatePage,
+    Claim, CompactVector, EntityCells, EntityId, Frontier, HashedVector, Op, PartitionId,
+    RejoinBuilder, RejoinCause, StatePage,
 };
 
 use super::{
@@ -38,27 +39,8 @@ use super::{
 };
 use crate::{CompactFrontier, CompactState, Message, Terms};
 
-/// Maximum number of bytes of keys and dots that are collected for one partition. A partition with
-/// more cannot be rejoined.
-pub const MAX_REJOIN_BYTES: usize = 32 * 1024 * 1024;
-
-/// The size of a dot.
-const DOT_BYTES: usize = 32;
-
 /// The wait after a failed rejoin, in milliseconds.
 pub const REJOIN_RETRY_MS: u64 = 10_000;
-
-/// Why a partition is rejoined.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
-    /// One side is behind the other's GC frontier.
-    Frontier,
-    /// This node was evicted.
-    Evicted,
-    /// Two halves of the cluster evicted each other, and the peer is in the other half. It is about
-    /// to rejoin too.
-    Halves,
-}
 
 /// The transfer of a peer's whole state of a partition.
 #[derive(Debug)]
@@ -76,14 +58,9 @@ pub(super) struct RejoinSession {
     cursor: Option<EntityId>,
     /// The vector of the first page.
     vector: Option<HashedVector>,
-    cell_names: Vec<(EntityId, Vec<CellName>)>,
-    bytes: usize,
+    builder: RejoinBuilder,
     /// The GC frontier of the last page, once it has arrived.
     frontier: Option<Frontier>,
-    cause: Cause,
-    /// Deletions of registers from the peer. They are applied at the end, so that they do not
-    /// replace edits that must stay.
-    withheld: Vec<EntityCells>,
     announced: Timestamp,
     applying: usize,
     claiming: bool,
@@ -144,66 +121,14 @@ impl RejoinSession {
         if page.next.is_none() {
             self.frontier = Some(page.frontier);
         }
-        let mut cells = Vec::new();
-        for mut entity in page.entities {
-            // A deletion under a fence replaces exactly the edits of earlier holders, so it is
-            // merged at once.
-            if self.cause != Cause::Frontier && entity.fence.is_none() {
-                self.withhold(&entity.id, &mut entity.cells);
-            }
-            self.bytes += entity.id.key().len() + DOT_BYTES * entity.names.len();
-            if !entity.cells.is_empty() {
-                cells.push(EntityCells {
-                    id: entity.id.clone(),
-                    fence: entity.fence,
-                    cells: entity.cells,
-                });
-            }
-            self.cell_names.push((entity.id, entity.names));
-        }
-        cells
-    }
-
-    /// Moves the deletions of registers from `cells` to `withheld`.
-    fn withhold(&mut self, id: &EntityId, cells: &mut Vec<FieldCell>) {
-        let is_deletion = |incoming: &FieldCell| {
-            matches!(incoming.field, FieldKey::Register(_))
-                && incoming.cell.value == Value::Tombstone
-        };
-        if !cells.iter().any(is_deletion) {
-            return;
-        }
-        let (withheld, rest) = std::mem::take(cells).into_iter().partition(is_deletion);
-        *cells = rest;
-        self.bytes += id.key().len() + DOT_BYTES;
-        self.withheld.push(EntityCells {
-            id: id.clone(),
-            fence: None,
-            cells: withheld,
-        });
+        self.builder.add(page.entities)
     }
 
     /// Returns the operation that finishes the rejoin.
     fn claim(&mut self, ours: &Frontier) -> Op {
         let vector = self.vector.take().unwrap_or_default().into_vector();
         let theirs = self.frontier.take().unwrap_or_default();
-        let frontier = Frontier {
-            vector: theirs.vector.meet(&vector),
-            rank: theirs.rank,
-        };
-        let rejoin = Rejoin {
-            refresh_theirs: self.cause == Cause::Halves || !vector.includes(&ours.vector),
-            vector,
-            frontier,
-            stored: std::mem::take(&mut self.cell_names),
-            returning: self.cause != Cause::Frontier,
-            issue: None,
-        };
-        Op {
-            partition: self.partition,
-            entities: std::mem::take(&mut self.withheld),
-            claim: Claim::Rejoin(Box::new(rejoin)),
-        }
+        self.builder.finish(self.partition, vector, &theirs, ours)
     }
 }
 
@@ -221,9 +146,9 @@ impl Engine {
 
     /// Returns true if the rejoin with this id has an eviction as its cause.
     pub(super) fn rejoin_returns(&self, id: u64) -> bool {
-        self.rejoining
-            .as_ref()
-            .is_some_and(|rejoining| rejoining.id == id && rejoining.cause != Cause::Frontier)
+        self.rejoining.as_ref().is_some_and(|rejoining| {
+            rejoining.id == id && rejoining.builder.cause() != RejoinCause::Frontier
+        })
     }
 
     /// Handles the news that this node is behind the peer's GC frontier.
@@ -279,25 +204,26 @@ impl Engine {
                     }
                     Relation::WeRejoin if partition != PartitionId::member_list() => {
                         let cause = if halves {
-                            Cause::Halves
+                            RejoinCause::Halves
                         } else {
-                            Cause::Evicted
+                            RejoinCause::Evicted
                         };
                         (cause, self.has_returned(partition))
                     }
                     Relation::Normal
                     | Relation::WeRejoin
                     | Relation::PeerRejoins
-                    | Relation::BothRejoin => {
-                        (Cause::Frontier, ours.vector.includes(&frontier.vector))
-                    }
+                    | Relation::BothRejoin => (
+                        RejoinCause::Frontier,
+                        ours.vector.includes(&frontier.vector),
+                    ),
                 };
                 if is_over {
                     continue;
                 }
                 self.pulls.forget_interrupted(partition);
                 let is_same = |it: &mut RejoinSession| {
-                    (it.peer, it.partition, it.cause) == (replica, partition, cause)
+                    (it.peer, it.partition, it.builder.cause()) == (replica, partition, cause)
                 };
                 self.rejoining = self.interrupted_rejoin.take_if(is_same);
                 if self.rejoining.is_some() {
@@ -314,11 +240,8 @@ impl Engine {
                     requested_ms: step.now.monotonic_ms,
                     cursor: None,
                     vector: None,
-                    cell_names: Vec::new(),
-                    bytes: 0,
+                    builder: RejoinBuilder::new(cause),
                     frontier: None,
-                    cause,
-                    withheld: Vec::new(),
                     announced: Timestamp::ZERO,
                     applying: 0,
                     claiming: false,
@@ -413,7 +336,7 @@ impl Engine {
         };
         rejoining.check(&page, announced, step)?;
         let cells = rejoining.take(page, vector, announced);
-        if rejoining.bytes > MAX_REJOIN_BYTES {
+        if rejoining.builder.is_too_large() {
             let reason = format!("cannot rejoin partition {partition}: it is too large");
             step.commands.push(super::Command::Warn(reason));
             self.rejoining = None;

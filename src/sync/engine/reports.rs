@@ -107,6 +107,12 @@ impl Engine {
             },
             Urgency::Routine,
         );
+        if let Some(ours) = view
+            .replica()
+            .and_then(|us| self.reports.stored.get_mut(&us))
+        {
+            ours.report.exported = true;
+        }
         let stored = self.reports.stored.values();
         let wanted = stored.filter(|stored| self.is_relayed(view, stored.report.origin));
         wanted.map(|stored| stored.report.clone()).collect()
@@ -147,6 +153,8 @@ impl Engine {
             self.store_report(step, None, report);
         }
         self.reports.record_pulled();
+        // The bundle has brought the whole member list of its writer.
+        self.met();
     }
 
     /// Stores a report if it is the newest of its origin. Returns true if it begins a poll.

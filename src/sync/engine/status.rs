@@ -3,7 +3,7 @@
 use grapevine_crdt::ReplicaId;
 use grapevine_model::PartitionId;
 
-use super::Backlog;
+use super::{Backlog, BundleSighting};
 
 /// The state of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,8 @@ pub struct PeerStatus {
     /// The time since it was last reachable, in milliseconds; `None` if it never was since the
     /// start of this node.
     pub last_heard_ms: Option<u64>,
+    /// What the newest bundle shows of it, unless it has been reachable since that was made.
+    pub bundle: Option<BundleSighting>,
 }
 
 impl PeerStatus {

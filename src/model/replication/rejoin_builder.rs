@@ -1,0 +1,142 @@
+//! Builds a [`Rejoin`] from the whole state of a partition, whether that comes from a peer or from
+//! a bundle.
+
+use grapevine_crdt::{FieldCell, FieldKey, Value, VersionVector};
+
+use crate::{
+    CellName, Claim, EntityCells, EntityId, EntityState, Frontier, Op, PartitionId, Rejoin,
+};
+
+/// Maximum number of bytes of keys and dots that are collected for one partition. A partition with
+/// more cannot be rejoined.
+pub const MAX_REJOIN_BYTES: usize = 32 * 1024 * 1024;
+
+/// The size of a dot.
+const DOT_BYTES: usize = 32;
+
+/// Why a partition is rejoined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RejoinCause {
+    /// One side is behind the other's GC frontier.
+    Frontier,
+    /// This node was evicted.
+    Evicted,
+    /// Two halves of the cluster evicted each other, and the peer is in the other half. It is about
+    /// to rejoin too.
+    Halves,
+    /// This node was evicted, and the state is from a bundle. Its writer has gone on for days, and
+    /// may have removed an entity since. So cells that only the writer has are written again only in
+    /// entities of which this node has collected a part: the new cells would undo such a removal.
+    EvictedByBundle,
+}
+
+/// Collects the names of the other side's cells.
+#[derive(Debug)]
+pub struct RejoinBuilder {
+    cause: RejoinCause,
+    names: Vec<(EntityId, Vec<CellName>)>,
+    /// Deletions of registers from the other side. They are applied at the end, so that they do not
+    /// replace edits that must stay.
+    withheld: Vec<EntityCells>,
+    bytes: usize,
+}
+
+impl RejoinBuilder {
+    /// Begins without any entity.
+    #[must_use]
+    pub const fn new(cause: RejoinCause) -> Self {
+        Self {
+            cause,
+            names: Vec::new(),
+            withheld: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    /// Why the partition is rejoined.
+    #[must_use]
+    pub const fn cause(&self) -> RejoinCause {
+        self.cause
+    }
+
+    /// Returns true if it holds more than [`MAX_REJOIN_BYTES`].
+    #[must_use]
+    pub const fn is_too_large(&self) -> bool {
+        self.bytes > MAX_REJOIN_BYTES
+    }
+
+    /// Takes entities, in any order. Returns the cells to store now, with [`Claim::Nothing`].
+    pub fn add(&mut self, entities: impl IntoIterator<Item = EntityState>) -> Vec<EntityCells> {
+        let mut cells = Vec::new();
+        for mut entity in entities {
+            // A deletion under a fence replaces exactly the edits of earlier holders, so it is
+            // merged at once.
+            if self.cause != RejoinCause::Frontier && entity.fence.is_none() {
+                self.withhold(&entity.id, &mut entity.cells);
+            }
+            self.bytes += entity.id.key().len() + DOT_BYTES * entity.names.len();
+            if !entity.cells.is_empty() {
+                cells.push(EntityCells {
+                    id: entity.id.clone(),
+                    fence: entity.fence,
+                    cells: entity.cells,
+                });
+            }
+            self.names.push((entity.id, entity.names));
+        }
+        cells
+    }
+
+    /// Moves the deletions of registers from `cells` to `withheld`.
+    fn withhold(&mut self, id: &EntityId, cells: &mut Vec<FieldCell>) {
+        let is_deletion = |incoming: &FieldCell| {
+            matches!(incoming.field, FieldKey::Register(_))
+                && incoming.cell.value == Value::Tombstone
+        };
+        if !cells.iter().any(is_deletion) {
+            return;
+        }
+        let (withheld, rest) = std::mem::take(cells).into_iter().partition(is_deletion);
+        *cells = rest;
+        self.bytes += id.key().len() + DOT_BYTES;
+        self.withheld.push(EntityCells {
+            id: id.clone(),
+            fence: None,
+            cells: withheld,
+        });
+    }
+
+    /// Returns the operation that finishes the rejoin once all cells are stored. `vector` and
+    /// `theirs` are the vector and the GC frontier of the other side.
+    pub fn finish(
+        &mut self,
+        partition: PartitionId,
+        vector: VersionVector,
+        theirs: &Frontier,
+        ours: &Frontier,
+    ) -> Op {
+        let mut stored = std::mem::take(&mut self.names);
+        stored.sort_by(|one, other| one.0.cmp(&other.0));
+        stored.dedup_by(|one, other| one.0 == other.0);
+        let rejoin = Rejoin {
+            refresh_theirs: match self.cause {
+                RejoinCause::Frontier | RejoinCause::Evicted => !vector.includes(&ours.vector),
+                RejoinCause::Halves => true,
+                RejoinCause::EvictedByBundle => false,
+            },
+            frontier: Frontier {
+                vector: theirs.vector.meet(&vector),
+                rank: theirs.rank,
+            },
+            vector,
+            stored,
+            returning: self.cause != RejoinCause::Frontier,
+            issue: None,
+        };
+        Op {
+            partition,
+            entities: std::mem::take(&mut self.withheld),
+            claim: Claim::Rejoin(Box::new(rejoin)),
+        }
+    }
+}

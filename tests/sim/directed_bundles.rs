@@ -1,0 +1,141 @@
+//! Two sites of two nodes each, between which only bundles travel.
+
+use grapevine_model::{Collection, Cut, EntityId};
+use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
+
+use crate::{
+    client::Change,
+    directed::{ids_in_one_partition, world},
+    world::World,
+};
+
+const SITES: [[usize; 2]; 2] = [[0, 1], [2, 3]];
+
+/// All nodes know some contacts. Then the sites are cut off from each other.
+fn two_sites(contacts: usize) -> (World, Vec<EntityId>) {
+    let mut world = world(4, None);
+    world.gather();
+    let ids = ids_in_one_partition(Collection::Contacts, contacts);
+    for id in &ids {
+        world.write_durably(0, id, Change::Set("name", 1));
+    }
+    world.agree();
+    world.cut_off(&SITES[1]);
+    (world, ids)
+}
+
+impl World {
+    /// Lets the nodes of each site read their member lists, rejoin from each other, and agree.
+    fn calm_down(&mut self) {
+        for _ in 0..3 {
+            self.agree();
+            self.read_member_lists();
+        }
+        self.agree();
+    }
+
+    /// Carries a full bundle. Returns false if it is refused.
+    fn carry(&mut self, from: usize, to: usize) -> bool {
+        self.calm_down();
+        let bundle = self.export(from, &Cut::default());
+        let accepted = self.import(to, &bundle);
+        self.calm_down();
+        accepted
+    }
+
+    /// Carries bundles both ways until all nodes agree, and checks the result.
+    fn converge_by_bundles(&mut self) {
+        for _ in 0..4 {
+            self.carry(0, 2);
+            self.carry(2, 0);
+        }
+        assert!(self.converged(), "{}", self.differences());
+        assert!((0..4).all(|number| self.evictions(number).is_empty()));
+        self.converge();
+    }
+}
+
+#[test]
+fn a_removal_is_collected_once_a_bundle_shows_that_the_other_site_has_it() {
+    let (mut world, ids) = two_sites(2);
+    world.write_durably(3, &ids[1], Change::Set("note", 7));
+    for id in &ids {
+        world.write_durably(1, id, Change::Remove);
+    }
+    world.calm_down();
+    let early = world.export(2, &Cut::default());
+    assert!(world.carry(0, 2));
+    assert!(world.import(0, &early));
+    world.collect_at(1);
+    assert!(world.holds(1, &ids[0]));
+    assert!(world.carry(2, 0));
+    world.collect_at(1);
+    assert!(!world.holds(1, &ids[0]));
+    assert!(world.import(1, &early));
+    world.converge_by_bundles();
+    assert!(world.all_show(&ids[0], &[]));
+    assert!(world.all_show(&ids[1], &[("name", 1), ("note", 7)]));
+}
+
+#[test]
+fn an_evicted_site_keeps_its_edit_whether_or_not_the_writer_has_collected() {
+    for writer in SITES[0] {
+        let (mut world, ids) = two_sites(2);
+        world.write_durably(3, &ids[1], Change::Set("note", 7));
+        for id in &ids {
+            world.write_durably(0, id, Change::Remove);
+        }
+        world.evict_for_long(0, &SITES[1]);
+        world.collect_at(0);
+        assert!(!world.holds(0, &ids[1]) && world.holds(1, &ids[1]));
+        assert!(!world.carry(2, 1));
+        assert!(world.carry(writer, 2));
+        assert!(world.carry(2, 1));
+        world.converge_by_bundles();
+        assert!(world.all_show(&ids[0], &[]));
+        assert!(world.all_show(&ids[1], &[("note", 7)]));
+    }
+}
+
+/// Writes, removals, evictions and collections, with bundles that come late, twice or never.
+fn run(seed: u64) {
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+    let (mut world, ids) = two_sites(3);
+    let mut bundles = Vec::new();
+    for step in 0..24 {
+        let site = rng.random_range(0..2);
+        let (number, id) = (
+            SITES[site][rng.random_range(0..2)],
+            &ids[rng.random_range(0..3)],
+        );
+        match rng.random_range(0..12) {
+            0 | 1 => world.write_durably(number, id, Change::Set("note", step)),
+            2 | 3 => world.write_durably(number, id, Change::Remove),
+            4 => world.evict_for_long(number, &SITES[1 - site]),
+            5 | 6 => {
+                for number in SITES[site] {
+                    world.collect_at(number);
+                }
+            }
+            7 | 8 => {
+                let token = world.current_token(SITES[1 - site][0]);
+                let since = if rng.random() { token } else { Cut::default() };
+                bundles.push((1 - site, world.export(number, &since)));
+            }
+            _ if bundles.is_empty() => {}
+            _ => {
+                let (to, bundle) = &bundles[rng.random_range(bundles.len() / 2..bundles.len())];
+                world.import(SITES[*to][number % 2], bundle);
+            }
+        }
+        world.calm_down();
+    }
+    world.converge_by_bundles();
+}
+
+#[test]
+fn sites_agree_through_bundles_alone() {
+    let seeds = std::env::var("SEEDS").map_or(6, |seeds| seeds.parse().expect("a number"));
+    let fails = |seed: &u64| std::panic::catch_unwind(|| run(*seed)).is_err();
+    assert_eq!((0..seeds).filter(fails).collect::<Vec<_>>(), [0; 0]);
+}
