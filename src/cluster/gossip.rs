@@ -1,4 +1,4 @@
-//! Gossip: which nodes are alive, and a few short texts of each node.
+//! Gossip: which nodes there are, and their addresses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,6 @@ use chitchat::{
     spawn_chitchat,
 };
 use grapevine_crdt::ReplicaId;
-use grapevine_model::Root;
 use grapevine_secret::Keyring;
 use grapevine_util::clock::WallClock;
 use tokio::{net::UdpSocket, sync::watch, time::sleep};
@@ -51,7 +50,6 @@ const NAME: &str = "name";
 const HTTP: &str = "http";
 const PEER: &str = "peer";
 const REPLICA: &str = "replica";
-const ROOT: &str = "root";
 
 /// The settings of gossip.
 #[derive(Clone, Debug)]
@@ -79,8 +77,6 @@ pub struct GossipPeer {
     pub http: String,
     /// The address at which it listens for peers (`host:port`).
     pub peer: String,
-    /// The root digest that it published last.
-    pub root: Root,
     /// True if the failure detector considers it alive.
     pub alive: bool,
 }
@@ -226,13 +222,9 @@ impl Gossip {
         self.shared.excluded.send_replace(excluded);
     }
 
-    /// Publishes the replica id and the root digest of this node.
-    pub async fn publish(&self, replica: ReplicaId, root: Root) {
-        {
-            let mut published = lock(&self.shared.published);
-            published.insert(REPLICA, replica.to_string());
-            published.insert(ROOT, root.to_string());
-        }
+    /// Publishes the replica id of this node.
+    pub async fn publish(&self, replica: ReplicaId) {
+        lock(&self.shared.published).insert(REPLICA, replica.to_string());
         self.shared.update().await;
     }
 
@@ -424,14 +416,12 @@ async fn greet(handle: &ChitchatHandle, seeds: &Seeds, config: &GossipConfig) {
 }
 
 fn peer(state: &NodeState, alive: bool) -> Option<GossipPeer> {
-    let root = u128::from_str_radix(state.get(ROOT)?, 16).ok()?;
     let replica = Uuid::parse_str(state.get(REPLICA)?).ok()?;
     Some(GossipPeer {
         name: state.get(NAME)?.to_owned(),
         replica: ReplicaId::from_bytes(*replica.as_bytes()),
         http: state.get(HTTP)?.to_owned(),
         peer: state.get(PEER)?.to_owned(),
-        root: Root(root),
         alive,
     })
 }
@@ -545,7 +535,7 @@ mod tests {
     async fn a_message_that_makes_chitchat_panic_only_restarts_gossip() {
         let (ann, address) = started("ann", Vec::new()).await;
         let replica = ReplicaId::from_bytes([1; 16]);
-        ann.publish(replica, Root(1)).await;
+        ann.publish(replica).await;
         let chitchat = eventually("a start", async || ann.shared.current()).await;
         let id = chitchat.lock().await.self_chitchat_id().clone();
         let eve = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
@@ -562,24 +552,20 @@ mod tests {
         })
         .await;
         assert_eq!((seen.name.as_str(), seen.replica), ("ann", replica));
-        assert_eq!(seen.root, Root(1));
         ann.shutdown().await;
         bob.shutdown().await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn root_digests_are_published_and_a_silent_node_counts_as_dead() {
+    async fn incarnations_are_published_and_a_silent_node_counts_as_dead() {
         let (ann, address) = started("ann", Vec::new()).await;
         let (bob, _) = started("bob", vec![address.to_string()]).await;
-        for root in 1..=3 {
-            ann.publish(ReplicaId::from_bytes([1; 16]), Root(root))
-                .await;
-            eventually("the root", async || {
-                let peers = bob.peers().await;
-                peers
-                    .iter()
-                    .any(|peer| peer.root == Root(root))
-                    .then_some(())
+        for number in 1..=3 {
+            let replica = ReplicaId::from_bytes([number; 16]);
+            ann.publish(replica).await;
+            eventually("the incarnation", async || {
+                let mut peers = bob.peers().await.into_iter();
+                peers.find(|peer| peer.replica == replica)
             })
             .await;
         }

@@ -145,9 +145,9 @@ settings! {
     #[arg(long, help_heading = "TLS", value_name = "FILE")]
     #[serde(skip)]
     tls_key: Option<PathBuf>, allow path("file");
-    /// Time between two gossip rounds
+    /// Time between two gossip rounds; joining and the detection of failures do not wait for them
     #[arg(long, help_heading = "Replication", value_name = "MS")]
-    gossip_interval_ms: u64 = 200, allow number::<u64>(50..=60_000, "milliseconds");
+    gossip_interval_ms: u64 = 10_000, allow number::<u64>(50..=60_000, "milliseconds");
     /// Least time between two reports of changed data to the peers
     #[arg(long, help_heading = "Replication", value_name = "MS")]
     pull_interval_ms: u64 = 1_000, allow number::<u64>(50..=60_000, "milliseconds");

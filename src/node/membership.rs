@@ -1,5 +1,5 @@
 //! Maintains the membership of this node. It combines the members known from gossip and from the
-//! member list, tells the driver which nodes to connect to, publishes this node's digest through
+//! member list, tells the driver which nodes to connect to, publishes this node's addresses through
 //! gossip, and keeps this node's entry in the member list correct.
 
 use std::{
@@ -118,7 +118,7 @@ impl Membership {
             tracing::warn!(replica = %self.replica, "this node started a new incarnation");
         }
         let root = self.store.snapshot().state().root();
-        self.gossip.publish(self.replica, root).await;
+        self.gossip.publish(self.replica).await;
         let peers = self.gossip.peers().await;
         let read_again = last_read.as_ref().is_none_or(|last_read| {
             last_read.root != root && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD

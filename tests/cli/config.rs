@@ -278,7 +278,7 @@ fn flags_override_the_environment_which_overrides_the_file_and_the_defaults() {
     assert_eq!(config.advertise_http, None);
     assert_eq!(config.pull_interval_ms, 110);
     assert_eq!(config.seeds, ["one:1", "two:2"]);
-    assert_eq!(config.gossip_interval_ms, 200);
+    assert_eq!(config.gossip_interval_ms, 10_000);
     assert_eq!(
         config.http,
         "127.0.0.1:7801".parse().expect("the address is valid")

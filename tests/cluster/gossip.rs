@@ -40,6 +40,7 @@ async fn gossip_goes_on_beyond_a_datagram(secrets: Secrets) {
     let configured = |name: &str, seeds: &[&Node]| {
         let mut config = site.config(name, seeds);
         config.cluster_secrets = secrets.clone();
+        config.gossip_interval_ms = 200;
         config
     };
     let ann = start(configured("ann", &[])).await;

@@ -43,6 +43,7 @@ fn keyring(bytes: &[u8], node: &Node) -> Keyring {
 
 fn sealed(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
     NodeConfig {
+        gossip_interval_ms: 200,
         cluster_secrets: secrets(&[7]),
         ..site.config(name, seeds)
     }

@@ -24,8 +24,8 @@ const VALUE_BYTES: usize = 64 * 1024;
 /// Limits every file to about 16 MiB. A shell counts in blocks of 512 or 1,024 bytes.
 const FILE_LIMIT: &str = "trap '' XFSZ; ulimit -f 32768";
 
-/// The default.
-const GOSSIP_INTERVAL_MS: u64 = 200;
+/// The time between two rounds of the membership loop.
+const ROUND_MS: u64 = 200;
 
 /// More writes than any of these disks can hold.
 const MAX_WRITES: usize = 4_096;
@@ -120,15 +120,15 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
         let (status, problem) = put(&client, "more").await;
         assert_eq!(status, StatusCode::INSUFFICIENT_STORAGE, "{problem:?}");
     }
-    // The log reports the problem once, not again at every gossip interval.
+    // The log reports the problem once, not again in every round.
     let uptime = async || -> Result<u64, RequestError> {
         let cluster = client.get("/v1/cluster").await?;
         Ok(cluster["node"]["uptime_ms"].as_u64().unwrap_or_default())
     };
     let before = uptime().await.expect("the node answers");
-    until("some gossip intervals", async || {
+    until("some rounds", async || {
         let now = uptime().await?;
-        let is_late = now > before + 10 * GOSSIP_INTERVAL_MS;
+        let is_late = now > before + 10 * ROUND_MS;
         is_late.then_some(()).ok_or(RequestError(now.to_string()))
     })
     .await;
