@@ -35,6 +35,9 @@ pub struct Report {
     pub settled: bool,
     /// True if it was made for a bundle.
     pub exported: bool,
+    /// True if the origin had open partitions and was pulling. Its peers wait until it can claim the
+    /// cells, because they would have to fetch them again after that.
+    pub catching_up: bool,
     /// The peers to which the origin had a connection, sorted.
     pub links: Vec<ReplicaId>,
     /// While a caller at the origin waits for new reports of all members: the number of that poll.
@@ -61,6 +64,7 @@ impl Report {
             cut: CompactCut::new(view, members),
             settled: false,
             exported: false,
+            catching_up: false,
             links: Vec::new(),
             poll: None,
             polls_seen: Vec::new(),

@@ -49,6 +49,10 @@ impl Settings {
     pub(crate) fn draw(rng: &mut dyn Rng) -> Self {
         let chaos = rng.random_bool(0.5);
         let nodes = rng.random_range(3..=7);
+        let missing_links = draw_missing_links(rng, nodes);
+        // A backlog crosses the links of a chain one after another, and must not need longer than
+        // the smallest pages need for one link.
+        let least_page = if missing_links.is_empty() { 0 } else { 3 };
         Self {
             nodes,
             chaos_ms: CHAOS_MS,
@@ -61,13 +65,13 @@ impl Settings {
             duplication: if chaos { rng.random_range(0..=20) } else { 0 },
             reorders: chaos,
             bandwidth: (rng.random_bool(0.3)).then(|| rng.random_range(16_000..=250_000)),
-            missing_links: draw_missing_links(rng, nodes),
+            missing_links,
             offline_clients: rng.random_range(0..=3),
             collects: true,
             disturbs: rng.random_bool(0.5),
             full_check_period: 256,
             budget: DeltaBudget {
-                entities: 1 << rng.random_range(0..=6),
+                entities: 1 << rng.random_range(least_page..=6),
                 bytes: 100_000,
             },
             engine: EngineConfig {

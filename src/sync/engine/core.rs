@@ -442,6 +442,7 @@ impl Engine {
         if relation != Relation::Normal {
             self.summaries_while_evicted(step, sender, relation, partitions);
         }
+        let is_catching_up = self.is_catching_up(sender);
         let Some(peer) = self.peers.up(sender) else {
             return Ok(());
         };
@@ -449,7 +450,7 @@ impl Engine {
             let ours = step.view.summary(partition);
             if ours.vector_hash == theirs.vector_hash {
                 peer.record_vector(partition, KnownVector::Ours(step.view.partition(partition)));
-                if relation != Relation::Normal {
+                if relation != Relation::Normal || (theirs.open && is_catching_up) {
                     continue;
                 }
                 if !ours.open && !theirs.open {

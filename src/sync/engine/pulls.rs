@@ -122,6 +122,11 @@ impl Pulls {
 }
 
 impl Engine {
+    /// Returns true if a pull or a rejoin is running.
+    pub(super) fn is_fetching(&self) -> bool {
+        !self.pulls.in_flight.is_empty() || self.rejoining.is_some()
+    }
+
     /// Begins as many of the pending transfers as the limits allow. The peers take turns.
     pub(super) fn fill(&mut self, step: &mut Step<'_>) {
         self.begin_rejoin(step);

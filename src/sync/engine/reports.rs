@@ -235,6 +235,11 @@ impl Engine {
         polls.filter(|(origin, _)| self.topology.is_reachable(*origin))
     }
 
+    /// Returns true if the report of a peer says that it is catching up.
+    pub(super) fn is_catching_up(&self, peer: ReplicaId) -> bool {
+        (self.reports.stored.get(&peer)).is_some_and(|stored| stored.report.catching_up)
+    }
+
     /// Handles a change of our own links.
     pub(super) fn links_changed(&mut self, step: &Step<'_>) {
         self.reports.links_changed = true;
@@ -299,6 +304,7 @@ impl Engine {
                 || self
                     .open_polls()
                     .any(|poll| !last.polls_seen.contains(&poll))
+                || (last.catching_up && !self.is_fetching())
                 || (!last.settled && self.is_settled(step.view))
                 || (self.gc.members().take(MAX_REPORTED)).any(|it| last.cut.entries(it).is_none())
         };
@@ -316,12 +322,14 @@ impl Engine {
         let members = self.gc.members().chain(self.topology.reachable());
         let members: BTreeSet<ReplicaId> = members.chain([us]).collect();
         let serial = self.reports.serial.saturating_add(1).max(step.now.unix_ms);
+        let plain = Report::new((us, self.config.store), serial, step.view, &members);
         let report = Report {
             settled: self.is_settled(step.view),
+            catching_up: self.is_fetching() && !plain.cut.open().is_empty(),
             links,
             poll: self.reports.poll.map(|(number, _)| number),
             polls_seen: self.open_polls().take(MAX_REPORTED).collect(),
-            ..Report::new((us, self.config.store), serial, step.view, &members)
+            ..plain
         };
         let stored = StoredReport {
             report,

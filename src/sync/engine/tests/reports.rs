@@ -195,3 +195,22 @@ fn a_long_push_of_one_peer_does_not_delay_pulls_from_another() {
     };
     assert_eq!([ANN, ANN, BOB].map(&mut tick), [0, 0, 1]);
 }
+
+#[test]
+fn uncovered_cells_of_a_peer_are_fetched_only_when_it_no_longer_pulls() {
+    let mut bench = reported(EngineConfig::default(), &[ANN]);
+    let mut open = State::default();
+    let partition_state = PartitionState {
+        unclaimed: 1,
+        ..PartitionState::default()
+    };
+    open.set(partition(), partition_state);
+    for (catching_up, probes) in [(true, 0), (false, 1)] {
+        let report = Report {
+            catching_up,
+            ..bench.report_of(ANN, open.clone())
+        };
+        bench.receive(ANN, Message::Reports(vec![report]));
+        assert_eq!(bench.tick(500).len() + bench.tick(500).len(), probes);
+    }
+}
