@@ -114,7 +114,21 @@ fn stands(entity: &Entity, listed: &[Conflict], name: &str, bytes: &[u8]) -> boo
 
 #[test]
 fn the_check_finds_an_edit_that_claims_to_have_seen_too_much() {
-    use crate::{fault::Fault, random::assert_found_at_the_end};
+    use crate::{
+        client::Change,
+        directed::{ids_in_one_partition, world},
+        fault::Fault,
+    };
 
-    assert_found_at_the_end(Fault::ClaimsToHaveSeen, "is neither shown nor listed");
+    let mut world = world(2, Some(Fault::ClaimsToHaveSeen));
+    let id = ids_in_one_partition(Collection::Contacts, 1).remove(0);
+    world.write_durably(0, &id, Change::Set("name", 1));
+    world.converge();
+    world.disconnect_both(0, 1);
+    for number in 0..2 {
+        world.write_durably(number, &id, Change::Set("name", 2 + u32::from(number == 1)));
+    }
+    world.come_together();
+    let found = world.compare().expect_err("the edit of node 0 is lost");
+    assert!(found.contains("is neither shown nor listed"), "{found}");
 }

@@ -100,7 +100,9 @@ impl Engine {
         }
         let cut = &stored.report.cut;
         let differs_in_cells = !cut.open().is_empty() || cut.equals(step.view);
- let is_suspect = !is_normal || stored.vectors.is_none() || (differs_in_cells && !stored.report.catching_up);
+        let is_suspect = !is_normal
+            || stored.vectors.is_none()
+            || (differs_in_cells && !stored.report.catching_up);
         let was_suspect = std::mem::replace(&mut state.is_suspect, is_suspect);
         let newest = stored.vectors.clone().filter(|_| is_normal);
         let mut pushing = self.peers.all_up();
