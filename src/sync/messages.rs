@@ -307,11 +307,4 @@ pub enum Message {
     },
     /// The newest reports of the sender and of other members.
     Reports(Vec<Report>),
-    /// Asks a member to write a checkpoint. Other nodes pass it on.
-    CheckpointRequest {
-        /// The member.
-        member: ReplicaId,
-        /// How many links it has crossed.
-        hops: u8,
-    },
 }

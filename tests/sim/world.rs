@@ -403,7 +403,6 @@ impl World {
                 let run = self.nodes[number].run;
                 self.after(1, SimEvent::Compares(number, run, comparison));
             }
-            Command::Checkpoint => {}
             Command::Warn(warning) => self.complaints.push(warning),
         }
     }

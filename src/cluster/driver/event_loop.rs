@@ -54,7 +54,6 @@ pub(super) enum Control {
     Peers(oneshot::Sender<Vec<PeerReport>>),
     Reachable(oneshot::Sender<BTreeSet<ReplicaId>>),
     ProbeAll,
-    RequestCheckpoint(ReplicaId),
     ExportReports(oneshot::Sender<Vec<Report>>),
     ImportReports(Vec<Report>),
     Carry(SocketAddr, Bytes),
@@ -274,7 +273,6 @@ impl EventLoop {
             Control::HorizonRose => self.step(Event::HorizonRose, None),
             Control::Carry(to, message) => self.carry(to, message),
             Control::ProbeAll => self.step(Event::ProbeAll, None),
-            Control::RequestCheckpoint(member) => self.step(Event::RequestCheckpoint(member), None),
             Control::ExportReports(reply) => {
                 let (view, now) = (self.view(), self.shared.now());
                 let _receiver_gone = reply.send(self.engine.export_reports(now, &view));
@@ -441,7 +439,6 @@ impl EventLoop {
                 self.submit(Task::Collect { partition, stable });
             }
             Command::Compare(comparison) => self.submit(Task::Compare(comparison)),
-            Command::Checkpoint => self.shared.checkpoint_requests.notify_one(),
             Command::Warn(warning) => self.shared.warn(&warning),
         }
     }

@@ -24,7 +24,7 @@ use grapevine_sync::{
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use rand::{SeedableRng, rngs::StdRng};
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
@@ -143,7 +143,6 @@ impl Driver {
             last_poll: AtomicU64::new(0),
             polls: Guards::default(),
             imports: Guards::default(),
-            checkpoint_requests: Notify::new(),
             stopping: CancellationToken::new(),
             stopped: CancellationToken::new(),
         });
@@ -215,16 +214,6 @@ impl Driver {
     pub fn poll(&self) -> (u64, Guard) {
         let number = self.shared.last_poll.fetch_add(1, Ordering::SeqCst) + 1;
         (number, self.shared.polls.enter())
-    }
-
-    /// Asks a member to write a checkpoint. The request may get lost.
-    pub fn request_checkpoint(&self, member: ReplicaId) {
-        let _busy = self.control.try_send(Control::RequestCheckpoint(member));
-    }
-
-    /// Waits until a member asks this node for a checkpoint. Cancel safe.
-    pub async fn checkpoint_requested(&self) {
-        self.shared.checkpoint_requests.notified().await;
     }
 
     /// Returns a new report of this node and the newest ones of the other members, for a bundle.

@@ -18,7 +18,7 @@ use grapevine_sync::{
     engine::{EvictionId, Now},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -98,8 +98,6 @@ pub(super) struct Shared {
     pub(super) polls: Guards,
     /// The running imports of bundles.
     pub(super) imports: Guards,
-    /// Notified when another member asks for a checkpoint.
-    pub(super) checkpoint_requests: Notify,
     /// Cancelled when no new links and no new work may begin.
     pub(super) stopping: CancellationToken,
     /// Cancelled when the event loop has sent its last message.

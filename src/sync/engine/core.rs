@@ -126,7 +126,6 @@ impl Engine {
             Event::ProbeAll => self.probe_all(step),
             Event::Poll(number) => self.poll(step, number),
             Event::Reports(reports) => self.import_reports(step, reports),
-            Event::RequestCheckpoint(member) => self.request_checkpoint(step, member, 0),
             Event::MemberList {
                 members,
                 evicted,
@@ -258,9 +257,6 @@ impl Engine {
                 self.record_comparison(step, sender, root);
             }
             Message::Reports(reports) => self.receive_reports(step, sender, reports)?,
-            Message::CheckpointRequest { member, hops } => {
-                self.request_checkpoint(step, member, hops);
-            }
             Message::Summaries { root, partitions } => {
                 self.summaries(step, sender, root, &partitions)?;
             }

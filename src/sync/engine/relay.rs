@@ -1,4 +1,4 @@
-//! Relays: passes reports and requests on to members that have no link to their origin.
+//! Relays: passes reports on to members that have no link to their origin.
 //!
 //! Each peer gets the reports that it is not known to have, in batches. A report is left out if its
 //! origin, or the node that sent it here, has a link to the peer and so sends it. In a cluster in
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use grapevine_crdt::ReplicaId;
 
 use super::{
-    Command, EngineConfig, Now, View,
+    EngineConfig, Now, View,
     core::{Engine, Step},
     reports::StoredReport,
 };
@@ -22,9 +22,6 @@ pub(super) const MAX_BATCH: usize = 64;
 /// No batch is sent for this long after a link was congested, in milliseconds. Newer reports replace
 /// the waiting ones meanwhile.
 const CONGESTED_FOR_MS: u64 = 250;
-
-/// A request for a checkpoint is passed on at most this often.
-const MAX_HOPS: u8 = 32;
 
 /// How soon a metered link has to carry a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -156,17 +153,5 @@ impl Engine {
             && !sends(*origin)
             && !has_sent
             && !(stored.from).is_some_and(|from| self.peers.is_up(from) && sends(from))
-    }
-
-    /// Asks `member` for a checkpoint, or passes such a request on. It has made `hops` hops.
-    pub(super) fn request_checkpoint(&self, step: &mut Step<'_>, member: ReplicaId, hops: u8) {
-        if Some(member) == step.view.replica() {
-            step.commands.push(Command::Checkpoint);
-        } else if let Some(relays) = self.topology.relays(member)
-            && hops < MAX_HOPS
-        {
-            let (next, hops) = (relays.first().copied().unwrap_or(member), hops + 1);
-            step.send(next, Message::CheckpointRequest { member, hops });
-        }
     }
 }

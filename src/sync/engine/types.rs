@@ -143,8 +143,6 @@ pub enum Event {
     Poll(u64),
     /// A bundle has brought these reports.
     Reports(Vec<Report>),
-    /// A caller needs a new checkpoint of this member.
-    RequestCheckpoint(ReplicaId),
     /// The content of the member list.
     MemberList {
         /// The incarnations in the list.
@@ -208,8 +206,6 @@ pub enum Command {
     },
     /// Compare a page of a peer's listing with our entities. Respond with `Compared`.
     Compare(Comparison),
-    /// Write a checkpoint soon, because another member needs it.
-    Checkpoint,
     /// Log this warning.
     Warn(String),
 }
