@@ -1,7 +1,7 @@
 //! Measures how long members have been silent, in time during which this node was running.
 //!
 //! The wall clock is not used. So when a cluster starts after two months switched off, no member
-//! counts as silent, and a clock that jumps evicts nobody. Only the age of a bundle comes from it,
+//! counts as silent, and a clock that jumps evicts nobody. Only the age of a report comes from it,
 //! and that can only shorten a silence.
 //!
 //! Bundles can go one way. A member that sends them but imports none blocks garbage collection just
@@ -21,6 +21,8 @@ use uuid::Uuid;
 #[derive(Debug, Default)]
 pub(super) struct Absence {
     heard: BTreeMap<ReplicaId, Duration>,
+    /// The time of the newest report of each member.
+    reported: BTreeMap<ReplicaId, u64>,
     /// The members that bundles show, each with its store and the time of its newest bundle.
     sighted: BTreeMap<ReplicaId, (Uuid, u64)>,
     /// How many of our writes such a store has, and since when it has acknowledged no more although
@@ -54,6 +56,25 @@ impl Absence {
                 before
             };
             self.heard.insert(*member, at);
+        }
+    }
+
+    /// Records when members made their newest reports. Two ships may never be connected at the same
+    /// time, but each gets the reports of the other from the shore.
+    pub(super) fn note_reports(
+        &mut self,
+        reports: impl Iterator<Item = (ReplicaId, u64)>,
+        now: Present,
+    ) {
+        let before = std::mem::replace(&mut self.reported, reports.collect());
+        for (member, unix_ms) in &self.reported {
+            // A report counts once, so one from the future does not keep its origin alive.
+            if let Some(heard) = self.heard.get_mut(member)
+                && before.get(member) != Some(unix_ms)
+            {
+                let age = Duration::from_millis(now.unix_ms.saturating_sub(*unix_ms));
+                *heard = now.uptime.saturating_sub(age).max(*heard);
+            }
         }
     }
 
@@ -148,6 +169,22 @@ mod tests {
             absence.note_bundles([(member, Uuid::nil(), Some(sighting))].into_iter(), now);
             !absence.longer_than(LIMIT, now.uptime).is_empty()
         })
+    }
+
+    #[test]
+    fn a_member_that_is_never_reachable_lives_as_long_as_its_reports_come() {
+        let mut absence = Absence::default();
+        let evicted_on = (0..100_u32).find(|day| {
+            let now = Present {
+                uptime: DAY * *day,
+                unix_ms: u64::from(*day) * 86_400_000,
+                written: 0,
+            };
+            absence.note([ANN].iter(), &BTreeSet::new(), now.uptime);
+            absence.note_reports([(ANN, now.unix_ms.min(50 * 86_400_000))].into_iter(), now);
+            !absence.longer_than(LIMIT, now.uptime).is_empty()
+        });
+        assert_eq!(evicted_on, Some(80));
     }
 
     #[test]

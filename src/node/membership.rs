@@ -16,7 +16,7 @@ use grapevine_cluster::{
 use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{PartitionId, Root};
 use grapevine_store::{Store, StoreError};
-use grapevine_sync::engine::{EvictedStores, PeerStatus};
+use grapevine_sync::engine::EvictedStores;
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::{
     sync::watch,
@@ -142,15 +142,7 @@ impl Membership {
         self.set_addresses(&known).await;
         let known = Arc::new(known);
         self.known.send_replace(Arc::clone(&known));
-        let statuses = self
-            .driver
-            .peers()
-            .await
-            .into_iter()
-            .map(|peer| peer.status);
-        let statuses: Vec<PeerStatus> = statuses.collect();
-        let reachable = statuses.iter().filter(|status| status.is_reachable());
-        let alive = reachable.map(|status| status.replica).collect();
+        let alive = self.driver.reachable().await;
         if read_again {
             let member_list = MemberListRead {
                 members: Arc::new(known.incarnations.clone()),
@@ -168,7 +160,7 @@ impl Membership {
             if entry.is_some_and(|entry| *entry != self.ourselves) {
                 self.member_list.enter(&self.ourselves).await?;
             }
-            self.note_absence(&known, &alive, &statuses, uptime);
+            self.note_absence(&known, &alive, uptime).await;
             self.evict(&known, uptime).await?;
             self.clear(&known).await?;
         }
@@ -269,17 +261,27 @@ impl Membership {
         self.namesakes = namesakes;
     }
 
-    /// Records which members are alive, and what bundles show of the others.
-    fn note_absence(
+    /// Records which members are alive, and what reports and bundles show of the others.
+    async fn note_absence(
         &mut self,
         known: &KnownMembers,
         alive: &BTreeSet<ReplicaId>,
-        statuses: &[PeerStatus],
         uptime: Duration,
     ) {
         let others = known.incarnations.iter();
         let others = others.filter(|member| **member != self.replica);
-        self.absence.note(others, alive, uptime);
+        self.absence.note(others.clone(), alive, uptime);
+        // The status of a member is expensive, and only matters here if the member is away.
+        let mut statuses = Vec::new();
+        if others.clone().any(|member| !alive.contains(member)) {
+            statuses.extend(
+                self.driver
+                    .peers()
+                    .await
+                    .into_iter()
+                    .map(|peer| peer.status),
+            );
+        }
         let members = known.member_list.iter();
         let absent = members.filter(|(replica, _)| !alive.contains(replica));
         let absent = absent.map(|(replica, member)| {
@@ -299,6 +301,10 @@ impl Membership {
             written: written.sum(),
         };
         self.absence.note_bundles(absent, now);
+        let reported = statuses
+            .iter()
+            .filter_map(|it| Some((it.replica, it.reported_unix_ms?)));
+        self.absence.note_reports(reported, now);
     }
 
     /// Evicts members that have been silent for too long while this node was running. A member that

@@ -11,7 +11,6 @@ use uuid::Uuid;
 pub(crate) const CHAOS_MS: u64 = 8_000;
 
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub(crate) struct Settings {
     pub(crate) nodes: usize,
     pub(crate) chaos_ms: u64,

@@ -155,6 +155,7 @@ impl Engine {
                 None => away_ms.map(|since_ms| now.monotonic_ms.saturating_sub(since_ms)),
             },
             relays,
+            reported_unix_ms: report.map(|report| report.serial),
             bundle: None,
         }
     }

@@ -132,7 +132,9 @@ impl Engine {
             });
             let needed: Vec<&Report> = needed.map(|stored| &stored.report).collect();
             for batch in needed.chunks(MAX_BATCH) {
-                batch.iter().for_each(|report| relay.record_known(report));
+                for report in batch {
+                    relay.record_known(report);
+                }
                 relay.sent_ms = Some(now_ms);
                 let batch = batch.iter().copied().cloned().collect();
                 step.send(replica, Message::Reports(batch));

@@ -34,6 +34,8 @@ pub struct PeerStatus {
     /// The time since it was last reachable, in milliseconds; `None` if it never was since the
     /// start of this node.
     pub last_heard_ms: Option<u64>,
+    /// About when it made its newest report (milliseconds since 1970-01-01T00:00:00Z).
+    pub reported_unix_ms: Option<u64>,
     /// What the newest bundle shows of it, unless it has been reachable since that was made.
     pub bundle: Option<BundleSighting>,
 }
