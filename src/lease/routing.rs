@@ -22,7 +22,7 @@ const LED_WITHIN: Duration = Duration::from_secs(5);
 /// dead connection ends the call sooner.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a voter is asked again.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The way to the leader.
 #[derive(Clone, Debug)]

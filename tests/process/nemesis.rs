@@ -33,7 +33,7 @@ use checker::{Expectations, FinalState, expect};
 use client::{Client, parse_read};
 use history::{Call, Entry, Outcome};
 use reqwest::Method;
-use schedule::{may_be_unreachable, schedule};
+use schedule::{Fault, ScheduledFault, may_be_unreachable, schedule};
 use site::{Isolation, Site};
 use tokio::task::JoinSet;
 use workers::{LED, LeaseTenure, LockMethod, Worker, judge, judge_data, judge_updates};
@@ -88,11 +88,7 @@ async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_en
 
     let began = Instant::now();
     let stop = Arc::new(AtomicBool::new(false));
-    let mut workers = JoinSet::new();
-    for number in 0..WORKERS {
-        let worker = Worker::new(number, LockMethod::Lease, site.http());
-        workers.spawn(worker.run(stop.clone()));
-    }
+    let workers = start_workers(&site, &stop);
     let operator = tokio::spawn(operator::run(seed, nodes.clone(), stop.clone()));
     let mut working = JoinSet::new();
     for number in 0..clients {
@@ -105,17 +101,19 @@ async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_en
     let healed = Instant::now();
     stop.store(true, Ordering::Relaxed);
     let histories = working.join_all().await;
-    let leases = workers.join_all().await.concat();
+    let mut leases = workers.join_all().await.concat();
     let idle = healed.elapsed();
     let disagreement = converge(&nodes, healed).await;
     let converged = healed.elapsed();
 
     let expected = expect(&histories);
     let mut wrong = expected.violations.clone();
-    wrong.extend(judge_leases(&nodes, leases, &planned, began).await);
     let commands = operator.await.expect("the operator does not panic");
     println!("commands of the operator: {commands:?}");
     wrong.extend(operator::recover(&nodes).await);
+    leases.extend(work_without_faults(&mut site).await);
+    wrong.extend(converge(&nodes, Instant::now()).await);
+    wrong.extend(judge_leases(&nodes, leases, &planned, began).await);
     wrong.extend(disagreement);
     let mut finals = Vec::new();
     for node in &nodes {
@@ -156,11 +154,30 @@ async fn a_bad_network_loses_no_acknowledged_write_and_the_nodes_agree_in_the_en
     );
 }
 
+fn start_workers(site: &Site, stop: &Arc<AtomicBool>) -> JoinSet<Vec<LeaseTenure>> {
+    let worker = |number| Worker::new(number, LockMethod::Lease, site.http()).run(stop.clone());
+    (0..WORKERS).map(worker).collect()
+}
+
+/// Lets the workers go on with a round trip of 20 ms. No fault excuses a lost update here.
+async fn work_without_faults(site: &mut Site) -> Vec<LeaseTenure> {
+    let stop = Arc::new(AtomicBool::new(false));
+    let workers = start_workers(site, &stop);
+    let delay = ScheduledFault {
+        begins: Duration::ZERO,
+        ends: Duration::from_secs(20),
+        fault: Fault::Cities { delay_ms: 10 },
+    };
+    site.run_faults(&[delay], Instant::now(), delay.ends).await;
+    stop.store(true, Ordering::Relaxed);
+    workers.join_all().await.concat()
+}
+
 /// Returns what went wrong with the lease of the workers.
 async fn judge_leases(
     nodes: &[NodeClient],
     leases: Vec<LeaseTenure>,
-    planned: &[schedule::ScheduledFault],
+    planned: &[ScheduledFault],
     began: Instant,
 ) -> Vec<String> {
     let (compared, mut wrong) = judge_updates(&leases, |during, nodes| {

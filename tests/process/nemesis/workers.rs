@@ -22,7 +22,7 @@ use reqwest::{RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 
 /// The time of the lease.
-const TTL: Duration = Duration::from_secs(3);
+const TTL: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a worker holds the lease, if nothing takes it away.
 const HOLD_DURATION: Duration = Duration::from_secs(2);
