@@ -51,6 +51,8 @@ pub(super) struct Call {
     pub(super) idempotent: bool,
     /// Replaces the default timeout of the client.
     pub(super) timeout: Option<Duration>,
+    /// How many nodes after the preferred one the first attempt goes.
+    pub(super) skip: usize,
 }
 
 impl Call {
@@ -64,6 +66,7 @@ impl Call {
             headers: HeaderMap::new(),
             idempotent,
             timeout: None,
+            skip: 0,
         }
     }
 

@@ -243,7 +243,7 @@ impl Client {
 
     fn retry<'a>(&'a self, call: &'a Call) -> RetryState<'a> {
         let first = self.0.preferred.load(Ordering::Relaxed);
-        RetryState::new(&self.0.options, call, first)
+        RetryState::new(&self.0.options, call, first + call.skip)
     }
 
     /// Returns how long a node may be silent.

@@ -6,8 +6,8 @@ use grapevine_api::{AcquireBody, TokenBody};
 use hyper::Method;
 use tokio::{
     sync::watch,
-    task::JoinHandle,
-    time::{Instant, sleep, sleep_until, timeout_at},
+    task::{JoinHandle, JoinSet},
+    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout, timeout_at},
 };
 use uuid::Uuid;
 
@@ -25,7 +25,8 @@ pub use grapevine_api::{Lease, LeaseState, Voters, VotersBody};
 const MAX_WAIT: Duration = Duration::from_secs(60);
 /// How much longer the client waits than the node.
 const WAIT_MARGIN: Duration = Duration::from_secs(15);
-/// The pause after an election that no node could hold.
+/// The pause after an election that no node could hold, and the least one between two renewals
+/// that run at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The timeout for the new voters.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(90);
@@ -73,19 +74,19 @@ impl Leases<'_> {
     /// Renews a lease. It lasts its full time again, from the moment at which this function was
     /// called.
     pub async fn renew(&self, name: &str, token: u64) -> Result<Lease, ClientError> {
-        self.renew_within(name, token, None).await
+        self.renew_through(name, token, 0).await
     }
 
-    /// Renews a lease. After `limit` without a response, the client asks another node.
-    async fn renew_within(
+    /// Renews a lease, and begins `skip` nodes after the one that responded last.
+    async fn renew_through(
         &self,
         name: &str,
         token: u64,
-        limit: Option<Duration>,
+        skip: usize,
     ) -> Result<Lease, ClientError> {
         let call = Call::new(Method::POST, path(name, "/renew")).json(&TokenBody { token })?;
         let mut call = call.repeatable();
-        call.timeout = limit;
+        call.skip = skip;
         self.0.send(call).await?.json()
     }
 
@@ -152,15 +153,10 @@ impl Leases<'_> {
                 }
                 Err(error) => return Err(error),
             };
-            let renewed = Instant::now();
-            match self
-                .renew_within(name, lease.token, Some(renewal_timeout(ttl)))
-                .await
-            {
-                Ok(lease) => return Ok(Leadership::new(self.0, lease, renewed)),
-                Err(error) if error.is(ProblemKind::LeaseNotHeld) => {}
-                Err(error) if error.is_retryable() => sleep(RETRY_PAUSE).await,
-                Err(error) => return Err(error),
+            match timeout(ttl, renew_once(self.0, &lease)).await {
+                Ok(Ok((lease, renewed))) => return Ok(Leadership::new(self.0, lease, renewed)),
+                Ok(Err(error)) if !error.is(ProblemKind::LeaseNotHeld) => return Err(error),
+                Ok(Err(_)) | Err(_) => {}
             }
         }
     }
@@ -209,8 +205,7 @@ pub struct Leadership {
 impl Leadership {
     fn new(client: &Client, lease: Lease, renewed: Instant) -> Self {
         let (sender, receiver) = watch::channel(Some(renewed));
-        let (name, token, ttl) = (lease.name.clone(), lease.token, seconds(&lease));
-        let renewing = renew(client.clone(), name, token, ttl, sender);
+        let renewing = renew(client.clone(), lease.clone(), sender);
         Self {
             renewing: tokio::spawn(renewing),
             renewed: receiver,
@@ -273,37 +268,41 @@ fn seconds(lease: &Lease) -> Duration {
     Duration::from_secs(lease.ttl)
 }
 
-/// Returns how long a node may take for a renewal. Two nodes can be asked before the holder has to
-/// stop, unless that leaves too little time for a long round trip.
-fn renewal_timeout(ttl: Duration) -> Duration {
-    (ttl / 6).max(Duration::from_secs(1))
+/// Renews a lease, and returns when the successful request was sent. While there is no response,
+/// it asks further nodes too. A slow node may hang, but it may also wait for a new leader, so no
+/// request is given up. The caller sets the deadline.
+async fn renew_once(client: &Client, lease: &Lease) -> Result<(Lease, Instant), ClientError> {
+    let (mut attempts, mut skip) = (JoinSet::new(), 0);
+    let mut next = interval((seconds(lease) / 15).max(RETRY_PAUSE));
+    next.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = next.tick() => {
+                let (client, name, token) = (client.clone(), lease.name.clone(), lease.token);
+                attempts.spawn(async move {
+                    let sent = Instant::now();
+                    Ok((client.leases().renew_through(&name, token, skip).await?, sent))
+                });
+                skip += 1;
+            }
+            Some(Ok(renewed)) = attempts.join_next() => {
+                if !renewed.as_ref().is_err_and(ClientError::is_retryable) {
+                    return renewed;
+                }
+            }
+        }
+    }
 }
 
 /// Renews a lease three times while it lasts, until it is lost.
-async fn renew(
-    client: Client,
-    name: String,
-    token: u64,
-    ttl: Duration,
-    renewed: watch::Sender<Option<Instant>>,
-) {
+async fn renew(client: Client, lease: Lease, renewed: watch::Sender<Option<Instant>>) {
+    let ttl = seconds(&lease);
     loop {
         let Some(last) = *renewed.borrow() else {
             return;
         };
         sleep_until(last + ttl / 3).await;
-        let sent = Instant::now();
-        let leases = client.leases();
-        let renewal = leases.renew_within(&name, token, Some(renewal_timeout(ttl)));
-        match timeout_at(last + ttl, renewal).await {
-            Ok(Ok(_)) => {
-                renewed.send_replace(Some(sent));
-            }
-            Ok(Err(error)) if error.is_retryable() => sleep(RETRY_PAUSE / 5).await,
-            Ok(Err(_)) | Err(_) => {
-                renewed.send_replace(None);
-                return;
-            }
-        }
+        let renewal = timeout_at(last + ttl, renew_once(&client, &lease)).await;
+        renewed.send_replace(renewal.ok().and_then(Result::ok).map(|(_, sent)| sent));
     }
 }

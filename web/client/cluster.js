@@ -123,12 +123,11 @@ export class Leases {
    * Gives a lease its full time again, from before this call.
    * @param {Lease} lease
    * @param {AbortSignal} [signal]
+   * @param {number} [skip] How many nodes after the preferred one the first attempt goes.
    * @returns {Promise<Lease>}
    */
-  renew({ name, token, ttl }, signal) {
-    // Two nodes can be asked in time, unless that leaves too little for a long round trip.
-    const timeoutMs = Math.max((ttl * 1_000) / 6, 1_000);
-    const call = { json: { token }, repeatable: true, timeoutMs, signal };
+  renew({ name, token, ttl }, signal, skip = 0) {
+    const call = { json: { token }, repeatable: true, timeoutMs: (ttl * 1_000) / 3, signal, skip };
     return this.#client.request("POST", path("leases", name, "renew"), call);
   }
   /** @param {Pick<Lease, "name" | "token">} lease @returns {Promise<void>} */
@@ -209,16 +208,29 @@ export class Leadership {
     }
   }
 
-  /** Returns when the renewal was sent. @returns {Promise<number>} */
-  async #renewOnce() {
-    for (;;) {
-      const sent = performance.now();
-      try {
-        await this.#leases.renew(this.lease, this.signal);
-        return sent;
-      } catch (error) {
-        if (!(error instanceof GrapevineError) || !error.isTemporary) throw error;
-      }
-    }
+  /**
+   * Returns when the successful renewal was sent. While there is no response, it asks further nodes
+   * too. A slow node may hang, but it may also wait for a new leader, so it is not given up.
+   * @returns {Promise<number>}
+   */
+  #renewOnce() {
+    const done = new AbortController();
+    const signal = AbortSignal.any([this.signal, done.signal]);
+    /** @type {Promise<number>} */
+    const renewed = new Promise((resolve, reject) => {
+      let skip = 0;
+      const attempt = () => {
+        const sent = performance.now();
+        this.#leases.renew(this.lease, signal, skip++).then(
+          () => resolve(sent),
+          (error) => (error instanceof GrapevineError && error.isTemporary) || reject(error),
+        );
+      };
+      const timer = setInterval(attempt, Math.max((this.lease.ttl * 1_000) / 15, 500));
+      signal.addEventListener("abort", () => clearInterval(timer));
+      signal.addEventListener("abort", () => reject(signal.reason));
+      attempt();
+    });
+    return renewed.finally(() => done.abort());
   }
 }

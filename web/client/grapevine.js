@@ -204,7 +204,9 @@ export class Grapevine {
     ) {
       let lastError;
       let isBehind = false;
-      for (const node of this.nodes) {
+      const nodes = this.nodes;
+      const skip = (call.skip ?? 0) % nodes.length;
+      for (const node of [...nodes.slice(skip), ...nodes.slice(0, skip)]) {
         try {
           const isFresh = Date.now() - (this.#respondedAt.get(node) ?? 0) < FRESH_MS;
           if (!repeatable && !isFresh)

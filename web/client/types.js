@@ -26,6 +26,7 @@
  *   it once. The default is true, except for `POST`.
  * @property {AbortSignal} [signal]
  * @property {number} [timeoutMs]
+ * @property {number} [skip] How many nodes after the preferred one the first attempt goes.
  */
 
 /**
