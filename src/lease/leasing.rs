@@ -293,7 +293,7 @@ impl Leasing {
         Ok(match call {
             Call::Exchange(groups) => {
                 participant.learn(&groups).await;
-                Response::Report(Box::new(participant.report()))
+                Response::Report(Box::new(participant.settled_report().await))
             }
             Call::Fences => Response::Fences(data()?.fences().await?),
             Call::Data(query) => Response::Data(data()?.respond(&query).await?),

@@ -112,6 +112,16 @@ impl Participant {
         }
     }
 
+    /// Like [`Self::report`], but a voter that is starting does not look as if it had no vote.
+    pub(super) async fn settled_report(&self) -> Report {
+        let report = self.report();
+        if report.voter.is_some() || report.state.active_seat().is_none() {
+            return report;
+        }
+        let _no_change = self.storage.lock().await;
+        self.report()
+    }
+
     pub(super) fn last_conflict(&self) -> Option<Instant> {
         *lock(&self.last_conflict)
     }

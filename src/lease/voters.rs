@@ -136,7 +136,7 @@ impl Leasing {
         match bootstrap::plan(&request, &survey).map_err(LeaseError::Refused)? {
             Plan::Reconfigure => {
                 let above = min_token.max(fences.greatest);
-                self.reconfigure(request, &reports, above).await?;
+                self.reconfigure(request, above).await?;
             }
             Plan::Propose(proposal) => {
                 if members.len() == 1 && proposal.former().next().is_none() {
@@ -232,16 +232,20 @@ impl Leasing {
     }
 
     /// Lets the voters replace themselves.
-    async fn reconfigure(
-        &self,
-        request: Request,
-        reports: &BTreeMap<Uuid, Report>,
-        above: Token,
-    ) -> Result<(), LeaseError> {
+    async fn reconfigure(&self, request: Request, above: Token) -> Result<(), LeaseError> {
         self.wait_for_leader().await?;
-        let id = |voter: &Voter| reports.get(&voter.store).and_then(|report| report.voter);
-        let voters = request.voters.into_values();
-        let voters = voters.map(|voter| (id(&voter), voter)).collect();
+        // Some may have begun to vote since the survey.
+        let reports = self.exchange_all(request.voters.values()).await;
+        let mut voters = Vec::new();
+        for voter in request.voters.into_values() {
+            let Some(report) = reports.get(&voter.store) else {
+                return Err(LeaseError::Refused(format!(
+                    "{} does not respond",
+                    voter.name
+                )));
+            };
+            voters.push((report.voter, voter));
+        }
         let changed = self.command(Command::Reconfigure { voters, above }).await;
         match changed.map_err(|error| interrupted(&error))? {
             Reply::Voters(group) => {
@@ -269,7 +273,7 @@ fn named(members: &BTreeMap<Uuid, Voter>, names: &[String]) -> Result<Vec<Voter>
     if !VOTER_COUNTS.contains(&names.len()) {
         return Err("name one, three or five voters".to_owned());
     }
-    let mut named: Vec<Voter> = Vec::new();
+    let mut voters: Vec<Voter> = Vec::new();
     for name in names {
         let mut found = members.values().filter(|member| member.name == *name);
         let Some(member) = found.next() else {
@@ -281,12 +285,12 @@ fn named(members: &BTreeMap<Uuid, Voter>, names: &[String]) -> Result<Vec<Voter>
                  `grapevine cluster forget`"
             ));
         }
-        if named.contains(member) {
+        if voters.contains(member) {
             return Err(format!("{name:?} is named twice"));
         }
-        named.push(member.clone());
+        voters.push(member.clone());
     }
-    Ok(named)
+    Ok(voters)
 }
 
 fn survey(

@@ -235,14 +235,13 @@ impl Service {
         let (responses, released) = tokio::join!(join_all(asking), released);
         let (mut earlier, mut silent) = (EarlierWrites::default(), BTreeSet::new());
         for (member, vectors) in neighbours.into_iter().zip(responses) {
-            match vectors {
-                Some(vectors) => earlier.neighbours.push((member, token_of(vectors))),
-                None => {
-                    let own = connected
-                        .iter()
-                        .filter(|(_, peer)| peer.name == member.name);
-                    silent.extend(own.map(|(replica, _)| *replica));
-                }
+            if let Some(vectors) = vectors {
+                earlier.neighbours.push((member, token_of(vectors)));
+            } else {
+                let own = connected
+                    .iter()
+                    .filter(|(_, peer)| peer.name == member.name);
+                silent.extend(own.map(|(replica, _)| *replica));
             }
         }
         let released = released.and_then(|text| SessionToken::from_text(&text).ok());

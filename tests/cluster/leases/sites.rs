@@ -331,7 +331,7 @@ impl Sites {
 
     pub(super) fn set_speed(&self, some: &[usize], others: &[usize], bytes_per_second: u32) {
         self.change(some, others, |it| {
-            it.per_byte = Duration::from_secs(1) / bytes_per_second
+            it.per_byte = Duration::from_secs(1) / bytes_per_second;
         });
     }
 
