@@ -103,6 +103,8 @@ pub enum Route {
     Direct,
     /// Other members relay.
     Relayed,
+    /// It has no connection, but a bundle has shown that it runs.
+    Bundle,
     /// No way is known.
     Unreachable,
 }

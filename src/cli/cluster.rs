@@ -422,6 +422,7 @@ fn transfers(members: &[Member]) -> String {
             Route::Local => continue,
             Route::Direct => "direct".to_owned(),
             Route::Relayed => format!("via {}", printable(&member.via.join(", "))),
+            Route::Bundle => "bundle".to_owned(),
             Route::Unreachable => "unreachable".to_owned(),
         };
         let left = member.remaining_ms.filter(|ms| *ms > 0).map(duration);

@@ -71,6 +71,8 @@ pub enum Route {
     Direct,
     /// Through the members with these names, the nearest first.
     Relayed(Vec<String>),
+    /// No links lead to it, but a bundle has shown that it runs.
+    Bundle,
 }
 
 /// The progress of sync with a member.

@@ -511,6 +511,7 @@ fn route_labels(peer: &str, route: &Route) -> Labels {
         Route::Local => ("local", String::new()),
         Route::Direct => ("direct", String::new()),
         Route::Relayed(via) => ("relayed", via.join(",")),
+        Route::Bundle => ("bundle", String::new()),
         Route::Unreachable => ("unreachable", String::new()),
     };
     vec![

@@ -267,6 +267,7 @@ impl View {
                     .map_or_else(|| relay.to_string(), |it| it.name.clone())
             };
             let route = match status.relays.as_deref() {
+                None if status.bundle.is_some() => Route::Bundle,
                 None => Route::Unreachable,
                 Some([]) => Route::Direct,
                 Some(relays) => Route::Relayed(relays.iter().map(name).collect()),

@@ -242,6 +242,7 @@ fn member(member: MemberStatus) -> Member {
         cluster::Route::Local => (Route::Local, Vec::new()),
         cluster::Route::Direct => (Route::Direct, Vec::new()),
         cluster::Route::Relayed(via) => (Route::Relayed, via),
+        cluster::Route::Bundle => (Route::Bundle, Vec::new()),
         cluster::Route::Unreachable => (Route::Unreachable, Vec::new()),
     };
     Member {

@@ -133,7 +133,8 @@
 /**
  * @typedef {{ name: string, replica: string, http: string, peer: string, alive: boolean,
  *   agrees: boolean, lag: number | null, last_heard_ms: number | null, clock_offset_ms: number |
- *   null, route: "local" | "direct" | "relayed" | "unreachable", via: string[],
+ *   null, route: "local" | "direct" | "relayed" | "bundle" | "unreachable",
+ *   via: string[],
  *   received_bytes: number, sent_bytes: number, missing: number | null,
  *   remaining_ms: number | null, stalled: boolean }} Member
  */

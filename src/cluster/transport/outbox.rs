@@ -310,9 +310,9 @@ impl State {
         }
         let now = Instant::now();
         let window = self.window.bytes(now);
-        let late = self.queues[Lane::Push as usize].drop_late(window, now);
-        if late > 0 {
-            self.drop_pushes(late, traffic);
+        let dropped = self.queues[Lane::Push as usize].drop_late(window, now);
+        if dropped > 0 {
+            self.drop_pushes(dropped, traffic);
         }
         let lanes = (1..=Lane::ALL.len()).map(|step| (self.turn + step) % Lane::ALL.len());
         let Some(lane) = lanes

@@ -61,7 +61,8 @@ export default function ClusterView() {
 function Row({ member, isHere, remove }) {
   const { name, http, alive, agrees, lag, last_heard_ms, clock_offset_ms } = member;
   const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled } = member;
-  const way = route === "relayed" ? t.cluster.via(via.join(", ")) : route === "direct" && t.cluster.direct;
+  const ways = { direct: t.cluster.direct, relayed: t.cluster.via(via.join(", ")), bundle: t.cluster.bundle };
+  const way = route !== "local" && route !== "unreachable" && ways[route];
   const left = !agrees && !!remaining_ms && t.cluster.left(formatDuration(remaining_ms));
   const { data: disk } = useData(async () => (alive && (isHere || IS_LOCAL) ? diskOf(http) : undefined), [http, alive], {
     isLive: false,

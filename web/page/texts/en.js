@@ -261,6 +261,7 @@ export default {
     missing: "Missing here",
     missingHelp: "Its writes that this node lacks",
     direct: "direct",
+    bundle: "by bundles",
     via: (/** @type {string} */ names) => `through ${names}`,
     left: (/** @type {string} */ time) => `about ${time} left`,
     stalled: "stalled",

@@ -264,6 +264,7 @@ export default {
     missing: "Thiếu ở đây",
     missingHelp: "Số thay đổi của nút kia mà nút này còn thiếu",
     direct: "trực tiếp",
+    bundle: "qua gói dữ liệu",
     via: (names) => `qua ${names}`,
     left: (time) => `còn khoảng ${time}`,
     stalled: "bị đình trệ",
