@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use grapevine_cluster::{MemberList, driver::Driver};
-use grapevine_telemetry::metrics::{Exposition, real};
+use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
 use tokio::time::{Instant, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -237,13 +237,17 @@ impl Leasing {
         let is_named = voters().any(|voter| voter.store == self.0.ours.store);
         out.flag("grapevine_lease_voter", help, is_named);
         let help = "Voters for leases that are named, as far as this node knows";
-        out.gauge("grapevine_lease_voters", help, real(voters().count()));
+        out.gauge("grapevine_lease_voters", help, to_f64(voters().count()));
         let leader = voter.as_ref().filter(|voter| voter.is_leading());
         let help = "1 if this node leads the voters for leases, and a majority responds to it";
         out.flag("grapevine_lease_leading", help, leader.is_some());
         let help = "Voters that respond to this leader, with itself; 0 on other nodes";
         let responding = leader.map_or(0, |leader| leader.followers_and_self());
-        out.gauge("grapevine_lease_voters_responding", help, real(responding));
+        out.gauge(
+            "grapevine_lease_voters_responding",
+            help,
+            to_f64(responding),
+        );
         let help = "1 if this voter is in contact with a leader that has a majority";
         out.flag("grapevine_lease_has_leader", help, report.leader.is_some());
         let help =
@@ -258,7 +262,7 @@ impl Leasing {
         );
         let help = "Leases that are held, as far as this voter knows";
         let number = voter.map_or(0, |voter| voter.board.read(Leases::len));
-        out.gauge("grapevine_leases_held", help, real(number));
+        out.gauge("grapevine_leases_held", help, to_f64(number));
         let totals = &self.0.totals;
         let operations = [
             ("acquired", &totals.acquired),

@@ -264,7 +264,8 @@ impl RunningVoter {
     /// Makes sure that this voter leads, and knows everything that the voters have agreed on.
     pub(super) async fn confirm_leading(&self) -> Result<(), NotDone> {
         let (sender, confirmed) = oneshot::channel();
-        let _stopped = self.unconfirmed.send(sender).await;
+        let sent = self.unconfirmed.send(sender).await;
+        sent.map_err(|_stopped| NotDone::NoLeader)?;
         let is_confirmed = confirmed.await.unwrap_or(false);
         is_confirmed.then_some(()).ok_or(NotDone::NoLeader)
     }

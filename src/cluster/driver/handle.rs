@@ -220,7 +220,14 @@ impl Driver {
     /// Empty once the driver has stopped.
     pub async fn export_reports(&self) -> Vec<Report> {
         let (reply, reports) = oneshot::channel();
-        let _stopped = self.control.send(Control::ExportReports(reply)).await;
+        if self
+            .control
+            .send(Control::ExportReports(reply))
+            .await
+            .is_err()
+        {
+            return Vec::new();
+        }
         reports.await.unwrap_or_default()
     }
 
@@ -298,7 +305,9 @@ impl Driver {
     /// Returns the nodes to which links lead, directly or through others.
     pub async fn reachable(&self) -> BTreeSet<ReplicaId> {
         let (reply, reachable) = oneshot::channel();
-        let _stopped = self.control.send(Control::Reachable(reply)).await;
+        if self.control.send(Control::Reachable(reply)).await.is_err() {
+            return BTreeSet::new();
+        }
         reachable.await.unwrap_or_default()
     }
 
