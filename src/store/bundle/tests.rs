@@ -335,7 +335,12 @@ async fn a_complete_bundle_with_impossible_contents_is_refused() {
         },
         ..head
     };
-    let refused = import(&bob, &crafted(forgetful.clone(), vec![cells("a", 9)])).await;
+    // Only all of the partition would be enough to rejoin it.
+    let partial = PartitionHead {
+        base: vector(2),
+        ..forgetful.clone()
+    };
+    let refused = import(&bob, &crafted(partial, vec![cells("a", 9)])).await;
     assert!(
         matches!(refused, Err(BundleError::Frontier { .. })),
         "{refused:?}"

@@ -14,5 +14,3 @@ mod process;
 
 pub use exposition::{Exposition, Labels, METRICS_CONTENT_TYPE, to_f64};
 pub use process::measure_process;
-// The earlier name, which `lease` still uses.
-pub use exposition::to_f64 as real;
