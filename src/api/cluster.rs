@@ -60,7 +60,7 @@ pub struct Member {
     pub http: String,
     /// Its address for peers.
     pub peer: String,
-    /// Whether connections lead to it, directly or through other members.
+    /// True if connections lead to the member, directly or through other members.
     pub alive: bool,
     /// Whether it holds the same data as the node that answers, by digest.
     pub agrees: bool,
@@ -89,7 +89,7 @@ pub struct Member {
     /// does not shrink.
     #[schema(required)]
     pub remaining_ms: Option<u64>,
-    /// Whether it is alive, but the backlog has not shrunk for two minutes.
+    /// True if the member is alive, but the backlog has not shrunk for two minutes.
     pub stalled: bool,
 }
 

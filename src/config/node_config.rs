@@ -32,7 +32,7 @@ pub enum AuditLog {
     Writes,
 }
 
-/// What the network connection of a node costs.
+/// The cost of a node's network connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum LinkKind {

@@ -33,7 +33,7 @@ pub(super) struct Seat {
     pub(super) since: u64,
 }
 
-/// What a node remembers about the voters.
+/// A node's record of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct NodeState {
     /// The groups that were founded, and those that they replace.
@@ -104,7 +104,7 @@ fn is_later(proposal: &Groups, than: GroupId) -> bool {
     proposed.is_some_and(|id| id.epoch > than.epoch)
 }
 
-/// What the operator asks for.
+/// The request of the operator.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     /// The voters, with the ids that they get if the group is new.
@@ -115,7 +115,7 @@ pub(super) struct Request {
     pub(super) min_token: Token,
 }
 
-/// What the members have said.
+/// The responses of the members.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Survey {
     /// The stores of all members.
@@ -130,7 +130,7 @@ pub(super) struct Survey {
     pub(super) fence: Token,
 }
 
-/// What a command has to do.
+/// The work of a command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Plan {
     /// Ask the leader of the current group to change its voters.

@@ -1,4 +1,4 @@
-//! What the leases need to know of the data of a node. The layer above knows what it means.
+//! The view that the leases have of a node's data. The layer above knows its meaning.
 
 use std::collections::BTreeSet;
 

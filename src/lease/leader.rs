@@ -1,4 +1,4 @@
-//! What the leader of the voters does: it gives out the leases, renews them and ends them.
+//! The leader of the voters: it gives out the leases, renews them and ends them.
 //!
 //! Invariants: before the leader responds, more than half of the voters have confirmed that it
 //! still leads, after the request arrived. So a leader that was replaced without knowing it gives

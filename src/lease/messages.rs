@@ -93,7 +93,7 @@ pub(super) enum Response {
     Failed(String),
 }
 
-/// What a node says about itself.
+/// A node's description of itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Report {
     pub(super) state: NodeState,
@@ -115,7 +115,7 @@ impl Report {
     }
 }
 
-/// What a voter knew when its group was stopped.
+/// The state of a voter when its group was stopped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Handover {
     pub(super) group: GroupId,

@@ -41,11 +41,11 @@ pub struct GroupStatus {
 pub struct VoterStatus {
     /// The name of the node.
     pub name: String,
-    /// Whether it responds to this node.
+    /// True if the voter responds to this node.
     pub is_reachable: bool,
-    /// Whether it responds, and still has its vote.
+    /// True if the voter responds, and still has its vote.
     pub is_voting: bool,
-    /// Whether it leads, with a majority.
+    /// True if the voter leads, with a majority.
     pub is_leading: bool,
 }
 

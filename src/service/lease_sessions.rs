@@ -30,7 +30,7 @@ use super::{Caller, Checkpoints, Service, ServiceError, Session, Write, session:
 /// the holder wait for them.
 const ACQUIRE_WAIT: Duration = Duration::from_secs(1);
 
-/// What a node asks a neighbour.
+/// The request of a node to a neighbour.
 #[derive(Debug, Serialize, Deserialize)]
 enum Query {
     /// Which of your version vectors do not have these hashes? The response is [`Vectors`].
@@ -114,10 +114,10 @@ async fn cover_stored(
     checkpoints.publish().await
 }
 
-/// What earlier holders may have written.
+/// The possible writes of earlier holders.
 #[derive(Default)]
 struct EarlierWrites {
-    /// What the last release has recorded, without what lost members have.
+    /// The writes that the last release has recorded, without those of lost members.
     released: SessionToken,
     /// The writes of the neighbours that responded.
     neighbours: Vec<(Voter, SessionToken)>,

@@ -34,7 +34,7 @@ pub(crate) struct Bundle {
     membership: BundleMembership,
 }
 
-/// What follows when all operations of an import are durable.
+/// The step that follows when all operations of an import are durable.
 #[derive(Clone, Debug)]
 pub(crate) struct ImportEnd {
     membership: BundleMembership,

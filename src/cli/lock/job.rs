@@ -24,7 +24,7 @@ pub(super) enum Ending {
     LeaseLost,
 }
 
-/// What the child is.
+/// The kind of the child process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// The command of the user.

@@ -27,7 +27,7 @@ struct Peer {
     links: Vec<LinkId>,
 }
 
-/// What the end of a link means for its peer.
+/// The effect of a closed link on its peer.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Closed {
     /// The peer is down.

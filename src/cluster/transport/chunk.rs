@@ -30,7 +30,7 @@ impl Lane {
     pub(super) const ALL: [Self; 3] = [Self::Control, Self::Push, Self::Page];
 }
 
-/// What the payload of a chunk is.
+/// The kind of a chunk's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// One message, not compressed. Without a payload, it is a keep-alive.

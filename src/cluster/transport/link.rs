@@ -61,7 +61,7 @@ pub struct Link {
     pub remote: String,
 }
 
-/// What the two sides and the writing task of a link share.
+/// The shared state of the two sides and the writing task of a link.
 #[derive(Debug)]
 pub(super) struct LinkState {
     pub(super) outbox: Outbox,

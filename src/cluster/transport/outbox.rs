@@ -101,7 +101,7 @@ impl Queue {
     }
 }
 
-/// Whether the peer gets pushes.
+/// True if the peer gets pushes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pushes {
     Sent,
@@ -111,7 +111,7 @@ enum Pushes {
     BehindReported,
 }
 
-/// What the writing task does next.
+/// The next action of the writing task.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// Send a chunk of this kind.

@@ -42,7 +42,7 @@ fn failed(error: impl Into<redb::Error>) -> LeaseFileError {
     LeaseFileError::File(Box::new(error.into()))
 }
 
-/// What a node must remember besides the log.
+/// The durable state of a node besides the log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) state: NodeState,

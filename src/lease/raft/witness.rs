@@ -17,7 +17,7 @@ use crate::{group::VoterId, peers::lock};
 /// For each voter, an index that its log must reach.
 pub(crate) type MinIndexes = BTreeMap<VoterId, u64>;
 
-/// What one voter remembers of the logs of all.
+/// One voter's record of the logs of all voters.
 pub(crate) struct Witness {
     id: VoterId,
     file: LeaseFile,
@@ -29,7 +29,7 @@ pub(crate) struct Witness {
 #[derive(Default)]
 struct Indexes {
     min: MinIndexes,
-    /// What each follower has acknowledged to this voter, and under which leadership.
+    /// The acknowledgement of each follower to this voter, with its leadership.
     acknowledged: BTreeMap<VoterId, (Vote, u64)>,
 }
 

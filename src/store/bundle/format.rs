@@ -40,7 +40,7 @@ pub struct BundleHeader {
     pub unix_ms: u64,
     /// True if it has everything of that node. [`Export`](super::Export) sets it.
     pub is_full: bool,
-    /// What that node knew of the members. Only the layer above reads it.
+    /// That node's knowledge of the members. Only the layer above reads it.
     pub membership: Vec<u8>,
 }
 

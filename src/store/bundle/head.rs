@@ -22,7 +22,7 @@ pub struct PartitionHead {
     pub clock: Timestamp,
 }
 
-/// What an import does with a partition.
+/// The action of an import on a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plan {
     /// It merges the pages like a delta.

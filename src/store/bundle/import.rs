@@ -70,7 +70,7 @@ enum Piece {
     Done,
 }
 
-/// What the first reading keeps of a bundle.
+/// The result of the first reading of a bundle.
 #[derive(Default)]
 struct Outline {
     heads: Vec<PartitionHead>,

@@ -424,7 +424,7 @@ fn pause_at(percent: usize) -> Duration {
 
 const MAX_PAUSE: Duration = Duration::from_millis(5);
 
-/// What a group counts besides its rows: about the size of a record without cells.
+/// The overhead of a group besides its rows: about the size of a record without cells.
 const GROUP_BYTES: u64 = 128;
 
 const NOT_POISONED: &str = "no thread panics while it holds the lock";

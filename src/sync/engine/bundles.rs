@@ -17,7 +17,7 @@ use super::{
 };
 use crate::Report;
 
-/// What the writer of a bundle knew of the members.
+/// The knowledge that the writer of a bundle had of the members.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BundleMembership {
     /// The reports that it had before it read any data.
@@ -104,7 +104,7 @@ impl KnownEvictions {
     }
 }
 
-/// What bundles show of a member.
+/// The state of a member according to bundles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BundleSighting {
     /// When the newest bundle was made whose writer was this member, or could reach it

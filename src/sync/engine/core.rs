@@ -58,7 +58,7 @@ impl Step<'_> {
     }
 }
 
-/// What a peer says about itself when it asks for a page.
+/// A peer's description of itself in a request for a page.
 struct PullFields {
     vector: CompactVector,
     base: CompactVector,

@@ -36,7 +36,7 @@ pub struct PeerStatus {
     pub last_heard_ms: Option<u64>,
     /// About when it made its newest report (milliseconds since 1970-01-01T00:00:00Z).
     pub reported_unix_ms: Option<u64>,
-    /// What the newest bundle shows of it, unless it has been reachable since that was made.
+    /// Its state in the newest bundle, unless it has been reachable since that was made.
     pub bundle: Option<BundleSighting>,
 }
 

@@ -96,7 +96,7 @@ pub trait View {
     }
 }
 
-/// What a link does between two messages.
+/// The state of a link between two messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub struct Activity {

@@ -62,7 +62,7 @@ pub(crate) struct Update {
     nodes: [usize; 2],
     /// From the request for the lease to the response to the write.
     during: Range<Instant>,
-    /// Whether the holder has read the ledger, and counted up.
+    /// True if the holder has read the ledger, and counted up.
     has_counted: bool,
     /// The ledger after the write, if that was acknowledged.
     result: Option<Value>,
