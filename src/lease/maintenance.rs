@@ -31,21 +31,21 @@ impl Leasing {
             // It learns them when it uses a lease.
             return;
         }
-        let mut told: BTreeMap<ReplicaId, Groups> = BTreeMap::new();
+        let mut notified: BTreeMap<ReplicaId, Groups> = BTreeMap::new();
         let (mut record, mut peers) = (self.0.participant.changes(), self.0.driver.up_changes());
         let mut pause = MIN_RETRY_PAUSE;
         loop {
             let (groups, connected) = (self.0.participant.groups(), self.connected().await);
-            told.retain(|replica, known| connected.contains_key(replica) && *known == groups);
+            notified.retain(|replica, known| connected.contains_key(replica) && *known == groups);
             let mut exchanges = Vec::new();
             for (replica, member) in &connected {
-                if groups.current().is_some() && !told.contains_key(replica) {
+                if groups.current().is_some() && !notified.contains_key(replica) {
                     exchanges.push(self.tell(*replica, member));
                 }
             }
             let responses = join_all(exchanges).await;
             let is_done = responses.iter().all(Option::is_some);
-            told.extend(
+            notified.extend(
                 responses
                     .into_iter()
                     .flatten()

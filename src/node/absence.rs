@@ -191,8 +191,11 @@ mod tests {
     fn a_bundle_shows_life_at_the_time_of_its_export() {
         assert_eq!(evicted_on(|day| (1, day, day)), None);
         // The bundles take 20 days, and the last one was made on day 10.
-        let made = |day: u32| day.saturating_sub(20).min(10);
-        assert_eq!(evicted_on(|day| (1, made(day), made(day))), Some(40));
+        let exported = |day: u32| day.saturating_sub(20).min(10);
+        assert_eq!(
+            evicted_on(|day| (1, exported(day), exported(day))),
+            Some(40)
+        );
         assert_eq!(evicted_on(|day| (1, 1_000, day)), Some(30));
     }
 

@@ -104,8 +104,8 @@ impl SessionToken {
     pub fn retain(&mut self, keep: impl Fn(Origin) -> bool) {
         self.moments.retain(|origin, _| keep(*origin));
         for writes in self.writes.values_mut() {
-            let kept = writes.iter().filter(|(replica, _)| keep((*replica).into()));
-            *writes = kept.collect();
+            let retained = writes.iter().filter(|(replica, _)| keep((*replica).into()));
+            *writes = retained.collect();
         }
         self.writes.retain(|_, vector| !vector.is_empty());
     }

@@ -114,8 +114,8 @@ impl Engine {
             ours.report.exported = true;
         }
         let stored = self.reports.stored.values();
-        let wanted = stored.filter(|stored| self.is_relayed(view, stored.report.origin));
-        wanted.map(|stored| stored.report.clone()).collect()
+        let relayed = stored.filter(|stored| self.is_relayed(view, stored.report.origin));
+        relayed.map(|stored| stored.report.clone()).collect()
     }
 
     /// Handles the reports of a peer.

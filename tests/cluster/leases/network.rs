@@ -75,8 +75,8 @@ async fn a_voter_without_a_link_to_the_leader_serves_through_another_one() {
     sites.cut(&order[..1], &order[1..2]);
     time_to_renew(apart, token).await;
     until("metrics that show the missing voter", async || {
-        let shown = leader.has_metric("grapevine_lease_voters_responding 2");
-        shown.then_some(()).ok_or("another number")
+        let has_metric = leader.has_metric("grapevine_lease_voters_responding 2");
+        has_metric.then_some(()).ok_or("another number")
     })
     .await;
     assert_eq!(apart.voters().await["working"], true);
