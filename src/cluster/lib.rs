@@ -1,10 +1,10 @@
 //! The cluster: which nodes belong to it, which are alive, and how a node finds the others.
 //!
-//! There are two sources. Gossip ([`Gossip`], chitchat over UDP) says which nodes are alive now,
-//! and carries a few short texts for each node. None of these grows with the data. The member list
+//! There are two sources. Gossip ([`Gossip`], chitchat over UDP) finds the other nodes, and carries
+//! a few short texts for each node. None of these grows with the data. The member list
 //! ([`MemberList`]) is a replicated collection like any other. It says which nodes belong to the
 //! cluster. Its entries are keyed by replica id, and a new incarnation removes the entries of
-//! earlier ones.
+//! earlier ones. The reports of the sync engine say which members are alive.
 //!
 //! `datagram` encodes a gossip message, `sealed_datagram` encodes an encrypted one. `sealer`
 //! encrypts, decrypts and refuses replays. `socket` sends and receives. `seeds` resolves the host
