@@ -15,7 +15,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use grapevine_client::Leadership;
+use grapevine_client::{Leadership, ProblemKind};
 use tokio::time::{sleep, timeout};
 
 use self::{job::Ending, signals::Signals};
@@ -110,9 +110,17 @@ impl Lock {
         #[cfg(not(target_os = "linux"))]
         let ending = self.run_directly(&leadership, &mut signals).await;
         if let Ok(Ending::LeaseLost) = ending {
-            let message = "the lease was lost; the command was stopped";
-            let _terminal_is_gone = writeln!(stderr(), "grapevine: {message}");
-        } else if let Err(error) = leadership.resign().await {
+            return Ok(lease_lost("the lease was lost; the command was stopped"));
+        }
+        // The lease can have gone to another holder since the last renewal.
+        let released = match leases.renew(&self.name, leadership.token()).await {
+            Ok(_) => leadership.resign().await,
+            Err(error) if error.is(ProblemKind::LeaseNotHeld) => {
+                return ending.map(|_| lease_lost("the lease was lost before it was released"));
+            }
+            Err(error) => Err(error),
+        };
+        if let Err(error) = released {
             let message = "the lease was not released and ends by itself";
             let _terminal_is_gone = writeln!(stderr(), "grapevine: {message}: {error}");
         }
@@ -171,6 +179,11 @@ impl Lock {
         let child = command.spawn();
         child.with_context(|| format!("cannot run {}", printable(program)))
     }
+}
+
+fn lease_lost(message: &str) -> ExitCode {
+    let _terminal_is_gone = writeln!(stderr(), "grapevine: {message}");
+    ExitCode::from(LEASE_LOST)
 }
 
 /// Returns the exit code of the command as a shell does: 128 and the number of the signal if one

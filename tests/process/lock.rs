@@ -150,6 +150,15 @@ fn a_lost_lease_has_its_own_exit_code_even_if_the_command_succeeds() {
 }
 
 #[test]
+fn a_lease_that_is_lost_just_before_the_command_ends_has_the_same_exit_code() {
+    let bench = Bench::start();
+    let program = env!("CARGO_BIN_EXE_grapevine");
+    let script = format!("'{program}' lease release job");
+    let lock = run(&mut bench.prepare(grapevine(), "600", &script));
+    assert_eq!(lock.status.code(), Some(75), "{lock:?}");
+}
+
+#[test]
 fn a_command_can_read_from_a_terminal_and_its_workers_end_with_lock() {
     let bench = Bench::start();
     let script = format!("read line; echo $line > read; (timeout 600 {WORKER}); echo done");
