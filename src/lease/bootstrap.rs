@@ -6,6 +6,8 @@
 //!    group or a proposal that this one does not replace. If it accepts, it stops voting in others.
 //! 3. If [`check_quorum`] holds for those that accepted, the group is founded. All nodes learn it
 //!    from each other ([`NodeState::learn`]), and its voters begin.
+//! 4. Before a group changes its voters, most of them store the pending change as a revision
+//!    ([`NodeState::prepare`]). So each later proposal hears of it, and has to stop both sets.
 //!
 //! Invariant: of the groups that one set of members founds, at most one has a majority of its
 //! voters voting. Any two proposals that succeed have a member in common, so the later one replaces
@@ -20,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
-    group::{GroupId, Groups, Voter, VoterGroup, VoterId},
+    group::{GroupId, Groups, VoterGroup, VoterId, Voters},
     leases::Token,
 };
 
@@ -59,7 +61,8 @@ impl NodeState {
         self.proposal.take_if(|it| !is_later(it, current.id));
         let proposed = self.proposal.as_ref().and_then(Groups::current_id);
         self.seat = self.seat.filter(|seat| {
-            let is_named = current.voters.contains_key(&seat.id) || current.revision <= seat.since;
+            let is_named = current.all_voters().any(|(id, _)| *id == seat.id)
+                || current.revision <= seat.since;
             Some(seat.group) == proposed || (seat.group == current.id && is_named)
         });
     }
@@ -89,6 +92,12 @@ impl NodeState {
         true
     }
 
+    /// Learns of a pending change. Returns false unless this node still votes as `voter`.
+    pub(super) fn prepare(&mut self, groups: &Groups, voter: VoterId) -> bool {
+        self.learn(groups);
+        self.active_seat().is_some_and(|seat| seat.id == voter)
+    }
+
     /// Takes a seat that the leader of a working group offers. Returns false if it declines.
     pub(super) fn join(&mut self, seat: Seat) -> bool {
         let may_join = self.proposal.is_none() && self.groups.current_id() == Some(seat.group);
@@ -108,7 +117,7 @@ fn is_later(proposal: &Groups, than: GroupId) -> bool {
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     /// The voters, with the ids that they get if the group is new.
-    pub(super) voters: BTreeMap<VoterId, Voter>,
+    pub(super) voters: Voters,
     /// The id that the group gets if it is new.
     pub(super) uuid: Uuid,
     pub(super) anew: bool,
@@ -125,7 +134,7 @@ pub(super) struct Survey {
     /// The groups that give out leases now.
     pub(super) serving: BTreeSet<GroupId>,
     /// The former voters that have not handed over their leases yet.
-    pub(super) handovers: BTreeSet<VoterId>,
+    pub(super) handovers: BTreeMap<VoterId, GroupId>,
     /// The greatest fence in the data that leaves room for more tokens.
     pub(super) fence: Token,
 }
@@ -158,7 +167,7 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
             let is_same = stores(&group.voters) == stores(&request.voters);
             let is_serving = survey.serving.contains(&group.id);
             let is_founded = Some(group.id) == founded;
-            let is_complete = known.rivals().next().is_none();
+            let is_complete = known.former().all(|it| group.replaces.contains(&it.id));
             if is_founded && (!request.anew || (is_serving && is_same)) {
                 return Ok(Plan::Reconfigure);
             } else if is_serving {
@@ -201,11 +210,12 @@ fn proposal(request: &Request, survey: &Survey, known: &Groups) -> Result<Groups
         },
         revision: 0,
         voters: request.voters.clone(),
+        pending: Vec::new(),
         above: above.max(request.min_token),
         replaces: known.ids(),
         survivors: seats
-            .map(|seat| seat.id)
-            .chain(survey.handovers.iter().copied())
+            .map(|seat| (seat.id, seat.group))
+            .chain(survey.handovers.clone())
             .collect(),
     };
     let mut proposal = known.clone();
@@ -255,14 +265,14 @@ pub(super) fn found(proposal: &Groups) -> Groups {
     founded
 }
 
-fn check_voters(voters: &BTreeMap<VoterId, Voter>, stores: &BTreeSet<Uuid>) -> Result<(), String> {
+fn check_voters(voters: &Voters, stores: &BTreeSet<Uuid>) -> Result<(), String> {
     match voters.values().find(|it| !stores.contains(&it.store)) {
         Some(missing) => Err(format!("{} does not respond or agree", missing.name)),
         None => Ok(()),
     }
 }
 
-fn stores(voters: &BTreeMap<VoterId, Voter>) -> BTreeSet<Uuid> {
+fn stores(voters: &Voters) -> BTreeSet<Uuid> {
     voters.values().map(|voter| voter.store).collect()
 }
 

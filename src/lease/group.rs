@@ -6,6 +6,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    iter::once,
 };
 
 use serde::{Deserialize, Serialize};
@@ -18,12 +19,17 @@ pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
 
 /// Maximum number of groups that a node remembers. It forgets the least ones.
 const MAX_GROUPS: usize = 16;
+/// Maximum number of pending sets of voters: that of an interrupted change, and the next one.
+const MAX_PENDING: usize = 2;
 /// Maximum number of epochs that a node can have missed. So one wrong message cannot use up the
 /// epochs.
 const MAX_EPOCH_STEP: u32 = 4_096;
 
 /// The id of a voter. A node gets a new one each time it becomes a voter.
 pub(super) type VoterId = Uuid;
+
+/// One set of voters.
+pub(super) type Voters = BTreeMap<VoterId, Voter>;
 
 /// A member that votes, or could.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -52,21 +58,31 @@ pub(super) struct VoterGroup {
     pub(super) id: GroupId,
     /// 0 while the group is only proposed. From 1 on, it rises with each change of the voters.
     pub(super) revision: u64,
-    pub(super) voters: BTreeMap<VoterId, Voter>,
-    /// All tokens of this group are greater.
+    pub(super) voters: Voters,
+    /// The further sets of voters of a change that has begun. Each may be in charge already.
+    pub(super) pending: Vec<Voters>,
+    /// All further tokens of this group are greater.
     pub(super) above: Token,
     /// The groups that the bootstrap of this one has stopped, or found to be lost.
     pub(super) replaces: BTreeSet<GroupId>,
     /// The voters of those groups that were still there. This group waits for their leases.
-    pub(super) survivors: BTreeSet<VoterId>,
+    pub(super) survivors: BTreeMap<VoterId, GroupId>,
 }
 
 impl VoterGroup {
-    /// Returns the sorted names of the voters.
+    fn sets(&self) -> impl Iterator<Item = &Voters> {
+        once(&self.voters).chain(&self.pending)
+    }
+
+    /// Returns the voters, and those of a pending change. A voter can come more than once.
+    pub(super) fn all_voters(&self) -> impl Iterator<Item = (&VoterId, &Voter)> {
+        self.sets().flatten()
+    }
+
+    /// Returns the sorted names of [`Self::all_voters`].
     pub(super) fn sorted_names(&self) -> Vec<String> {
-        let mut names: Vec<String> = self.voters.values().map(|it| it.name.clone()).collect();
-        names.sort_unstable();
-        names
+        let names = self.all_voters().map(|(_, voter)| voter.name.clone());
+        names.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns the names of the voters, for messages.
@@ -74,10 +90,12 @@ impl VoterGroup {
         self.sorted_names().join(", ")
     }
 
-    /// Returns true if `predicate` holds for more than half of the voters.
+    /// Returns true if `predicate` holds for more than half of each set of voters.
     pub(super) fn has_majority(&self, predicate: impl Fn(&VoterId, &Voter) -> bool) -> bool {
-        let count = self.voters.iter().filter(|(id, it)| predicate(id, it));
-        count.count() * 2 > self.voters.len()
+        self.sets().all(|voters| {
+            let count = voters.iter().filter(|(id, it)| predicate(id, it)).count();
+            count * 2 > voters.len()
+        })
     }
 }
 
@@ -110,20 +128,44 @@ impl Groups {
 
     /// Returns the groups that the current one has met. They may have worked at the same time.
     pub(super) fn rivals(&self) -> impl Iterator<Item = &VoterGroup> {
-        let current = self.current();
-        let is_rival = move |id| current.is_some_and(|current| !current.replaces.contains(&id));
-        self.former().filter(move |group| is_rival(group.id))
+        self.former().filter(|group| !self.is_replaced(group.id))
+    }
+
+    /// Returns true if the bootstrap of another group has stopped this one, or found it to be lost.
+    pub(super) fn is_replaced(&self, id: GroupId) -> bool {
+        self.0.values().any(|it| it.replaces.contains(&id))
+    }
+
+    /// Returns the voters of replaced groups that still have to hand over their leases, or had to.
+    pub(super) fn survivors(&self) -> impl Iterator<Item = (&VoterId, &GroupId)> {
+        let groups = self.current().into_iter().chain(self.rivals());
+        groups.flat_map(|group| &group.survivors)
+    }
+
+    /// Returns the former groups whose leases the current one may not know yet.
+    pub(super) fn awaited(&self, has_handed_over: impl Fn(&VoterId) -> bool) -> BTreeSet<GroupId> {
+        let missing = self.survivors().filter(|(id, _)| !has_handed_over(id));
+        let replaced = missing.filter_map(|(_, group)| self.get(*group));
+        let groups = self.rivals().chain(replaced);
+        let awaited = groups.filter(|group| !group.has_majority(|id, _| has_handed_over(id)));
+        awaited.map(|group| group.id).collect()
     }
 
     /// Adds a group, or a newer revision of it.
     pub(super) fn insert(&mut self, group: &VoterGroup) {
         let epoch = self.current_id().map_or(0, |id| id.epoch);
         let is_valid = group.id.epoch.saturating_sub(epoch) <= MAX_EPOCH_STEP
-            && VOTER_COUNTS.contains(&group.voters.len());
-        let known = self.get(group.id);
-        if is_valid && known.is_none_or(|known| known.revision < group.revision) {
-            self.0.insert(group.id, group.clone());
+            && group.pending.len() <= MAX_PENDING
+            && group.sets().all(|it| VOTER_COUNTS.contains(&it.len()));
+        if !is_valid {
+            return;
         }
+        let known = self.0.entry(group.id).or_insert_with(|| group.clone());
+        let above = known.above.max(group.above);
+        if known.revision < group.revision {
+            *known = group.clone();
+        }
+        known.above = above;
         if self.0.len() > MAX_GROUPS {
             self.0.pop_first();
         }
@@ -133,11 +175,13 @@ impl Groups {
         other.0.values().for_each(|group| self.insert(group));
     }
 
-    /// Returns true if `other` has no group that would be new here.
+    /// Returns true if `other` has no group and no revision that would be new here.
     pub(super) fn includes(&self, other: &Self) -> bool {
         let mut merged = self.clone();
         merged.merge(other);
-        merged.ids() == self.ids()
+        let revision = |group: &VoterGroup| (group.id, group.revision);
+        let revisions = merged.0.values().map(revision);
+        revisions.eq(self.0.values().map(revision))
     }
 }
 
@@ -153,9 +197,10 @@ mod tests {
             },
             revision,
             voters: [(Uuid::from_u128(uuid), Voter::default())].into(),
+            pending: Vec::new(),
             above: Token::default(),
             replaces: BTreeSet::new(),
-            survivors: BTreeSet::new(),
+            survivors: BTreeMap::new(),
         }
     }
 
@@ -173,6 +218,38 @@ mod tests {
         assert_eq!(groups, merged(all.iter().rev()));
         assert_eq!(groups.current(), Some(&group(1, 30, 7)));
         assert_eq!(groups.ids().len(), MAX_GROUPS);
+    }
+
+    #[test]
+    fn a_later_revision_never_lowers_the_least_token() {
+        let mut raised = group(0, 1, 2);
+        raised.above = Token::new(70);
+        let all = [raised, group(0, 1, 3)];
+        for groups in [merged(&all), merged(all.iter().rev())] {
+            let current = groups.current().map(|it| (it.revision, it.above));
+            assert_eq!(current, Some((3, Token::new(70))));
+        }
+    }
+
+    #[test]
+    fn a_group_waits_for_most_voters_of_a_rival_or_for_the_survivors_of_a_replaced_group() {
+        let ids = [11, 12, 13].map(Uuid::from_u128);
+        let (mut old, mut new, winner) = (group(0, 1, 1), group(1, 3, 1), group(1, 2, 1));
+        old.voters = ids.map(|id| (id, Voter::default())).into();
+        new.replaces = [old.id].into();
+        let mut awaited = |survivors: &[VoterId], done: &[VoterId], met: &[&VoterGroup]| {
+            new.survivors = survivors.iter().map(|id| (*id, old.id)).collect();
+            merged([&old, &new].into_iter().chain(met.iter().copied()))
+                .awaited(|id| done.contains(id))
+        };
+        assert_eq!(awaited(&ids[..1], &[], &[]), [old.id].into());
+        assert_eq!(awaited(&ids[..1], &ids[..1], &[]), [].into());
+        assert_eq!(awaited(&ids, &ids[..1], &[]), [old.id].into());
+        assert_eq!(awaited(&ids, &ids[..2], &[]), [].into());
+        let rival = Uuid::from_u128(3);
+        assert_eq!(awaited(&[], &[], &[&winner]).len(), 1);
+        assert_eq!(awaited(&[], &[rival], &[&winner]), [].into());
+        assert_eq!(awaited(&ids[..1], &[rival], &[&winner]), [old.id].into());
     }
 
     #[test]

@@ -6,28 +6,22 @@
 //! again. While it waits for the leases of a former group, it serves no client.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
-use openraft::{ChangeMembers, ServerState};
+use openraft::ServerState;
 use tokio::time::{Instant, timeout, timeout_at};
-use uuid::Uuid;
 
 use super::{
+    Leasing,
     board::HeldLease,
-    bootstrap::Seat,
-    group::{Voter, VoterGroup, VoterId},
+    group::VoterGroup,
     leases::{AcquireRequest, Change, Outcome, Token},
-    messages::{Call, Command, Handover, NotDone, Reply, Response},
+    messages::{Command, Handover, NotDone, Reply},
     running_voter::{AGREE_TIMEOUT, RunningVoter},
 };
 
-/// How long a change of the voters may take.
-pub(super) const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(40);
-/// How long a node may take to become a learner: it writes to its disk and starts its voter.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of leases that end in one change.
 const MAX_ENDED_AT_ONCE: usize = 500;
 /// How often somebody who waits for a lease makes sure that the leader still leads.
@@ -38,13 +32,16 @@ fn count(total: &AtomicU64, number: usize) {
 }
 
 impl RunningVoter {
-    /// Does something that only the leader can do.
-    pub(super) async fn command(&self, command: Command) -> Result<Reply, NotDone> {
+    /// Does something that only the leader can do. This voter belongs to `node`.
+    pub(super) async fn command(&self, node: &Leasing, command: Command) -> Result<Reply, NotDone> {
         match command {
             Command::Acquire {
                 acquisition,
                 wait_ms,
-            } => self.acquire(acquisition, wait_ms).await,
+            } => {
+                node.0.participant.wait_for_handovers(self).await;
+                self.acquire(acquisition, wait_ms).await
+            }
             Command::Renew { name, token } => {
                 let requested_ms = self.board.now_ms();
                 self.confirm().await?;
@@ -88,10 +85,7 @@ impl RunningVoter {
             Command::Reconfigure { voters, above } => {
                 let _one = self.reconfiguring.lock().await;
                 self.confirm().await?;
-                self.write(Change::Raise(above)).await?;
-                let changed = timeout(RECONFIGURE_TIMEOUT, self.reconfigure(voters)).await;
-                let changed = changed.unwrap_or_else(|_| Err("it took too long".to_owned()));
-                Ok(changed.map_or_else(Reply::Interrupted, Reply::Voters))
+                Ok(self.reconfigure(node, voters, above).await)
             }
             Command::TakeOver(handover) => self.take_over(handover).await,
         }
@@ -150,7 +144,7 @@ impl RunningVoter {
             .read(|leases| leases.released(name).map(str::to_owned))
     }
 
-    fn group(&self) -> Result<VoterGroup, NotDone> {
+    pub(super) fn group(&self) -> Result<VoterGroup, NotDone> {
         let group = self.groups().get(self.seat().group).cloned();
         group.ok_or(NotDone::OtherGroups)
     }
@@ -257,86 +251,21 @@ impl RunningVoter {
             former.is_none_or(|former| former.has_majority(|id, _| leases.has_taken_over(id)))
         });
         // A lost voter that starts again after weeks must not end the leases of today.
-        let is_awaited =
-            !own.replaces.contains(&handover.group) || own.survivors.contains(&handover.voter);
-        let may_be_held = !is_complete && (is_awaited || handover.had_leader);
+        let is_awaited = !groups.is_replaced(handover.group)
+            || groups.survivors().any(|(id, _)| *id == handover.voter);
+        let (leases, earlier) = if !is_complete && (is_awaited || handover.had_leader) {
+            (handover.leases, handover.taken_over)
+        } else {
+            Default::default()
+        };
         let former_above = former.map(|former| former.above).unwrap_or_default();
         let change = Change::TakeOver {
             voter: handover.voter,
-            leases: if may_be_held {
-                handover.leases
-            } else {
-                Vec::new()
-            },
+            earlier,
+            leases,
             now_ms: self.context.clock.unix_ms(),
             above: own.above.max(former_above).max(handover.last_token),
         };
         self.write(change).await.map(|_| Reply::Done)
-    }
-
-    /// Replaces the voters. A node that does not vote now gets a new id, and first learns the log.
-    async fn reconfigure(
-        &self,
-        voters: Vec<(Option<VoterId>, Voter)>,
-    ) -> Result<VoterGroup, String> {
-        let stored = self.metrics(|metrics| metrics.membership_config.clone());
-        // They are left from a change that was interrupted.
-        let learners: BTreeSet<VoterId> = stored.membership().learner_ids().collect();
-        let mut since = stored.log_id().map_or(0, |id| id.index + 1);
-        if !learners.is_empty() {
-            since = self
-                .change_members(ChangeMembers::RemoveNodes(learners))
-                .await?;
-        }
-        let mut next = BTreeMap::new();
-        for (id, voter) in voters {
-            let id = match id.filter(|id| stored.voter_ids().any(|voting| voting == *id)) {
-                Some(id) => id,
-                None => self.add_learner(&voter, since).await?,
-            };
-            next.insert(id, voter);
-        }
-        let ids = next.keys().copied().collect();
-        Ok(VoterGroup {
-            revision: self
-                .change_members(ChangeMembers::ReplaceAllVoters(ids))
-                .await?,
-            voters: next,
-            ..self.group().map_err(|_| "other voters were set")?
-        })
-    }
-
-    /// Returns the revision of the group after the change.
-    async fn change_members(&self, change: ChangeMembers<VoterId, Voter>) -> Result<u64, String> {
-        let changed = self.raft.change_membership(change, false).await;
-        Ok(changed.map_err(|error| error.to_string())?.log_id.index + 1)
-    }
-
-    /// Gives a node a seat, and waits until it has the log.
-    async fn add_learner(&self, voter: &Voter, since: u64) -> Result<VoterId, String> {
-        let seat = Seat {
-            group: self.seat().group,
-            id: Uuid::now_v7(),
-            since,
-        };
-        let failed = |why: String| format!("{} cannot become a voter: {why}", voter.name);
-        let join = Call::Join(self.groups(), seat);
-        let joined = self.context.peers.call(voter, join, JOIN_TIMEOUT).await;
-        let Response::Accepted(true) = joined.map_err(|error| failed(error.to_string()))? else {
-            return Err(failed("it has accepted other voters".to_owned()));
-        };
-        let added = self.raft.add_learner(seat.id, voter.clone(), false).await;
-        let added = added.map_err(|error| failed(error.to_string()))?.log_id;
-        // Without its votes, the group could lose its majority for good.
-        let wait = self.raft.wait(Some(RECONFIGURE_TIMEOUT));
-        let caught_up = wait.metrics(
-            |metrics| {
-                let replication = metrics.replication.as_ref();
-                replication.is_none_or(|all| all.get(&seat.id).is_some_and(|it| *it >= Some(added)))
-            },
-            "the learner has the log",
-        );
-        let late = |_| failed("it does not get the leases".to_owned());
-        caught_up.await.map(|_| seat.id).map_err(late)
     }
 }

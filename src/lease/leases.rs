@@ -133,6 +133,8 @@ pub(super) enum Change {
     /// this group has a holder of the same lease, that one loses it too: their tokens may be equal.
     TakeOver {
         voter: VoterId,
+        /// The voters of still earlier groups whose leases that voter had taken over.
+        earlier: BTreeSet<VoterId>,
         /// The names of the leases, with their times in milliseconds.
         leases: Vec<(String, u64)>,
         now_ms: u64,
@@ -212,6 +214,11 @@ impl Leases {
         self.taken_over.contains(voter)
     }
 
+    /// Returns the voters of other groups that have handed over their leases.
+    pub(super) const fn taken_over(&self) -> &BTreeSet<VoterId> {
+        &self.taken_over
+    }
+
     /// Applies a change that the leader of the term `term` has made.
     pub(super) fn apply(&mut self, change: &Change, term: u64) -> Outcome {
         match change {
@@ -241,12 +248,14 @@ impl Leases {
             }
             Change::TakeOver {
                 voter,
+                earlier,
                 leases,
                 now_ms,
                 above,
             } => {
                 self.last = self.last.max(*above);
                 if self.taken_over.insert(*voter) {
+                    self.taken_over.extend(earlier);
                     for (name, ttl_ms) in leases {
                         self.block(name, *ttl_ms, *now_ms);
                     }

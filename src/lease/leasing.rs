@@ -295,7 +295,8 @@ impl Leasing {
         let (participant, store) = (&self.0.participant, self.0.ours.store);
         let data = || self.0.data.get().ok_or("the node is starting");
         Ok(match call {
-            Call::Exchange(groups) => {
+            Call::Exchange(groups, handovers) => {
+                participant.expect(&handovers);
                 participant.learn(&groups).await;
                 Response::Report(Box::new(participant.settled_report().await))
             }
@@ -304,6 +305,10 @@ impl Leasing {
             Call::Accept(proposal) => {
                 let accepted = participant.update(move |it| it.state.accept(store, &proposal));
                 Response::Accepted(accepted.await.map_err(|error| error.to_string())?)
+            }
+            Call::Prepare(groups, voter) => {
+                let prepared = participant.update(move |it| it.state.prepare(&groups, voter));
+                Response::Accepted(prepared.await.map_err(|error| error.to_string())?)
             }
             Call::Join(groups, seat) => {
                 participant.learn(&groups).await;

@@ -10,7 +10,8 @@
 //! * `group` says who the voters are, and `bootstrap` how a group begins. Both are pure. `voters`
 //!   shows and sets the voters, and `participant` stores the part of this node.
 //! * `raft` connects `openraft` with the lease file and the network.
-//! * `running_voter` is a voter, and `leader` what it does if it leads.
+//! * `running_voter` is a voter, and `leader` what it does if it leads. `reconfiguration` changes
+//!   the voters of a working group.
 //! * `leasing` takes the requests of every node, and `routing` passes them to the leader.
 //!   `maintenance` spreads the groups to all members.
 //! * `members` chooses other nodes, `peers` calls them, `server` responds to them, and `messages`
@@ -34,6 +35,7 @@ mod messages;
 mod participant;
 mod peers;
 mod raft;
+mod reconfiguration;
 mod routing;
 mod running_voter;
 mod server;

@@ -40,7 +40,7 @@ impl Leasing {
             let mut exchanges = Vec::new();
             for (replica, member) in &connected {
                 if groups.current().is_some() && !notified.contains_key(replica) {
-                    exchanges.push(self.tell(*replica, member));
+                    exchanges.push(self.notify(*replica, member));
                 }
             }
             let responses = join_all(exchanges).await;
@@ -60,7 +60,7 @@ impl Leasing {
         }
     }
 
-    async fn tell(&self, replica: ReplicaId, member: &Voter) -> Option<ReplicaId> {
+    async fn notify(&self, replica: ReplicaId, member: &Voter) -> Option<ReplicaId> {
         self.exchange(member).await.map(|_| replica)
     }
 

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{
     Leasing,
-    group::Voter,
+    group::{Voter, VoterGroup},
     messages::{Call, Report, Response},
     peers::CallError,
 };
@@ -52,8 +52,8 @@ impl Leasing {
         let groups = self.0.participant.groups();
         let is_voter = |store| {
             let all = groups.current().into_iter().chain(groups.former());
-            all.flat_map(|it| it.voters.values())
-                .any(|it| it.store == store)
+            all.flat_map(VoterGroup::all_voters)
+                .any(|(_, it)| it.store == store)
         };
         let listed = self.listed().await.into_iter();
         let listed = listed.filter(|member| !member.metered || is_voter(member.store_id));
@@ -101,10 +101,12 @@ impl Leasing {
 
     /// Tells a node the groups that this one knows, and learns those that it knows.
     pub(super) async fn exchange(&self, node: &Voter) -> Option<Report> {
-        let call = Call::Exchange(self.0.participant.groups());
+        let record = self.0.participant.record();
+        let call = Call::Exchange(record.state.groups.clone(), record.handing_over());
         let Ok(Response::Report(report)) = self.call(node, call, self.ask_timeout()).await else {
             return None;
         };
+        self.0.participant.expect(&report.handovers);
         self.0.participant.learn(&report.state.groups).await;
         Some(*report)
     }

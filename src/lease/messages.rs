@@ -2,7 +2,7 @@
 //!
 //! They travel over connections of their own, so a large exchange of data cannot delay them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
@@ -30,12 +30,14 @@ pub(super) enum Envelope {
 /// What a node asks of another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
-    /// Learn these groups, and report your state.
-    Exchange(Groups),
+    /// Learn these groups, expect the leases of these former voters, and report your state.
+    Exchange(Groups, BTreeMap<VoterId, GroupId>),
     /// Which fences are in your data?
     Fences,
     /// Accept this proposal.
     Accept(Groups),
+    /// Store these groups with their pending change, if you still vote under this id.
+    Prepare(Groups, VoterId),
     /// Learn the log of the current one of these groups, to vote in this seat.
     Join(Groups, Seat),
     /// A message of `openraft`.
@@ -104,7 +106,7 @@ pub(super) struct Report {
     /// The former groups for whose leases this voter still waits.
     pub(super) awaited: BTreeSet<GroupId>,
     /// The former ids of this node, under which it still has to hand over leases.
-    pub(super) handovers: BTreeSet<VoterId>,
+    pub(super) handovers: BTreeMap<VoterId, GroupId>,
 }
 
 impl Report {
@@ -124,6 +126,8 @@ pub(super) struct Handover {
     pub(super) last_token: Token,
     /// The leases that may still be held, with the longest time that they last, in milliseconds.
     pub(super) leases: Vec<(String, u64)>,
+    /// The voters of still earlier groups whose leases are among these.
+    pub(super) taken_over: BTreeSet<VoterId>,
     /// False if the voter had no leader since its start. Then the leases may be very old.
     pub(super) had_leader: bool,
 }

@@ -5,18 +5,26 @@
 //! the current group has taken them over.
 
 use std::{
+    collections::{BTreeMap, VecDeque},
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use arc_swap::ArcSwapOption;
-use tokio::{sync::watch, task::spawn_blocking, time::Instant};
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
 
 use super::{
     LeaseFileError,
     bootstrap::{NodeState, Seat},
-    group::{Groups, VoterId},
+    group::{GroupId, Groups, VoterId},
     messages::{Handover, Report},
     peers::lock,
     raft::{LeaseFile, Record},
@@ -25,6 +33,10 @@ use super::{
 
 /// Maximum number of handovers that wait. Only failed bootstraps in a row make more than one.
 const MAX_HANDOVERS: usize = 16;
+/// Maximum number of former voters whose announced handovers are remembered.
+const MAX_EXPECTED: usize = 64;
+/// How long new holders wait for an announced handover.
+const HANDOVER_WAIT: Duration = Duration::from_secs(3);
 /// How long after its last contact with this voter a leader may have confirmed a renewal.
 const CONTACT_MARGIN: Duration = Duration::from_secs(2);
 
@@ -38,6 +50,10 @@ pub(super) struct Participant {
     voter: ArcSwapOption<RunningVoter>,
     /// When this node last saw two groups meet.
     last_conflict: Mutex<Option<Instant>>,
+    /// The former voters whose leases are on their way, each with the end of the wait for them.
+    expected: Mutex<VecDeque<(VoterId, Instant)>>,
+    /// True while the record in memory is newer than that in the file.
+    is_dirty: AtomicBool,
 }
 
 enum Storage {
@@ -65,6 +81,8 @@ impl Participant {
             record: watch::Sender::new(Arc::new(record)),
             voter: ArcSwapOption::empty(),
             last_conflict: Mutex::default(),
+            expected: Mutex::default(),
+            is_dirty: AtomicBool::new(false),
         });
         participant.update(|_| ()).await?;
         Ok(participant)
@@ -108,7 +126,7 @@ impl Participant {
             voter: voter.map(|voter| voter.seat().id),
             leader: voter.and_then(|voter| voter.leader()).map(|(id, _)| id),
             awaited: voter.map(|voter| voter.awaited()).unwrap_or_default(),
-            handovers: record.handovers.iter().map(|it| it.voter).collect(),
+            handovers: record.handing_over(),
         }
     }
 
@@ -124,6 +142,28 @@ impl Participant {
 
     pub(super) fn last_conflict(&self) -> Option<Instant> {
         *lock(&self.last_conflict)
+    }
+
+    /// Notes that these former voters are about to hand over their leases.
+    pub(super) fn expect(&self, handovers: &BTreeMap<VoterId, GroupId>) {
+        let mut expected = lock(&self.expected);
+        for id in handovers.keys() {
+            if expected.iter().all(|(known, _)| known != id) {
+                expected.push_front((*id, Instant::now() + HANDOVER_WAIT));
+                expected.truncate(MAX_EXPECTED);
+            }
+        }
+    }
+
+    /// Waits a moment for the leases that are on their way to `voter`. A new group does not pause
+    /// for voters that were declared lost, but their holders may still work when they return.
+    pub(super) async fn wait_for_handovers(&self, voter: &RunningVoter) {
+        let expected = lock(&self.expected).clone();
+        let mut changes = voter.board.changes();
+        for (id, deadline) in expected.into_iter().filter(|(_, it)| *it > Instant::now()) {
+            let taken = changes.wait_for(|_| voter.board.read(|it| it.has_taken_over(&id)));
+            let _late = timeout_at(deadline, taken).await;
+        }
     }
 
     /// Adds the groups that another node knows.
@@ -202,12 +242,15 @@ impl Participant {
 
     async fn save(&self, storage: &mut Storage, mut record: Record) -> Result<(), LeaseFileError> {
         let before = self.record();
-        if record.state == before.state && record.handovers.len() == before.handovers.len() {
+        let is_same =
+            record.state == before.state && record.handovers.len() == before.handovers.len();
+        if is_same && !self.is_dirty.load(Ordering::Relaxed) {
             return Ok(());
         }
         let clears_log = record.state.seat != before.state.seat;
         if !clears_log && record.state.proposal == before.state.proposal {
-            // It promises nothing. So a node whose disk fails still finds the voters.
+            // So a node whose disk fails still finds the voters.
+            self.is_dirty.store(true, Ordering::Relaxed);
             self.record.send_replace(Arc::new(record.clone()));
         }
         let file = self.open(storage).await?;
@@ -226,6 +269,7 @@ impl Participant {
             file.save(&record, clears_log).map(|()| record)
         });
         self.record.send_replace(Arc::new(saved.await?));
+        self.is_dirty.store(false, Ordering::Relaxed);
         Ok(())
     }
 
@@ -279,6 +323,7 @@ fn handover(
         leases: lasting
             .map(|(name, lease)| (name.to_owned(), lease.ttl_ms))
             .collect(),
+        taken_over: leases.taken_over().clone(),
         had_leader: silence.is_some(),
     })
 }

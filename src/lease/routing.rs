@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::{
     LeaseError, Leasing,
     group::{GroupId, Voter, VoterGroup},
-    leader::RECONFIGURE_TIMEOUT,
     messages::{Call, Command, NotDone, Reply, Response},
     peers::lock,
+    reconfiguration::RECONFIGURE_TIMEOUT,
 };
 
 /// How long a request waits for a leader. The voters need about 2 s to elect a new one.
@@ -86,7 +86,7 @@ impl Leasing {
         };
         match voter.leader() {
             Some((id, _)) if id == voter.seat().id => {
-                let done = voter.command(command).await;
+                let done = voter.command(self, command).await;
                 done.map_or_else(Response::NotDone, Response::Done)
             }
             Some((_, leader)) if may_relay && self.0.peers.is_open(leader.store) => {

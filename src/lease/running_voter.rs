@@ -5,7 +5,7 @@
 //! that a follower has acknowledged can be two round trips old.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -27,7 +27,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{
     board::Board,
     bootstrap::Seat,
-    group::{GroupId, Groups, Voter, VoterGroup, VoterId},
+    group::{GroupId, Groups, Voter, VoterGroup, VoterId, Voters},
     leases::Leases,
     messages::{NotDone, RaftCall, RaftResponse, Response},
     peers::{Peers, lock},
@@ -231,19 +231,8 @@ impl RunningVoter {
     /// Returns the former groups for whose leases this group waits.
     pub(super) fn awaited(&self) -> BTreeSet<GroupId> {
         let record = self.record.borrow().clone();
-        let groups = &record.state.groups;
-        self.board.read(|leases| {
-            let is_done =
-                |group: &&VoterGroup| group.has_majority(|id, _| leases.has_taken_over(id));
-            let rivals = groups.rivals().filter(|rival| !is_done(rival));
-            let mut survivors = groups.current().into_iter().flat_map(|it| &it.survivors);
-            let missing = survivors.find(|id| !leases.has_taken_over(id));
-            let replaced = missing.and_then(|id| {
-                let own = groups.former().find(|group| group.voters.contains_key(id));
-                own.or_else(|| groups.former().next())
-            });
-            rivals.chain(replaced).map(|group| group.id).collect()
-        })
+        let awaited = |leases: &Leases| record.state.groups.awaited(|id| leases.has_taken_over(id));
+        self.board.read(awaited)
     }
 
     /// Returns the group with the voters that are committed, unless they are being changed.
@@ -257,6 +246,7 @@ impl RunningVoter {
         Some(VoterGroup {
             revision: stored.log_id().as_ref()?.index + 1,
             voters: voters.collect(),
+            pending: Vec::new(),
             ..self.groups().get(self.seat.group)?.clone()
         })
     }
@@ -345,7 +335,7 @@ impl RunningVoter {
 
 /// Begins the log of a new group, unless another voter has.
 async fn begin(voter: &Weak<RunningVoter>) {
-    let first_voters = |voter: &RunningVoter| -> Option<BTreeMap<VoterId, Voter>> {
+    let first_voters = |voter: &RunningVoter| -> Option<Voters> {
         let groups = voter.groups();
         let group = groups.get(voter.seat.group)?;
         (voter.seat.since == 0 && group.revision == 1).then(|| group.voters.clone())

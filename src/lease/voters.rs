@@ -139,8 +139,8 @@ impl Leasing {
                 self.reconfigure(request, above).await?;
             }
             Plan::Propose(proposal) => {
-                if members.len() == 1 && proposal.former().next().is_none() {
-                    self.check_seeds().await?;
+                if proposal.former().next().is_none() {
+                    self.check_seeds(&members).await?;
                 }
                 self.propose(&proposal, &survey.members, &responders)
                     .await?;
@@ -175,27 +175,61 @@ impl Leasing {
         Ok(all)
     }
 
-    /// Refuses to found a group on a node that is alone, although it has other nodes as seeds.
-    async fn check_seeds(&self) -> Result<(), LeaseError> {
-        let own = self.0.ours.peer.parse::<SocketAddr>().ok();
-        let is_own = |seed: SocketAddr| {
-            own.is_some_and(|own| {
-                let is_local = own.ip().is_loopback() && seed.ip().is_loopback();
-                seed == own || (is_local && seed.is_ipv4() != own.is_ipv4())
-            })
-        };
-        for seed in self.0.seeds.iter().filter(|it| **it != self.0.ours.peer) {
-            let resolved = timeout(ASK_TIMEOUT, lookup_host(seed.as_str())).await;
-            let resolved = resolved.ok().and_then(Result::ok);
-            let resolved: Vec<SocketAddr> = resolved.into_iter().flatten().collect();
-            if !resolved.iter().any(|it| Some(*it) == own) || !resolved.into_iter().all(is_own) {
-                return Err(LeaseError::Refused(format!(
-                    "this node has not reached its seed {seed}, whose cluster may have voters; \
-                     connect it, or start this node without seeds"
-                )));
-            }
+    /// Refuses to found a group on a node that has other nodes as seeds, if none is a member.
+    async fn check_seeds(&self, members: &BTreeMap<Uuid, Voter>) -> Result<(), LeaseError> {
+        let mut checks = Vec::new();
+        for seed in &self.0.seeds {
+            checks.push(self.identify_seed(seed, members));
         }
-        Ok(())
+        let stores = join_all(checks).await;
+        let is_reached = stores.iter().flatten().any(|it| *it != self.0.ours.store);
+        let unreached = self
+            .0
+            .seeds
+            .iter()
+            .zip(&stores)
+            .find(|(_, it)| it.is_none());
+        match unreached.filter(|_| !is_reached) {
+            Some((seed, _)) => Err(LeaseError::Refused(format!(
+                "this node has not reached its seed {seed}, whose cluster may have voters; \
+                 connect it, or start this node without seeds"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the store of the member that `seed` leads to.
+    async fn identify_seed(&self, seed: &str, members: &BTreeMap<Uuid, Voter>) -> Option<Uuid> {
+        if let Some(member) = members.values().find(|member| member.peer == seed) {
+            return Some(member.store);
+        }
+        let resolved = timeout(ASK_TIMEOUT, lookup_host(seed)).await;
+        let resolved = resolved.ok().and_then(Result::ok).into_iter().flatten();
+        let resolved: Vec<SocketAddr> = resolved.collect();
+        let ours = &self.0.ours;
+        let at = |addr: &SocketAddr| members.values().find(|it| it.peer.parse() == Ok(*addr));
+        if let Some(other) = resolved
+            .iter()
+            .filter_map(at)
+            .find(|it| it.store != ours.store)
+        {
+            return Some(other.store);
+        }
+        // A name such as `localhost` has an address in each family.
+        if let Ok(own) = ours.peer.parse::<SocketAddr>()
+            && resolved.contains(&own)
+            && resolved.iter().all(|addr| {
+                let is_local = own.ip().is_loopback() && addr.ip().is_loopback();
+                *addr == own || (is_local && addr.is_ipv4() != own.is_ipv4())
+            })
+        {
+            return Some(ours.store);
+        }
+        // The seed may be a proxy, or another address of a member.
+        let dialled = timeout(ASK_TIMEOUT, self.0.driver.dial_for_leases(seed)).await;
+        let (peer, link) = dialled.ok()?.ok()?;
+        link.sender.break_off();
+        members.contains_key(&peer.store).then_some(peer.store)
     }
 
     /// Asks the members to accept `proposal`, and founds it if enough do.
@@ -304,7 +338,7 @@ fn survey(
         members: members.keys().copied().collect(),
         states: states.collect(),
         serving: reports.values().filter_map(Report::serving).collect(),
-        handovers: handovers.copied().collect(),
+        handovers: handovers.map(|(id, group)| (*id, *group)).collect(),
         fence,
     }
 }

@@ -148,7 +148,7 @@ impl Service {
         let _in_the_token = timeout(ACQUIRE_WAIT, waiting).await;
         let session = session.unwrap_or_default();
         token.join(&session);
-        if let Some(text) = self.covering_text(token).await {
+        if let Some(text) = self.covering(token).await.to_short_text() {
             return Ok(text);
         }
         // Too much is on its way to name each write.
@@ -161,7 +161,7 @@ impl Service {
                 token.join(theirs.as_ref().unwrap_or(writes));
             }
         }
-        self.covering_text(token).await.ok_or_else(|| {
+        self.covering(token).await.to_short_text().ok_or_else(|| {
             let detail =
                 "this node is far behind the other members; try again, or ask another node";
             behind(detail.to_owned())
@@ -171,19 +171,26 @@ impl Service {
     /// Returns the session token that a release records: `session`, and all that this node holds.
     /// So it also covers a client that keeps no session, and writes through this node.
     pub(super) async fn session_of_release(&self, session: &SessionToken) -> String {
-        let text = self.covering_text(session.clone()).await;
+        let covering = self.covering(session.clone()).await;
+        // If this node is lost, the next holder ignores its moment. It must still wait for the
+        // writes that other members have taken.
+        let mut both = covering.clone();
+        both.join(session);
+        let text = both.to_short_text().or_else(|| covering.to_short_text());
         text.unwrap_or_else(|| session.to_text())
     }
 
-    /// Adds all that this node holds to `token`. Returns its text, unless that is too long.
-    async fn covering_text(&self, mut token: SessionToken) -> Option<String> {
+    /// Adds all that this node holds to `token`.
+    async fn covering(&self, token: SessionToken) -> SessionToken {
         let mut covering = token.clone();
         match cover_stored(&self.checkpoints, &mut covering).await {
-            Ok(()) => token = covering,
+            Ok(()) => covering,
             // A full disk must not stop the leases.
-            Err(error) => tracing::debug!(%error, "cannot write a checkpoint for a lease"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot write a checkpoint for a lease");
+                token
+            }
         }
-        token.to_short_text()
     }
 
     /// Waits for the writes of earlier holders, before a later one first writes to an entity. That

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 
 use crate::support::{
     client::{NodeClient, RequestError},
-    cluster::{clients, joined},
+    cluster::{all_see_all, clients, joined},
     process::{NodeProcess, Start, copy_directory},
     program::{error_message, grapevine, run, run_on, stdout_of, text, text_of},
     wait::{eventually, until},
@@ -425,6 +425,12 @@ async fn a_node_that_has_never_reached_its_seeds_founds_nothing() {
         let refused = error_message(&run_on(&node.url(), &arguments));
         assert!(refused.contains("has not reached its seed"), "{refused}");
     }
+    // A node that joins this one does not know the cluster of the seed either.
+    let peer = [node.seed()];
+    let other = NodeProcess::start(Start::new("bob", directory.path(), &peer));
+    all_see_all(&[NodeClient::new(node.url()), NodeClient::new(other.url())]).await;
+    let refused = error_message(&run_on(&node.url(), &["cluster", "voters", "set", "ann"]));
+    assert!(refused.contains("has not reached its seed"), "{refused}");
     assert!(!node.data().join("lease.redb").exists());
     // A node may have only itself as a seed.
     let mut start = node.kill_nine();

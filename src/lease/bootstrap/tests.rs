@@ -1,21 +1,35 @@
 //! The rules of the bootstrap in every interleaving, checked with `stateright`.
 //!
 //! Operators run commands at any time. A command hears from any set of members, reaches them in any
-//! order, and may never end. Nodes learn a founded group at any time, or never.
+//! order, and may never end. Nodes learn a founded group at any time, or never. Raft is not modelled:
+//! a prepared change of the voters takes effect at any time.
 
-use stateright::{Checker as _, Model, Property};
+use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 use super::*;
+use crate::group::Voter;
 
 const NODES: usize = 3;
+const ONE_GROUP: &str = "at most one group works";
+/// Three voters become one, and the other two begin a new group.
+const SHRINK_AND_REPLACE: [CommandLine; 3] = [(&[0, 1, 2], false), (&[2], false), (&[0], true)];
 
 /// The voters that a command names, and whether it has `--anew`.
 type CommandLine = (&'static [usize], bool);
 
 struct Bootstrap {
     commands: Vec<CommandLine>,
-    /// A fault: a node accepts a proposal whatever it has accepted before.
-    forgets_proposals: bool,
+    fault: Option<Fault>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    /// A node accepts a proposal whatever it has accepted before.
+    ForgetsProposals,
+    /// The voters change before most of them have stored the change.
+    SkipsPreparation,
+    /// A node accepts a proposal that lacks a change of which the node knows.
+    IgnoresRevisions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -23,6 +37,9 @@ enum Progress {
     NotStarted,
     /// The proposal, and the stores that have accepted it.
     Proposing(Groups, BTreeSet<Uuid>),
+    /// The groups with a pending change of the voters, and the voters that have stored it.
+    Preparing(Groups, BTreeSet<VoterId>),
+    /// The group was founded, or its voters were changed.
     Founded(Groups),
 }
 
@@ -77,15 +94,46 @@ impl World {
         }
     }
 
-    /// Returns the groups in which a majority votes.
-    fn working(&self) -> BTreeMap<GroupId, &VoterGroup> {
+    /// Returns the groups in which a majority votes, each with the voters that are in charge.
+    fn working(&self) -> BTreeMap<GroupId, VoterGroup> {
         let votes = |id: &VoterId, _: &Voter| {
             let mut seats = self.nodes.iter().filter_map(NodeState::active_seat);
             seats.any(|seat| seat.id == *id)
         };
-        let groups = self.nodes.iter().filter_map(|node| node.groups.current());
+        let mut all = Groups::default();
+        self.nodes.iter().for_each(|node| all.merge(&node.groups));
+        for progress in &self.commands {
+            if let Progress::Founded(groups) = progress {
+                all.merge(groups);
+            }
+        }
+        let groups = all.current().into_iter().chain(all.former());
+        let groups = groups.map(|group| VoterGroup {
+            pending: Vec::new(),
+            ..group.clone()
+        });
         let working = groups.filter(|group| group.has_majority(votes));
         working.map(|group| (group.id, group)).collect()
+    }
+
+    /// Returns the newest groups that the nodes know, with a pending change to `voters`. Returns
+    /// `None` unless the voters are in charge, and no other change has begun.
+    fn pending(&self, voters: &Voters) -> Option<Groups> {
+        let mut groups = Groups::default();
+        self.nodes.iter().for_each(|it| groups.merge(&it.groups));
+        let group = self.working().remove(&groups.current_id()?)?;
+        let is_changing = |it: &Progress| matches!(it, Progress::Preparing(..));
+        (group.revision == 1 && !self.commands.iter().any(is_changing)).then_some(())?;
+        let keep_id = |(id, voter): (&VoterId, &Voter)| {
+            let seated = group.voters.iter().find(|(_, it)| *it == voter);
+            (*seated.map_or(id, |(id, _)| id), voter.clone())
+        };
+        groups.insert(&VoterGroup {
+            revision: 2,
+            pending: vec![voters.iter().map(keep_id).collect()],
+            ..group
+        });
+        Some(groups)
     }
 
     /// Runs a command while all nodes are connected. Returns true if its voters work afterwards.
@@ -121,7 +169,7 @@ impl Model for Bootstrap {
                 Progress::NotStarted => {
                     actions.extend((1..1 << NODES).map(|nodes| Action::Start(command, nodes)));
                 }
-                Progress::Proposing(..) => {
+                Progress::Proposing(..) | Progress::Preparing(..) => {
                     actions.extend((0..NODES).map(|node| Action::Accept(command, node)));
                     actions.push(Action::Found(command));
                 }
@@ -142,21 +190,49 @@ impl Model for Bootstrap {
         match (action, &mut *progress) {
             (Action::Start(_, responders), _) => {
                 let request = request(command, self.commands[command]);
-                let Plan::Propose(proposal) = plan(&request, &before.survey(responders)).ok()?
-                else {
-                    return None;
+                *progress = match plan(&request, &before.survey(responders)).ok()? {
+                    Plan::Propose(proposal) => Progress::Proposing(proposal, BTreeSet::new()),
+                    Plan::Reconfigure => {
+                        Progress::Preparing(before.pending(&request.voters)?, BTreeSet::new())
+                    }
                 };
-                *progress = Progress::Proposing(proposal, BTreeSet::new());
             }
             (Action::Accept(_, node), Progress::Proposing(proposal, agreeing)) => {
                 let state = &mut world.nodes[node];
-                state.proposal.take_if(|_| self.forgets_proposals);
+                match self.fault {
+                    Some(Fault::ForgetsProposals) => state.proposal = None,
+                    Some(Fault::IgnoresRevisions) => state.groups = Groups::default(),
+                    Some(Fault::SkipsPreparation) | None => {}
+                }
                 state.accept(store(node), proposal).then_some(())?;
                 agreeing.insert(store(node));
             }
             (Action::Found(_), Progress::Proposing(proposal, agreeing)) => {
                 check_quorum(proposal, &members(), agreeing).ok()?;
                 *progress = Progress::Founded(found(proposal));
+            }
+            (Action::Accept(_, node), Progress::Preparing(groups, prepared)) => {
+                let (state, group) = (&mut world.nodes[node], groups.current()?);
+                let (id, _) = group.all_voters().find(|(_, it)| it.store == store(node))?;
+                if !group.voters.contains_key(id) {
+                    state.learn(groups);
+                    state.join(Seat {
+                        group: group.id,
+                        id: *id,
+                        since: 1,
+                    });
+                }
+                if state.prepare(groups, *id) {
+                    prepared.insert(*id);
+                }
+            }
+            (Action::Found(_), Progress::Preparing(groups, prepared)) => {
+                let mut group = groups.current()?.clone();
+                let skips = self.fault == Some(Fault::SkipsPreparation);
+                (skips || group.has_majority(|id, _| prepared.contains(id))).then_some(())?;
+                (group.revision, group.voters) = (3, group.pending.pop()?);
+                groups.insert(&group);
+                *progress = Progress::Founded(groups.clone());
             }
             (Action::Learn(_, node), Progress::Founded(groups)) => world.nodes[node].learn(groups),
             _ => return None,
@@ -166,9 +242,7 @@ impl Model for Bootstrap {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("at most one group works", |_, world: &World| {
-                world.working().len() <= 1
-            }),
+            Property::always(ONE_GROUP, |_, world: &World| world.working().len() <= 1),
             Property::always("--anew ends every mess", |_, world: &World| {
                 world.succeeds((&[1], true))
             }),
@@ -188,7 +262,7 @@ impl Model for Bootstrap {
 fn check(commands: &[CommandLine]) {
     let model = Bootstrap {
         commands: commands.to_vec(),
-        forgets_proposals: false,
+        fault: None,
     };
     let checker = model.checker().spawn_dfs().join();
     println!("{commands:?}: {} states", checker.unique_state_count());
@@ -210,14 +284,30 @@ fn three_commands_never_leave_two_working_groups() {
     check(&[(&[0], false), (&[2], true), (&[2], true)]);
     check(&[(&[0, 1, 2], false), (&[1], false), (&[2], true)]);
     check(&[(&[0], false), (&[1], true), (&[2], true)]);
+    check(&[(&[0], false), (&[2], false), (&[1], true)]);
+    check(&SHRINK_AND_REPLACE);
 }
 
 #[test]
 fn the_model_finds_two_groups_if_nodes_forget_what_they_accepted() {
     let model = Bootstrap {
         commands: vec![(&[0], false), (&[2], false)],
-        forgets_proposals: true,
+        fault: Some(Fault::ForgetsProposals),
     };
     let checker = model.checker().spawn_dfs().join();
-    checker.assert_any_discovery("at most one group works");
+    checker.assert_any_discovery(ONE_GROUP);
+}
+
+#[test]
+#[ignore = "takes minutes: .ci/nemesis runs it"]
+fn the_model_finds_two_groups_if_a_bootstrap_can_overlook_a_change_of_the_voters() {
+    for fault in [Fault::SkipsPreparation, Fault::IgnoresRevisions] {
+        let model = Bootstrap {
+            commands: SHRINK_AND_REPLACE.to_vec(),
+            fault: Some(fault),
+        };
+        let violated = HasDiscoveries::AllOf([ONE_GROUP].into());
+        let checker = model.checker().finish_when(violated).spawn_dfs().join();
+        checker.assert_any_discovery(ONE_GROUP);
+    }
 }

@@ -8,19 +8,23 @@
 //! two nodes with one vote could elect two leaders. This does not find every copy; `witness` finds
 //! more.
 
-use std::{ops::RangeBounds, path::Path, sync::Arc};
+use std::{collections::BTreeMap, ops::RangeBounds, path::Path, sync::Arc};
 
 use grapevine_util::codec::{self, CodecError};
 use redb::{Database, ReadableDatabase, TableDefinition};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{bootstrap::NodeState, messages::Handover};
+use crate::{
+    bootstrap::NodeState,
+    group::{GroupId, VoterId},
+    messages::Handover,
+};
 
 const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log_v1");
 const META: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("meta_v1");
 const INODE: &str = "inode";
 const RECORD: &str = "record";
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 const CACHE_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// The lease file cannot be read or written.
@@ -48,6 +52,16 @@ pub(crate) struct Record {
     pub(crate) state: NodeState,
     /// The leases of former groups that the current group has not taken over yet.
     pub(crate) handovers: Vec<Handover>,
+}
+
+impl Record {
+    /// Returns the former seats of this node whose leases wait.
+    pub(crate) fn handing_over(&self) -> BTreeMap<VoterId, GroupId> {
+        self.handovers
+            .iter()
+            .map(|it| (it.voter, it.group))
+            .collect()
+    }
 }
 
 /// The open file. Cheap to clone.
@@ -200,7 +214,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::{bootstrap::Seat, group::GroupId};
+    use crate::bootstrap::Seat;
 
     #[test]
     #[cfg(unix)]

@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::sites::{NAMES, Response, Site, Sites};
-use crate::support::wait::{eventually, until};
+use crate::support::{
+    peers::all_equal,
+    wait::{eventually, until},
+};
 
 const CONFLICT: &str = "grapevine_lease_group_conflict 1";
 
@@ -100,7 +103,7 @@ async fn of_two_groups_that_meet_one_stops_and_contested_leases_wait_for_their_h
         }
     }
     let renewal = nodes[1].lease("own/renew", &json!({ "token": healthy }));
-    Response::of(renewal).await.ok();
+    Response::fetch(renewal).await.ok();
     assert!(nodes[0].acquire("short", 3, 30).await.token() > short);
     assert!(sent.elapsed() > Duration::from_secs(4));
 }
@@ -112,24 +115,16 @@ async fn voters_that_were_wrongly_given_up_stop_when_they_return() {
     let (old, new) = (&sites.nodes[0], &sites.nodes[1]);
     sites.cut(&[0], &[1]);
     new.forget(old).await;
-    // The connection counts as a sign of membership until it ends.
-    until("new voters", async || {
-        let set = new.set_voters(&["n1"], true).await;
-        (set.status == 200).then_some(()).ok_or(set)
-    })
-    .await;
+    new.begin_anew(&["n1"]).await;
     let token = old.acquire("job", 3_600, 0).await.token();
     assert!(new.acquire("other", 3, 0).await.token() > token);
 
+    sites.set_round_trip(&[0], &[1], 200);
     sites.heal();
     follows(old, new).await;
+    assert_eq!(new.acquire("job", 3, 0).await.status, 409);
     assert!(old.has_metric(CONFLICT));
     assert_eq!(old.renew(token).await.status, 409);
-    eventually("the lease of the old voters", async || {
-        let lease = Response::of(new.request("GET", "/v1/leases/job")).await;
-        (lease.status == 200).then_some(())
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,7 +134,7 @@ async fn tokens_continue_above_fences_and_the_least_token_and_stay_below_two_to_
     let write = |lease: &'static str, token: u64| {
         let request = node.request("PUT", &format!("/v1/kv/{lease}"));
         let request = request.header("grapevine-lease", lease).body("value");
-        Response::of(request.header("grapevine-fencing-token", token))
+        Response::fetch(request.header("grapevine-fencing-token", token))
     };
     write("job", 70).await.ok();
     write("full", (1 << 53) - 1).await.ok();
@@ -159,4 +154,118 @@ async fn tokens_continue_above_fences_and_the_least_token_and_stay_below_two_to_
     // This fence arrives after the voters were set.
     write("late", 2 * least).await.ok();
     assert_eq!(node.acquire("late", 3, 0).await.token(), 2 * least + 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_least_token_of_a_working_group_holds_for_the_group_that_replaces_it() {
+    let sites = Sites::start(3, 1).await;
+    let [lost, one, other] = &sites.nodes[..] else {
+        panic!("there are three nodes");
+    };
+    let raise = json!({"voters": ["n0"], "min_token": 1_u64 << 45});
+    one.put_voters(raise).await.ok();
+    let token = one.acquire("job", 3, 0).await.token();
+    lost.stop().await;
+    one.forget(lost).await;
+    one.begin_anew(&["n1"]).await;
+    assert!(other.acquire("job", 3, 0).await.token() > token);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_group_begins_beside_voters_whose_change_was_interrupted() {
+    let sites = Sites::start(3, 3).await;
+    let order = sites.leader_first().await;
+    let (leader, follower) = (&sites.nodes[order[0]], &sites.nodes[order[1]]);
+    let only_leader = [NAMES[order[0]]];
+    sites.set_round_trip(&order[..1], &order[1..], 200);
+    let interrupt = async {
+        // The followers have acknowledged the joint entry, and will not get the last one.
+        let is_alone = async || {
+            let is_alone = leader.has_metric("grapevine_lease_voters_responding 1");
+            is_alone.then_some(())
+        };
+        eventually("a leader that votes alone", is_alone).await;
+        sites.cut(&order[..1], &order[1..]);
+    };
+    tokio::join!(leader.set_voters(&only_leader, false), interrupt);
+    leader.acquire("job", 3_600, 0).await.ok();
+    for _ in 0..2 {
+        let refused = follower.set_voters(&[NAMES[order[1]]], true).await;
+        refused.assert_conflict("still work");
+    }
+    sites.heal();
+    follows(follower, leader).await;
+    assert_eq!(follower.acquire("job", 3, 0).await.status, 409);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_groups_that_meet_in_turn_become_one_that_knows_all_their_leases() {
+    let sites = Sites::apart(3).await;
+    let nodes = &sites.nodes;
+    for (node, name) in nodes.iter().zip(NAMES) {
+        node.set_voters(&[name], false).await.ok();
+        node.acquire(name, 3_600, 0).await.ok();
+    }
+    nodes[2].peer.knows(&NAMES[1..2]);
+    follows(&nodes[2], &nodes[1]).await;
+    sites.join().await;
+    for (node, lease) in nodes.iter().zip(NAMES) {
+        follows(node, &nodes[0]).await;
+        assert_eq!(node.acquire(lease, 3, 0).await.status, 409);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_does_not_wait_for_voters_that_its_rival_has_replaced() {
+    let sites = Sites::apart(4).await;
+    let [winner, gone, lost, rival] = &sites.nodes[..] else {
+        panic!("there are four nodes");
+    };
+    for (node, name, first, first_name) in [(winner, "n0", gone, "n1"), (rival, "n3", lost, "n2")] {
+        node.peer.knows(&[first_name]);
+        all_equal(&[&node.peer, &first.peer]).await;
+        node.set_voters(&[first_name], false).await.ok();
+        first.stop().await;
+        node.forget(first).await;
+        node.begin_anew(&[name]).await;
+        node.acquire(name, 3_600, 0).await.ok();
+    }
+    rival.peer.knows(&["n0"]);
+    follows(rival, winner).await;
+    assert_eq!(winner.acquire("n3", 3, 0).await.status, 409);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leases_pause_until_most_voters_of_a_rival_have_handed_over() {
+    let sites = Sites::apart(4).await;
+    let (winner, rivals) = (&sites.nodes[0], &sites.nodes[1..]);
+    winner.set_voters(&["n0"], false).await.ok();
+    rivals[0].peer.knows(&NAMES[2..4]);
+    rivals[1].peer.knows(&NAMES[3..4]);
+    all_equal(&rivals.iter().map(|it| &it.peer).collect::<Vec<_>>()).await;
+    rivals[0].set_voters(&NAMES[1..4], false).await.ok();
+    let token = rivals[1].acquire("job", 3_600, 0).await.token();
+
+    sites.cut(&[0, 1], &[2, 3]);
+    rivals[0].peer.knows(&NAMES[..4]);
+    eventually("the alarm", async || {
+        winner.has_metric(CONFLICT).then_some(())
+    })
+    .await;
+    let paused = winner.acquire("job", 3, 0).await;
+    assert_eq!(paused.status, 503, "{paused:?}");
+    assert!(paused.body.to_string().contains("paused"), "{paused:?}");
+    // The other two have not heard of the winner.
+    until("a renewal", async || {
+        let renewed = rivals[1].renew(token).await;
+        (renewed.status == 200).then_some(()).ok_or(renewed)
+    })
+    .await;
+
+    // One voter stays away.
+    sites.cut(&[3], &[2]);
+    sites.connect(&[0, 1], &[2]);
+    follows(&rivals[1], winner).await;
+    assert_eq!(winner.acquire("job", 3, 0).await.status, 409);
+    assert!(winner.acquire("other", 3, 0).await.token() > token);
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use grapevine_cluster::{MemberStatus, Route, TransferStatus};
+use grapevine_model::{Origin, SessionToken};
 use serde_json::{Value, json};
 
 use super::sites::{NAMES, Response, Site, Sites};
@@ -16,17 +17,17 @@ async fn release(node: &Site, lease: &Response, session: Option<&str>) {
     if let Some(session) = session {
         request = request.header("grapevine-token", session);
     }
-    Response::of(request).await.ok();
+    Response::fetch(request).await.ok();
 }
 
 async fn patch(node: &Site, lease: &Response, fields: Value) -> Response {
     let request = node.under(lease.token(), "PATCH", MAP).json(&fields);
-    Response::of(request).await.ok()
+    Response::fetch(request).await.ok()
 }
 
 async fn read(node: &Site, session: &str) -> Value {
     let request = node.request("GET", MAP).header("grapevine-token", session);
-    Response::of(request).await.body
+    Response::fetch(request).await.body
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,7 +47,7 @@ async fn no_field_vanishes_when_workers_take_turns_through_different_nodes() {
     let other_writes = async {
         for (number, node) in sites.nodes.iter().cycle().enumerate() {
             let request = node.request("PUT", &format!("/v1/kv/{number}"));
-            Response::of(request.body("other")).await.ok();
+            Response::fetch(request.body("other")).await.ok();
         }
     };
     tokio::select! {
@@ -149,13 +150,13 @@ async fn a_node_with_a_backlog_gives_out_a_lease_whose_holder_reads_all_of_it() 
     for number in 0..100 {
         let value: Vec<u8> = (0..5_000).map(|_| rand::random()).collect();
         let request = near.request("PUT", &format!("/v1/kv/{number}"));
-        Response::of(request.body(value)).await.ok();
+        Response::fetch(request.body(value)).await.ok();
     }
     release(near, &first, None).await;
     let second = far.acquire("job", 60, 0).await.ok();
     sites.set_speed(&[0], &[1], 1_000_000);
     let list = far.request("GET", "/v1/kv?limit=200");
-    let list = Response::of(list.header("grapevine-token", &second.session))
+    let list = Response::fetch(list.header("grapevine-token", &second.session))
         .await
         .ok();
     assert_eq!(list.body["items"].as_array().map(Vec::len), Some(100));
@@ -178,7 +179,9 @@ async fn a_lost_member_with_the_last_writes_blocks_no_lease() {
     next.renew(second.token()).await.ok();
     let write = voter.under(second.token(), "PATCH", MAP);
     let write = write.header("grapevine-token", &second.session);
-    let written = Response::of(write.json(&json!({"second": 2}))).await.ok();
+    let written = Response::fetch(write.json(&json!({"second": 2})))
+        .await
+        .ok();
     assert_eq!(written.body, json!({"second": 2}));
 }
 
@@ -187,9 +190,56 @@ async fn two_holders_with_the_same_idempotency_key_do_not_both_get_the_lease() {
     let sites = Sites::start(1, 1).await;
     let acquire = |holder: &str| {
         let request = sites.nodes[0].lease("job/acquire", &json!({"holder": holder, "ttl": 600}));
-        Response::of(request.header("idempotency-key", "nightly"))
+        Response::fetch(request.header("idempotency-key", "nightly"))
     };
     let first = acquire("one").await.token();
     acquire("two").await.assert_conflict("\"one\" holds");
     assert_eq!(acquire("one").await.token(), first);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_names_the_writes_of_its_session_also_when_its_own_node_is_lost() {
+    let sites = Sites::start(2, 1).await;
+    let (writer, releaser) = (&sites.nodes[0], &sites.nodes[1]);
+    let lease = writer.acquire("job", 60, 0).await.ok();
+    let written = patch(writer, &lease, json!({"first": 1})).await;
+    assert_eq!(read(releaser, &written.session).await, json!({"first": 1}));
+    release(releaser, &lease, Some(&written.session)).await;
+
+    let recorded = writer.leasing.last_release("job".to_owned()).await;
+    let mut recorded = SessionToken::from_text(&recorded.expect("a release")).expect("a token");
+    let lost = Origin::from(releaser.peer.store.replica().expect("it has written"));
+    recorded.retain(|origin| origin != lost);
+    assert_eq!(recorded.to_text(), written.session);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_client_of_a_leader_reads_what_the_last_leader_wrote() {
+    let sites = Sites::start(3, 1).await;
+    let ttl = Duration::from_secs(60);
+    let (near, far) = (sites.nodes[1].client(), sites.nodes[2].client());
+    let first = near
+        .leases()
+        .elect("job", "one", ttl)
+        .await
+        .expect("it is free");
+    // The value needs longer than `acquire` waits for it.
+    sites.set_speed(&[0, 1], &[2], 50_000);
+    let value: Vec<u8> = (0..150_000).map(|_| rand::random()).collect();
+    let values = first.client().kv();
+    let put = values.put("state", "a/b", value.clone()).await;
+    put.expect("the holder may write");
+    first.resign().await.expect("the voter responds");
+    let second = far
+        .leases()
+        .elect("job", "two", ttl)
+        .await
+        .expect("it is free");
+    let read = second
+        .client()
+        .kv()
+        .get("state")
+        .await
+        .expect("the node responds");
+    assert!(read.is_some_and(|read| read.value.bytes == value));
 }

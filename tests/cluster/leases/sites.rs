@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, io, path::PathBuf, sync::Arc, time::Duration};
 
+use grapevine_client::{Client, ClientOptions};
 use grapevine_cluster::{
     MemberList,
     transport::{Connection, Connector, MemoryConnector, MemoryNetwork},
@@ -114,7 +115,7 @@ pub(super) struct Response {
 }
 
 impl Response {
-    pub(super) async fn of(request: RequestBuilder) -> Self {
+    pub(super) async fn fetch(request: RequestBuilder) -> Self {
         let response = request.send().await.expect("the node responds");
         let session = response.headers().get("grapevine-token");
         let session = session.and_then(|it| it.to_str().ok()).unwrap_or_default();
@@ -151,7 +152,7 @@ pub(super) struct Site {
     pub(super) peer: Peer,
     pub(super) cluster: Arc<FakeCluster>,
     pub(super) lease_file: PathBuf,
-    leasing: Leasing,
+    pub(super) leasing: Leasing,
     http: HttpSide,
 }
 
@@ -167,7 +168,7 @@ impl Site {
     }
 
     pub(super) async fn put_voters(&self, body: Value) -> Response {
-        Response::of(self.request("PUT", "/v1/cluster/voters").json(&body)).await
+        Response::fetch(self.request("PUT", "/v1/cluster/voters").json(&body)).await
     }
 
     pub(super) async fn set_voters(&self, names: &[&str], anew: bool) -> Response {
@@ -175,8 +176,30 @@ impl Site {
             .await
     }
 
+    /// Begins a new group, as soon as the connections to the lost voters have ended.
+    pub(super) async fn begin_anew(&self, names: &[&str]) {
+        until("new voters", async || {
+            let set = self.set_voters(names, true).await;
+            (set.status == 200).then_some(()).ok_or(set)
+        })
+        .await;
+    }
+
+    /// Stops the leases and the connections of this node for good.
+    pub(super) async fn stop(&self) {
+        self.leasing.shutdown().await;
+        self.peer.driver.shutdown().await;
+    }
+
+    pub(super) fn client(&self) -> Client {
+        let options = ClientOptions::default().node(&format!("http://{}", self.http.address));
+        options
+            .and_then(ClientOptions::connect)
+            .expect("it is a URL")
+    }
+
     pub(super) async fn voters(&self) -> Value {
-        Response::of(self.request("GET", "/v1/cluster/voters"))
+        Response::fetch(self.request("GET", "/v1/cluster/voters"))
             .await
             .body
     }
@@ -189,11 +212,11 @@ impl Site {
 
     pub(super) async fn acquire(&self, lease: &str, ttl: u64, wait: u64) -> Response {
         let body = json!({"holder": "worker", "ttl": ttl, "wait": wait});
-        Response::of(self.lease(&format!("{lease}/acquire"), &body)).await
+        Response::fetch(self.lease(&format!("{lease}/acquire"), &body)).await
     }
 
     pub(super) async fn renew(&self, token: u64) -> Response {
-        Response::of(self.lease("job/renew", &json!({ "token": token }))).await
+        Response::fetch(self.lease("job/renew", &json!({ "token": token }))).await
     }
 
     /// Returns true if the metrics have this line.
@@ -321,8 +344,12 @@ impl Sites {
         self.change(some, others, |link| link.is_cut = true);
     }
 
+    pub(super) fn connect(&self, some: &[usize], others: &[usize]) {
+        self.change(some, others, |link| link.is_cut = false);
+    }
+
     pub(super) fn heal(&self) {
-        self.change(&[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4], |it| it.is_cut = false);
+        self.connect(&[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]);
     }
 
     pub(super) fn set_round_trip(&self, some: &[usize], others: &[usize], ms: u64) {

@@ -1,0 +1,174 @@
+//! The leader replaces the voters of its group.
+//!
+//! Invariant: before the log names a new set of voters, most voters have stored that set as pending,
+//! and still voted then. So no bootstrap overlooks it: see rule 4 of `bootstrap`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use openraft::{ChangeMembers, Precondition};
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use super::{
+    Leasing,
+    bootstrap::Seat,
+    group::{Voter, VoterGroup, VoterId, Voters},
+    leases::{Change, Token},
+    messages::{Call, Reply, Response},
+    running_voter::RunningVoter,
+};
+
+/// How long a change of the voters may take.
+pub(super) const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(40);
+/// How long a node may take to write to its disk, and to start its voter.
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+const REPLACED: &str = "other voters were set";
+
+impl RunningVoter {
+    /// Replaces the voters, and makes all later tokens greater than `above`. Each voter comes with
+    /// the id under which it votes now.
+    pub(super) async fn reconfigure(
+        &self,
+        node: &Leasing,
+        voters: Vec<(Option<VoterId>, Voter)>,
+        above: Token,
+    ) -> Reply {
+        let changed = timeout(RECONFIGURE_TIMEOUT, async {
+            let next = self.seat_all(voters).await?;
+            self.switch_to(node, next, above).await
+        });
+        let changed = changed
+            .await
+            .unwrap_or_else(|_| Err("it took too long".to_owned()));
+        changed.map_or_else(Reply::Interrupted, Reply::Voters)
+    }
+
+    /// Gives each node that does not vote now a new id, and lets it learn the log.
+    async fn seat_all(&self, voters: Vec<(Option<VoterId>, Voter)>) -> Result<Voters, String> {
+        let stored = self.metrics(|metrics| metrics.membership_config.clone());
+        // They are left from a change that was interrupted.
+        let learners: BTreeSet<VoterId> = stored.membership().learner_ids().collect();
+        let mut since = self.metrics(|metrics| metrics.last_log_index.map_or(0, |it| it + 1));
+        if !learners.is_empty() {
+            let removed = self
+                .raft
+                .change_membership(ChangeMembers::RemoveNodes(learners), false);
+            since = removed
+                .await
+                .map_err(|error| error.to_string())?
+                .log_id
+                .index
+                + 1;
+        }
+        let mut next = Voters::new();
+        for (id, voter) in voters {
+            let id = match id.filter(|id| stored.voter_ids().any(|voting| voting == *id)) {
+                Some(id) => id,
+                None => self.add_learner(&voter, since).await?,
+            };
+            next.insert(id, voter);
+        }
+        Ok(next)
+    }
+
+    /// Announces `next` as pending, and then makes it the voters.
+    async fn switch_to(
+        &self,
+        node: &Leasing,
+        next: Voters,
+        above: Token,
+    ) -> Result<VoterGroup, String> {
+        let raised = self.raft.client_write(Change::Raise(above)).await;
+        let raised = raised.map_err(|error| error.to_string())?.log_id;
+        let stored = self.metrics(|metrics| metrics.membership_config.clone());
+        let membership = stored.membership();
+        let voters_of = |ids: &BTreeSet<VoterId>| -> Voters {
+            let voters = membership.nodes().filter(|(id, _)| ids.contains(id));
+            voters.map(|(id, voter)| (*id, voter.clone())).collect()
+        };
+        let mut sets = membership.get_joint_config().iter().map(voters_of);
+        let group = self.group().map_err(|_| REPLACED)?;
+        let pending = VoterGroup {
+            revision: raised.index + 1,
+            voters: sets.next().ok_or(REPLACED)?,
+            pending: sets.chain([next.clone()]).collect(),
+            above: group.above.max(above),
+            ..group
+        };
+        self.prepare(node, &pending).await?;
+        // Another leader, or another change, may have made the pending revision obsolete.
+        let preconditions = [
+            Precondition::CommittedLeaderId {
+                committed_leader_id: raised.leader_id,
+            },
+            Precondition::LastMembershipLogId {
+                last_membership_log_id: *stored.log_id(),
+            },
+        ];
+        let change = ChangeMembers::ReplaceAllVoters(next.keys().copied().collect());
+        let changed = self
+            .raft
+            .change_membership_if(change, false, preconditions)
+            .await;
+        Ok(VoterGroup {
+            revision: changed.map_err(|error| error.to_string())?.log_id.index + 1,
+            voters: next,
+            pending: Vec::new(),
+            ..pending
+        })
+    }
+
+    /// Lets the voters store a pending change. Fails unless most of each set do.
+    async fn prepare(&self, node: &Leasing, pending: &VoterGroup) -> Result<(), String> {
+        let mut groups = self.groups();
+        groups.insert(pending);
+        let voters: BTreeMap<&VoterId, &Voter> = pending.all_voters().collect();
+        let mut calls = FuturesUnordered::new();
+        for (id, voter) in voters {
+            let call = node.call(voter, Call::Prepare(groups.clone(), *id), STORE_TIMEOUT);
+            calls.push(call.map(move |response| (*id, response)));
+        }
+        let mut prepared = BTreeSet::new();
+        while let Some((id, response)) = calls.next().await {
+            if matches!(response, Ok(Response::Accepted(true))) {
+                prepared.insert(id);
+            }
+            if pending.has_majority(|id, _| prepared.contains(id)) {
+                return Ok(());
+            }
+        }
+        Err("too few voters have stored the change".to_owned())
+    }
+
+    /// Gives a node a seat, and waits until it has the log.
+    async fn add_learner(&self, voter: &Voter, since: u64) -> Result<VoterId, String> {
+        let seat = Seat {
+            group: self.seat().group,
+            id: Uuid::now_v7(),
+            since,
+        };
+        let failed = |why: String| format!("{} cannot become a voter: {why}", voter.name);
+        let join = Call::Join(self.groups(), seat);
+        let joined = self.context.peers.call(voter, join, STORE_TIMEOUT).await;
+        let Response::Accepted(true) = joined.map_err(|error| failed(error.to_string()))? else {
+            return Err(failed("it has accepted other voters".to_owned()));
+        };
+        let added = self.raft.add_learner(seat.id, voter.clone(), false).await;
+        let added = added.map_err(|error| failed(error.to_string()))?.log_id;
+        // Without its votes, the group could lose its majority for good.
+        let wait = self.raft.wait(Some(RECONFIGURE_TIMEOUT));
+        let caught_up = wait.metrics(
+            |metrics| {
+                let replication = metrics.replication.as_ref();
+                replication.is_none_or(|all| all.get(&seat.id).is_some_and(|it| *it >= Some(added)))
+            },
+            "the learner has the log",
+        );
+        let late = |_| failed("it does not get the leases".to_owned());
+        caught_up.await.map(|_| seat.id).map_err(late)
+    }
+}
