@@ -129,7 +129,7 @@ async fn remove(node: &Node, id: &str) -> Result<(), Failure> {
     let id = EntityId::new(Collection::Contacts, id)?;
     node.store()
         .write(id, |edit| {
-            Ok::<_, String>((edits::delete(edit.entity, edit.dot), ()))
+            Ok::<_, String>((edits::delete(edit.entity, stamp(&edit)), ()))
         })
         .await?;
     Ok(())

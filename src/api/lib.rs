@@ -18,10 +18,12 @@ mod live;
 mod maps;
 mod offline;
 mod problem_kind;
+mod recovery;
 pub mod session;
 mod sets;
 mod tokens;
 mod topics;
+mod trash;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -53,9 +55,14 @@ pub use live::{Change, ChangesPage};
 pub use maps::{FieldNumber, LostField, MapEntry};
 pub use offline::{MergeBody, MergeResult, MergeResults, WinningEdit};
 pub use problem_kind::ProblemKind;
+pub use recovery::{
+    MAX_RECOVERY_KEYS, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome,
+    RecoveryReport,
+};
 pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry};
 pub use tokens::{NewToken, Ticket, TokenDraft, TokenInfo};
 pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
+pub use trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
 
 /// A page of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod lookup;
 pub(crate) mod photo;
+pub(crate) mod trash;
 
 use clap::{Args, Subcommand};
 use grapevine_client::{Client, Conflict, Contact, List};
@@ -17,6 +18,7 @@ use self::{
     import::Import,
     lookup::{exact_id_of, id_of},
     photo::PhotoOf,
+    trash::{Restore, Trash},
 };
 use super::{
     nodes::NodeArgs,
@@ -130,9 +132,8 @@ enum Action {
     /// Undo the last change of a contact, also a deletion; a second undo restores the change
     #[command(after_help = "Example:\n  grapevine contacts undo ada")]
     Undo(Id),
-    /// Restore a deleted contact
-    #[command(after_help = "Example:\n  grapevine contacts restore ada")]
-    Restore(Id),
+    Trash(Trash),
+    Restore(Restore),
     /// List conflicts: values that lost a merge with an edit made at the same time
     #[command(
         after_help = "Examples:\n  grapevine contacts conflicts\n  grapevine contacts conflicts ada"
@@ -222,11 +223,8 @@ impl Contacts {
                 let id = id_of(&client, &id).await?;
                 history::undo(&client, &mut output, &id).await?;
             }
-            Action::Restore(Id { id }) => {
-                let id = id_of(&client, &id).await?;
-                let contact = client.contacts().restore(&id).await?.value;
-                output.emit(&contact, described)?;
-            }
+            Action::Trash(trash) => trash.run(&client, &mut output).await?,
+            Action::Restore(restore) => restore.run(&client, &mut output).await?,
             Action::Conflicts { id, limit } => {
                 let list = match &id {
                     Some(id) => client.contacts().conflicts_of(&id_of(&client, id).await?),

@@ -26,6 +26,7 @@ mod lock;
 mod map;
 mod nodes;
 mod ping;
+mod recover;
 mod secret;
 mod serve;
 mod set;

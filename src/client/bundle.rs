@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use grapevine_api::{BundleImported, BundleToken, ExportBody};
+use bytes::Bytes;
+use grapevine_api::{BundleImported, BundleToken, ExportBody, RecoveryOptions, RecoveryReport};
 use hyper::Method;
 use tokio::fs::File;
 
@@ -66,6 +67,24 @@ impl Bundles<'_> {
         self.0.download(&call, file, &mut progress).await?;
         let target_error = |source| ClientError::Target { source };
         file.sync_all().await.map_err(target_error)
+    }
+
+    /// Writes what `backup` has and the node lacks, as new writes. The client does not retry this
+    /// request: a node that lacks the writes of the first try would add to counters again.
+    pub async fn recover(
+        &self,
+        backup: impl Into<Bytes>,
+        options: &RecoveryOptions,
+    ) -> Result<RecoveryReport, ClientError> {
+        let collections = Some(options.collections.join(",")).filter(|names| !names.is_empty());
+        let mut call = Call::new(Method::POST, "/v1/recover".to_owned())
+            .body(MEDIA_TYPE, Payload::Bytes(backup.into()))?
+            .optional("collection", collections.as_deref())
+            .parameter("prefix", &options.prefix)
+            .parameter("overwrite", &options.overwrite.to_string())
+            .parameter("dry_run", &options.dry_run.to_string());
+        call.timeout = Some(IMPORT_TIMEOUT);
+        self.0.send(call).await?.json()
     }
 
     /// Imports a file into the node and returns its response. Importing the same file again changes

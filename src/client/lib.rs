@@ -56,6 +56,7 @@ mod session;
 mod sets;
 mod tokens;
 mod topics;
+mod trash;
 mod trust;
 
 pub use address::NodeAddress;
@@ -73,7 +74,8 @@ pub use feed::Feed;
 pub use grapevine_api::{
     BundleImported, CardReport, CardStatus, ClusterStatus, ContactName, DuplicateReason,
     Duplicates, ExportFormat, ImportCounts, ImportReport, Member, NewToken, NodeStatus,
-    RejectedProperty, Route, TokenDraft, TokenInfo,
+    RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
+    RejectedProperty, RestoreResult, Route, TokenDraft, TokenInfo, TrashEntry,
 };
 pub use import::ContactsFile;
 pub use kv::{KeyEntry, KeyValues, Number, Value};
@@ -85,6 +87,7 @@ pub use problem::{Problem, ProblemKind};
 pub use sets::{SetChange, SetEntry, Sets};
 pub use tokens::Tokens;
 pub use topics::{Change, Message, Topics};
+pub use trash::Trash;
 
 pub use grapevine_api::{
     AddressBody, ChangeKind, Conflict, Contact, ContactBody, ContactChange, Email, EmailBody,

@@ -111,7 +111,7 @@ fn run(steps: Vec<Step>) -> ([Entity; REPLICAS], Vec<Vec<FieldCell>>) {
             }
             Step::Delete(replica) => (
                 replica,
-                edits::delete(&entities[replica], written(replica, seq).dot),
+                edits::delete(&entities[replica], written(replica, seq)),
             ),
             Step::Settle(replica, which, choose) => {
                 let found = conflicts(&entities[replica]);
@@ -329,7 +329,7 @@ fn trimming_does_not_revive_a_contact_or_override_an_unseen_edit() {
     let original = conflicted(40);
     let trimming = trim(&original, stamp(201, 1).dot, NOW);
     let mut deleted = original.clone();
-    let cells = edits::delete(&deleted, stamp(202, 1).dot);
+    let cells = edits::delete(&deleted, stamp(202, 1));
     merge(&mut deleted, &cells);
     merge(&mut deleted, &trimming);
     assert!(!deleted.is_visible());

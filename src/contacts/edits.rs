@@ -16,6 +16,7 @@ use super::{
     name_parts::NameParts,
     photo::view::photos,
     raw_property::RAW_PREFIX,
+    trash::deletion_mark,
 };
 use crate::{name_parts::NamePartsExt as _, read_contact};
 
@@ -104,12 +105,23 @@ pub fn create(
 
 /// Deletes the contact in its current state. Returns no cells if it is not visible.
 #[must_use]
-pub fn delete(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
-    if entity.is_visible() {
-        LwwMap::new(entity).remove(dot)
-    } else {
-        Vec::new()
+pub fn delete(entity: &Entity, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
+    delete_merged(entity, None, stamp)
+}
+
+/// Like [`delete`], and records the contact that this one was merged into.
+#[must_use]
+pub fn delete_merged(
+    entity: &Entity,
+    merged_into: Option<&str>,
+    stamp: WriteStamp<'_>,
+) -> Vec<FieldCell> {
+    if !entity.is_visible() {
+        return Vec::new();
     }
+    let mut cells = LwwMap::new(entity).remove(stamp.dot);
+    cells.extend(deletion_mark(entity, merged_into, stamp.dot, stamp.time));
+    cells
 }
 
 /// Returns the contact that `entity` shows after `cells` are merged.

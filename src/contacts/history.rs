@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::{Entity, FieldCell, LwwMap, ReplicaId};
+use grapevine_crdt::{Entity, Field, FieldCell, LwwMap, ReplicaId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -17,6 +17,7 @@ use super::{
     conflicts::{json_value, split},
     edits::{WriteStamp, delete, diff},
     photo::view::{self as photo, PHOTO},
+    trash::is_deleted_group,
 };
 pub use grapevine_api::{ChangeKind, FieldChange};
 
@@ -112,7 +113,7 @@ impl ContactVersion {
         }
         match self.kind() {
             ChangeKind::Removed => restore(entity, Some(self), stamp),
-            ChangeKind::CameBack => Some(delete(entity, stamp.dot)),
+            ChangeKind::CameBack => Some(delete(entity, stamp)),
             ChangeKind::Edited => {
                 let mut target = visible(entity);
                 self.step_back(&mut target);
@@ -155,5 +156,17 @@ pub fn restore(
             .collect();
     }
     let known = target.contains_key(NAME) && !entity.is_visible();
-    known.then(|| diff(entity, target, stamp).0)
+    let mut cells = known.then(|| diff(entity, target, stamp).0)?;
+    if is_deleted_group(entity) {
+        // The members of a group follow the latest time of its name.
+        return Some(cells);
+    }
+    // A restore does not edit the values. They keep their times, so that a concurrent edit wins.
+    for FieldCell { field, cell } in &mut cells {
+        let stored = entity.field(field).map(Field::winner);
+        if let Some(stored) = stored.filter(|it| it.bytes().is_some() && it.value == cell.value) {
+            cell.rank = stored.rank;
+        }
+    }
+    Some(cells)
 }

@@ -6,7 +6,7 @@
 //! the id of the contact. So rows with the same prefix, group or number are neighbours, and the
 //! rows of one word are sorted by folded name.
 //!
-//! Law: the rows depend only on what the contact shows. A hidden contact has no rows.
+//! Law: the rows depend only on what the contact shows. A deleted contact has one row, in the trash.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +21,7 @@ use super::{
     name_parts::NameParts,
     order::order_rows,
     phone_digits::{PhoneDigits, significant},
+    trash::{Deletion, sort_key},
 };
 use crate::name_parts::NamePartsExt as _;
 
@@ -56,6 +57,8 @@ pub enum IndexList {
     /// A group, or a mark and the `UID` of a member that no contact has yet; the id of the card of
     /// the group.
     GroupCards = 12,
+    /// The time of a deletion as a [`sort_key`], the id of the deleted contact or group.
+    Trash = 20,
 }
 
 impl IndexList {
@@ -86,7 +89,12 @@ impl IndexList {
     const fn parts(self) -> usize {
         match self {
             Self::NameWords | Self::OtherWords | Self::Groups => 2,
-            Self::Names | Self::Phones | Self::Emails | Self::Merged | Self::GroupCards => 1,
+            Self::Names
+            | Self::Phones
+            | Self::Emails
+            | Self::Merged
+            | Self::GroupCards
+            | Self::Trash => 1,
         }
     }
 
@@ -100,6 +108,7 @@ impl IndexList {
             6 => Self::Emails,
             8 => Self::Merged,
             12 => Self::GroupCards,
+            20 => Self::Trash,
             _ => return None,
         })
     }
@@ -245,6 +254,14 @@ impl ContactTerms {
         Some(terms)
     }
 
+    /// Returns the terms of something that has only a name, such as a group.
+    #[must_use]
+    pub fn from_name(name: &str) -> Self {
+        let mut terms = Self::default();
+        terms.add_words(&fold(name));
+        terms
+    }
+
     /// Whether some word of the contact begins with `word`.
     #[must_use]
     pub fn has(&self, word: &str) -> bool {
@@ -323,9 +340,12 @@ fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
     Element::decode(attribute.strip_prefix(kind.prefix())?, bytes)
 }
 
-/// Returns the index rows of the contact `id`; none if it is hidden.
+/// Returns the index rows of the contact `id`.
 #[must_use]
 pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
+    if let Some(deletion) = Deletion::from_entity(entity) {
+        return [IndexList::Trash.row(&[&sort_key(deletion.at), id])].into();
+    }
     let Some(terms) = ContactTerms::from_entity(entity) else {
         return group_rows(id, entity);
     };

@@ -118,7 +118,7 @@ proptest! {
         for (target, remove_first) in puts {
             seq += 1;
             if remove_first {
-                let cells = edits::delete(&entity, stamp(1, seq).dot);
+                let cells = edits::delete(&entity, stamp(1, seq));
                 merge(&mut entity, &cells);
                 prop_assert!(read_contact(ID, &entity).is_none());
                 seq += 1;
@@ -183,7 +183,7 @@ fn an_edit_unseen_by_the_deletion_revives_the_contact_and_is_reported() {
     let mut here = Entity::default();
     put(&mut here, &json!({"name": "Ada", "note": "n"}), stamp(1, 1));
     let mut there = here.clone();
-    let cells = edits::delete(&here, stamp(1, 2).dot);
+    let cells = edits::delete(&here, stamp(1, 2));
     merge(&mut here, &cells);
     put(
         &mut there,
@@ -242,7 +242,7 @@ fn a_contact_written_after_garbage_collection_has_no_old_fields_on_any_node() {
         &json!({"name": "Ada", "note": "old"}),
         stamp(1, 1),
     );
-    let removal = edits::delete(&here, stamp(1, 2).dot);
+    let removal = edits::delete(&here, stamp(1, 2));
     merge(&mut here, &removal);
     let mut there = here.clone();
     let collected = VersionVector::from_iter([(stamp(1, 2).dot.replica, Seq::new(2))]);
@@ -281,7 +281,7 @@ fn editing_one_field_after_a_revival_keeps_a_concurrent_edit_of_another() {
     let (mut remover, mut elsewhere) = (here.clone(), here.clone());
     let noted = json!({"name": "old", "note": "seen", "title": "old"});
     put(&mut here, &noted, stamp(1, 2));
-    let removal = edits::delete(&remover, stamp(2, 3).dot);
+    let removal = edits::delete(&remover, stamp(2, 3));
     merge(&mut remover, &removal);
     let new = json!({"name": "new", "note": "old", "title": "old"});
     put(&mut elsewhere, &new, stamp(3, 4));

@@ -32,7 +32,9 @@ mod phone_parser;
 pub mod photo;
 mod query;
 mod raw_property;
+pub mod recovery;
 mod rules;
+pub mod trash;
 mod trim;
 pub mod vcard;
 

@@ -13,6 +13,7 @@ use super::{
     attributes::NAME,
     contact_key, edits,
     patch::{self, ContactPatch},
+    trash::deletion_mark,
 };
 
 /// An offline edit of a contact.
@@ -97,7 +98,12 @@ impl OfflineOperation for Operation {
             }),
             Self::Remove if !outside.entity.is_visible() => (Vec::new(), EditOutcome::AlreadyThere),
             Self::Remove => traced(outside, trace, dot, || {
-                remove(outside, dot, &patch::later_value)
+                let (mut cells, outcome) = remove(outside, dot, &patch::later_value);
+                if !cells.is_empty() {
+                    // The trash shows when the contact disappeared for everybody else.
+                    cells.extend(deletion_mark(outside.entity, None, dot, context.time));
+                }
+                (cells, outcome)
             }),
         }
     }

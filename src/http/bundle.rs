@@ -28,7 +28,7 @@ use super::{
 /// The longest that an import may take after its file has arrived.
 pub(super) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an imported bundle: 64 GiB.
-const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
+pub(super) const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
 const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
 
 #[derive(Deserialize, IntoParams)]

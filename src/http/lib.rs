@@ -22,6 +22,7 @@ mod offline;
 mod openapi;
 mod page;
 mod problem;
+mod recovery;
 mod request;
 mod router;
 mod server;

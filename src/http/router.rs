@@ -16,14 +16,16 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use super::{
     HttpState, batch, bundle,
     cluster::{health, log_level, members, metrics},
-    contacts::{conflicts, contact, duplicates, export, history, import, list, merge, photo},
+    contacts::{
+        conflicts, contact, duplicates, export, history, import, list, merge, photo, trash,
+    },
     counters, dav, kv, leases,
     live::{changes, watch},
     maps, offline,
     openapi::{self, docs},
     page,
     problem::{Problem, ProblemKind},
-    sets, tallies, tokens, topic_settings, topics,
+    recovery, sets, tallies, tokens, topic_settings, topics,
 };
 
 /// The whole API, without authorization: [`serve`](super::serve) adds that.
@@ -66,6 +68,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
         .routes(routes!(history::history))
         .routes(routes!(history::undo))
         .routes(routes!(history::restore))
+        .routes(routes!(trash::list))
+        .routes(routes!(trash::restore))
         .routes(routes!(conflicts::list_all))
         .routes(routes!(merge::post))
         .routes(routes!(conflicts::list))
@@ -80,6 +84,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
         .routes(routes!(bundle::post_export))
         .routes(routes!(bundle::token))
         .routes(routes!(bundle::backup))
+        .routes(routes!(recovery::post))
         .routes(routes!(log_level::get, log_level::put))
         .routes(routes!(metrics::get))
         .routes(routes!(tallies::list))

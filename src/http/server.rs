@@ -74,6 +74,7 @@ const MAX_BUFFER_BYTES: usize = 128 * 1_024;
 const CONVERGENCE: &str = "/v1/cluster/convergence";
 const LEAVE: &str = "/v1/cluster/leave";
 const BUNDLE: &str = "/v1/bundle";
+const RECOVER: &str = "/v1/recover";
 const CONTACTS_IMPORT: &str = "/v1/contacts/import";
 const COUNTERS: &str = "/v1/counters/";
 const LEASES: &str = "/v1/leases/";
@@ -279,7 +280,7 @@ impl ConnectionContext {
         let limit = silence + extra_time(method, path);
         let is_safe = method.is_safe();
         // A spooled body goes to a file, not to memory.
-        let is_spooled = [BUNDLE, CONTACTS_IMPORT].contains(&path);
+        let is_spooled = [BUNDLE, RECOVER, CONTACTS_IMPORT].contains(&path);
         let mut reservation = None;
         let mut deadline = RequestDeadline::Fixed(Instant::now() + limit);
         let request = request.map(|body| {
@@ -353,7 +354,7 @@ impl ConnectionContext {
 fn extra_time(method: &Method, path: &str) -> Duration {
     match path {
         CONVERGENCE => MAX_CONVERGENCE_WAIT,
-        BUNDLE => MAX_IMPORT_TIME,
+        BUNDLE | RECOVER => MAX_IMPORT_TIME,
         CONTACTS_IMPORT => MAX_CONTACTS_IMPORT_TIME,
         LEAVE => MAX_LEAVE_WAIT,
         _ if path.starts_with(COUNTERS) && method == Method::GET => MAX_COUNTER_WAIT,

@@ -14,6 +14,9 @@ use std::collections::BTreeMap;
 
 use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp, Value};
 
+/// The prefix of the tombstones that record when a contact was deleted. They are not edits.
+pub const DELETION_PREFIX: &str = "deleted/";
+
 /// Names and values of attributes.
 pub type Attributes = BTreeMap<String, Vec<u8>>;
 

@@ -21,6 +21,7 @@ mod number;
 pub mod offline_edit;
 mod partition;
 mod positions;
+mod recovery_filter;
 mod region;
 mod register;
 mod replication;
@@ -29,7 +30,9 @@ pub mod set;
 mod topic;
 
 pub use address::{EntityId, InvalidKey, MAX_KEY_BYTES};
-pub use attributes::{Attributes, Difference, difference, merged, visible_attributes};
+pub use attributes::{
+    Attributes, DELETION_PREFIX, Difference, difference, merged, visible_attributes,
+};
 pub use bearer::{Bearer, SECRET_BYTES};
 pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Partitioning};
 pub use counter::{CountKey, Counter, Direction, Tally};
@@ -57,6 +60,7 @@ pub use positions::checkpoint::{
 pub use positions::cut::Cut;
 pub use positions::entity_version::EntityVersion;
 pub use positions::position::{LogCursor, PageCursor, Position, Since};
+pub use recovery_filter::{RecoveryFilter, UnknownCollection};
 pub use region::Region;
 pub use register::register_cell;
 pub use replication::compact_vector::{CompactVector, HashedVector, InvalidCompactVector, Table};

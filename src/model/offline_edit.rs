@@ -22,7 +22,9 @@ use grapevine_crdt::{
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::{Collection, EntityId, EntityVersion, Frontier, Region, Schema, read_instant};
+use super::{
+    Collection, DELETION_PREFIX, EntityId, EntityVersion, Frontier, Region, Schema, read_instant,
+};
 
 pub use grapevine_api::WinningEdit;
 
@@ -372,7 +374,7 @@ pub fn remove(
         let FieldKey::Attribute(name) = key else {
             return None;
         };
-        (!removed.covers(cell.dot)).then_some((name, cell))
+        (!removed.covers(cell.dot) && !name.starts_with(DELETION_PREFIX)).then_some((name, cell))
     });
     let newest = unseen.max_by_key(|(_, cell)| (cell.rank, cell.dot));
     let later = newest.map(|(name, cell)| later(name, cell));

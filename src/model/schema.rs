@@ -25,13 +25,12 @@ pub(crate) type ReadOffline =
 /// The rules for the index rows of a collection.
 ///
 /// A row has a key and no value. Its first byte names the index: 7 for key-values and maps, and 1
-/// to 6, 8, 9 and 12 for contacts.
+/// to 6, 8, 9, 12 and 20 for contacts.
 #[derive(Debug)]
 pub struct IndexRules {
     /// Returns the version of these rules. After a change, the index is built again.
     pub version: fn() -> Vec<u8>,
-    /// Returns the rows of the entity with this key. They depend only on what the entity shows, so
-    /// a hidden entity has none.
+    /// Returns the rows of the entity with this key. They depend only on the cells of the entity.
     pub rows: fn(&str, &Entity) -> BTreeSet<Bytes>,
     /// Returns the key of the entity that a row belongs to, or `None` for a row of another
     /// collection.
@@ -102,7 +101,7 @@ impl Schema {
         self.hooks(id.collection()).index.is_some()
     }
 
-    /// Returns the index rows of an entity; none if it is hidden.
+    /// Returns the index rows of an entity.
     #[must_use]
     pub fn index_rows(&self, id: &EntityId, entity: &Entity) -> BTreeSet<Bytes> {
         let index = self.hooks(id.collection()).index.as_ref();

@@ -22,6 +22,7 @@ mod offline;
 mod page;
 mod preconditions;
 mod reader;
+mod recovery;
 mod request;
 pub mod search;
 #[allow(
@@ -43,14 +44,15 @@ pub use address_book::cards::AddressBook;
 pub use address_book::export::Export;
 pub use address_book::import::{Import, ImportError, ImportFormat, ImportPermit};
 pub use address_book::lists::ContactsRequest;
+pub use address_book::trash::TrashSelection;
 pub use bundles::BundleImport;
 pub use caller::{AccessEnded, Caller};
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     Command, ContactCommand, CounterCommand, ExpiryCondition, KEY_COLLECTIONS, KeyOperation,
     KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand, OfflineCommand,
-    PutCard, PutGroupCard, Replies, Reply, SetCommand, TopicCommand, Write, message_tag, photo_tag,
-    value_tag,
+    PutCard, PutGroupCard, RecoverCommand, Replies, Reply, SetCommand, TopicCommand, Write,
+    message_tag, photo_tag, value_tag,
 };
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};
@@ -67,6 +69,7 @@ pub(crate) use page::{MAX_SCANNED_PER_PAGE, PageBuilder};
 pub use preconditions::{ListedTag, Preconditions, Tag, Tags};
 pub use reader::Reader;
 pub use reader::long_read;
+pub use recovery::Recovery;
 pub use request::{ClientAddress, RequestId, RequestSource};
 pub use service::{Service, ServiceOptions};
 pub use session::Session;

@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Bounds for message ids: one before the first and one after the last.
-const IDS: [&str; 2] = ["0", "g"];
+pub(crate) const IDS: [&str; 2] = ["0", "g"];
 
 impl Reader {
     /// Returns a message.

@@ -27,7 +27,7 @@ pub enum Table {
     Remembered,
     /// (partition, collection, key): the entities with an attribute that stores a conflict.
     Conflicts,
-    /// The search index: for each visible entity the rows that [`index_rows`] returns.
+    /// The search index: for each entity the rows that [`index_rows`] returns.
     ///
     /// [`index_rows`]: grapevine_model::Schema::index_rows
     Search,

@@ -12,6 +12,7 @@ mod interrupted_import;
 mod phones;
 mod photo;
 mod reports;
+mod trash;
 
 use serde_json::{Value, json};
 

@@ -24,6 +24,7 @@ mod live;
 mod maps;
 mod old_edits;
 mod problems;
+mod recovery;
 mod redis;
 mod sessions;
 mod sets;

@@ -413,7 +413,7 @@ async fn every_example_in_the_api_description_works() {
                     leaver = Some(node);
                 }
                 let mut request = operation.request(&client, &target, &known, with_optional);
-                if operation.name() == "importBundle" {
+                if ["importBundle", "recover"].contains(&operation.name()) {
                     let bundle = get(&client, &http, "/v1/bundle").await.bytes().await;
                     request = request.body(bundle.expect("the response is complete"));
                 } else if let Some((kind, bytes)) = body.clone() {

@@ -8,9 +8,9 @@ use crate::terminal::output::printable;
 
 /// Maximum number of search results that are compared with a name. Contacts with all of its words
 /// in their names come first.
-const MAX_COMPARED: usize = 500;
+pub(super) const MAX_COMPARED: usize = 500;
 /// Maximum number of candidates in the error message for an ambiguous name.
-const MAX_LISTED: usize = 20;
+pub(super) const MAX_LISTED: usize = 20;
 
 /// Returns the id of the contact `named`, which is an id or a unique name. Case and accents do not
 /// matter. If no contact matches, returns `named` as id, because it may be the id of a removed

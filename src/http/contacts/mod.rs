@@ -9,3 +9,4 @@ pub(super) mod import;
 pub(super) mod list;
 pub(super) mod merge;
 pub(super) mod photo;
+pub(super) mod trash;

@@ -189,13 +189,23 @@ pub(crate) fn page<P: AsRef<[u8]>>(
     kind: ListKind,
     page: service::Page<P>,
 ) -> Result<Response, Problem> {
+    Ok(json_bytes(StatusCode::OK, page_json(kind, page, "")?))
+}
+
+/// Returns the JSON of a page. `more` has further members, each after a comma.
+pub(crate) fn page_json<P: AsRef<[u8]>>(
+    kind: ListKind,
+    page: service::Page<P>,
+    more: &str,
+) -> Result<Vec<u8>, ServiceError> {
     let mut json = b"{\"items\":[".to_vec();
     json.extend(page.items.join(&b','));
     json.extend_from_slice(b"],\"next\":");
     let next = page.next.map(|next| cursor::write(kind, next.as_ref()));
     json.extend(to_json(&next)?);
+    json.extend_from_slice(more.as_bytes());
     json.push(b'}');
-    Ok(json_bytes(StatusCode::OK, json))
+    Ok(json)
 }
 
 /// Adds the new session token to the response of a write.

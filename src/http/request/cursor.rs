@@ -32,6 +32,8 @@ pub(crate) enum ListKind {
     History,
     /// The leases, in the order of their names.
     Leases,
+    /// Deleted contacts and groups, the latest deletion first.
+    Trash,
 }
 
 impl ListKind {
@@ -49,6 +51,7 @@ impl ListKind {
             Self::History => 0xf7,
             Self::Leases => 0xf8,
             Self::Sets => 0xf9,
+            Self::Trash => 0xe0,
         }
     }
 }

@@ -53,7 +53,11 @@ pub(crate) enum ResponseValue<'a> {
 impl<'a> Outcome<'a> {
     pub(crate) fn from_reply(reply: &'a Reply) -> Result<Self, ServiceError> {
         let (value, is_new, tag) = match reply {
-            Reply::Deleted | Reply::Keys(_) | Reply::Merged { .. } => (None, false, None),
+            Reply::Deleted
+            | Reply::Keys(_)
+            | Reply::Merged { .. }
+            | Reply::Restored { .. }
+            | Reply::Recovered(_) => (None, false, None),
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
             Reply::Number { number, tag, .. } => (
                 Some(ResponseValue::Number(number)),

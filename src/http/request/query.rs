@@ -134,7 +134,7 @@ impl TryFrom<String> for Limit {
 
 /// The parameter `cursor`. The first page has none.
 #[derive(Default, Deserialize)]
-pub(crate) struct Cursor(Option<String>);
+pub(crate) struct Cursor(pub(crate) Option<String>);
 
 impl Cursor {
     /// Decodes the cursor of a list that is sorted by bytes.

@@ -147,7 +147,7 @@ impl Service {
         .await
     }
 
-    async fn node_names(&self) -> NodeNames {
+    pub(super) async fn node_names(&self) -> NodeNames {
         let members = self.cluster.members().await.into_iter();
         let mut names: NodeNames = members
             .map(|member| (member.replica, member.name))

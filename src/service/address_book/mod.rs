@@ -8,3 +8,4 @@ pub(super) mod export;
 pub(super) mod group_cards;
 pub(super) mod import;
 pub(super) mod lists;
+pub(super) mod trash;

@@ -3,8 +3,8 @@
 use grapevine_model::{Collection, EntityId, Role, read_topic_key};
 
 use super::{
-    ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, OfflineCommand, Reply,
-    SetCommand, TopicCommand, Writer,
+    ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, OfflineCommand,
+    RecoverCommand, Reply, SetCommand, TopicCommand, Writer,
 };
 use crate::{Caller, Preconditions, ServiceError, audit::AuditEntry, fencing};
 
@@ -27,6 +27,8 @@ pub enum Command {
     Keys(KeysCommand),
     /// Merges an edit that was made offline.
     Offline(Box<OfflineCommand>),
+    /// Writes an entity of a backup again.
+    Recover(Box<RecoverCommand>),
 }
 
 impl From<KvCommand> for Command {
@@ -93,6 +95,7 @@ impl Write {
             | Command::Set(_)
             | Command::Counter(_)
             | Command::Offline(_)
+            | Command::Recover(_)
             | Command::Contact(_) => caller.check(&self.id),
         }
     }
@@ -115,6 +118,7 @@ impl Command {
     fn role(&self, only: Option<Collection>) -> Role {
         match self {
             Self::Keys(command) => command.role(only),
+            Self::Recover(_) => Role::Admin,
             Self::Counter(command) if command.only_adds() => Role::Add,
             Self::Topic(TopicCommand::Post { .. }) => Role::Add,
             Self::Kv(_)
@@ -138,6 +142,7 @@ impl Command {
             Self::Contact(command) => command.name(),
             Self::Keys(_) => "keys",
             Self::Offline(_) => "merge",
+            Self::Recover(_) => "recover",
         }
     }
 
@@ -156,6 +161,7 @@ impl Command {
             Self::Contact(command) => command.run(id, preconditions, writer),
             Self::Keys(command) => command.run(writer),
             Self::Offline(command) => command.run(id, writer),
+            Self::Recover(command) => command.run(id, writer),
         }
     }
 }

@@ -73,6 +73,35 @@ impl Service {
         Ok((replies, self.token_after(session, all_written)))
     }
 
+    /// Makes all writes, in as many commits as they need. Returns the replies in the same order.
+    /// Adds to `all_written` what the next session token must name.
+    pub(crate) async fn write_in_commits(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        writes: Vec<Write>,
+        all_written: &mut Writes,
+    ) -> Result<Replies, ServiceError> {
+        let _writing = self.begin_writing()?;
+        let partitions = writes.iter().map(|write| write.id.partition()).collect();
+        self.wait_for_writes(caller, session, &partitions).await?;
+        let authorize = |write: Write| write.authorize(caller).map(|()| write);
+        let mut rest: Vec<_> = writes.into_iter().map(authorize).collect();
+        let mut replies = Vec::new();
+        while !rest.is_empty() {
+            let result = self.commit(caller, rest).await?;
+            rest = result.rest;
+            replies.extend(result.replies.into_iter().map(|outcome| {
+                let (reply, written) = outcome?;
+                for one in written {
+                    all_written.add(one);
+                }
+                Ok(reply)
+            }));
+        }
+        Ok(replies)
+    }
+
     /// Makes writes that belong to no session, in one durable commit: as many as fit. Returns the
     /// replies to those, and the other writes. There is always at least one reply.
     ///

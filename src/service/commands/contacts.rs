@@ -3,14 +3,14 @@
 use grapevine_contacts::{
     Change, Contact, ContactDraft, ContactVersion, Creation, NewPhoto, PhotoContent, Region,
     Settlement, WriteStamp, cards::name_book, conflicts, edits, has_merged, history, merge_into,
-    photo, read_contact,
+    photo, read_contact, trash::is_deleted_group,
 };
 use grapevine_crdt::{Entity, FieldCell};
 use grapevine_model::{EntityId, Role, merged};
 use grapevine_store::Edit;
 use serde_json::Value;
 
-use super::{Command, PutCard, PutGroupCard, Reply, Write, Writer, cards::card_tag};
+use super::{Command, PutCard, PutGroupCard, Reply, Write, Writer, cards::card_tag, trash};
 use crate::{
     Caller, IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Session, Tag,
     address_book::contacts::{no_contact, no_photo},
@@ -38,6 +38,8 @@ pub enum ContactCommand {
     Undo,
     /// Brings a deleted contact back as it was.
     Restore,
+    /// Brings back a contact or a group, if it is in the trash.
+    RestoreDeleted,
     /// Settles the conflict with this id, and all others of its field.
     Settle(String, Settlement),
     /// Replaces all photos by this one.
@@ -103,7 +105,7 @@ impl ContactCommand {
             Self::Patch(_) => "contacts patch",
             Self::Delete => "contacts delete",
             Self::Undo => "contacts undo",
-            Self::Restore => "contacts restore",
+            Self::Restore | Self::RestoreDeleted => "contacts restore",
             Self::Settle(..) => "contacts settle",
             Self::SetPhoto(_) => "contacts put photo",
             Self::DeletePhoto => "contacts delete photo",
@@ -159,6 +161,7 @@ impl ContactCommand {
                     revert(id, edit, last.as_ref(), is_undo)
                 })
             }
+            Self::RestoreDeleted => trash::restore(id, writer),
             Self::Settle(conflict, settlement) => writer.write(id, |edit| {
                 check(edit.entity)?;
                 visible_contact(id, edit)?;
@@ -215,9 +218,7 @@ impl ContactCommand {
                         merge_into(edit.entity, other.key(), &other_entity, stamp(edit, region))?;
                     changed(id, edit, cells, false)
                 })?;
-                writer.write(&other, |edit| {
-                    Ok((edits::delete(edit.entity, edit.dot), ()))
-                })?;
+                trash::delete_merged(&other, id, writer)?;
                 Ok(merged)
             }
         }
@@ -259,7 +260,7 @@ pub(super) fn visible_contact(id: &EntityId, edit: &Edit<'_>) -> Result<Contact,
 
 /// Deletes the contact.
 fn deleted(edit: &Edit<'_>) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
-    let cells = edits::delete(edit.entity, edit.dot);
+    let cells = edits::delete(edit.entity, stamp(edit, None));
     if cells.is_empty() {
         return Err(no_contact());
     }
@@ -323,6 +324,9 @@ fn revert(
 ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
     // No region: the phone numbers were parsed when they were first written.
     let stamp = stamp(edit, None);
+    if !is_undo && is_deleted_group(edit.entity) {
+        return Err(no_contact());
+    }
     let cells = if is_undo {
         last.and_then(|last| last.undo(edit.entity, stamp))
     } else if edit.entity.is_visible() {

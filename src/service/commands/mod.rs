@@ -16,11 +16,13 @@ mod keys;
 mod kv;
 mod maps;
 mod offline;
+mod recovery;
 mod reply;
 mod request;
 mod sets;
 mod shared_commits;
 mod topics;
+mod trash;
 mod writer;
 
 use self::writer::Writer;
@@ -36,6 +38,7 @@ pub use self::{
     },
     kv::{KvCommand, MAX_TTL_S, value_tag},
     maps::MapCommand,
+    recovery::RecoverCommand,
     reply::Reply,
     sets::SetCommand,
     topics::{TopicCommand, message_tag},

@@ -1,6 +1,6 @@
 //! The replies to writes.
 
-use grapevine_api::{FieldNumber, Message, Number, SetChange, TopicSettings};
+use grapevine_api::{FieldNumber, Message, Number, RecoveryOutcome, SetChange, TopicSettings};
 use grapevine_contacts::{Contact, Photo};
 use grapevine_model::{
     Collection, Counter, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR, Tally,
@@ -70,6 +70,15 @@ pub enum Reply {
         /// True if the write created the contact.
         is_new: bool,
     },
+    /// What a write restored from the trash.
+    Restored {
+        /// The number of contacts.
+        contacts: u64,
+        /// The number of groups.
+        groups: u64,
+    },
+    /// What a recovery did with the entity.
+    Recovered(RecoveryOutcome),
     /// The photo of a contact after the write.
     Photo {
         /// The photo.
@@ -124,6 +133,8 @@ impl Reply {
             | Self::Tally(_)
             | Self::Topic(_)
             | Self::Card { .. }
+            | Self::Restored { .. }
+            | Self::Recovered(_)
             | Self::Photo { .. } => 0,
         }
     }

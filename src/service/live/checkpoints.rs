@@ -277,7 +277,14 @@ impl Checkpoints {
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
         let members = members.into_iter().map(Origin::from).collect();
         let (state, now_ms) = (snapshot.state(), self.clock.unix_ms());
-        let due = PrunePlan::due(&*snapshot, state, self.keeping(state), &members, now_ms)?;
+        let keeping = self.keeping(state);
+        if keeping != self.tombstone_retention.keeping {
+            tracing::warn!(
+                max_bytes = self.tombstone_retention.max_bytes,
+                "deletions take more space than remember_deletions_mib allows; the oldest are forgotten, and older positions become invalid"
+            );
+        }
+        let due = PrunePlan::due(&*snapshot, state, keeping, &members, now_ms)?;
         let is_ours = |id: &EntityId| {
             Checkpoint::read_key(id.key()).is_some_and(|(origin, _)| is_chosen(origin))
         };
@@ -307,7 +314,7 @@ impl Checkpoints {
 
     /// Returns how long to keep deletions: as long as the settings say, or shorter if they take too
     /// much space.
-    fn keeping(&self, state: &State) -> CheckpointRetention {
+    pub(crate) fn keeping(&self, state: &State) -> CheckpointRetention {
         let TombstoneRetention { keeping, max_bytes } = self.tombstone_retention;
         let bytes = state
             .partitions()
@@ -317,11 +324,6 @@ impl Checkpoints {
             return keeping;
         }
         let share = u128::from(keeping.good_for_ms) * u128::from(max_bytes) / u128::from(bytes);
-        tracing::warn!(
-            bytes,
-            max_bytes,
-            "deletions take more space than remember_deletions_mib allows; the oldest are forgotten, and older positions become invalid"
-        );
         CheckpointRetention {
             good_for_ms: u64::try_from(share).unwrap_or(0),
             ..keeping

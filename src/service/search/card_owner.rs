@@ -69,7 +69,11 @@ fn find(rows: &dyn Rows, id: &str) -> Result<Option<(CardOwner, Entity)>, StoreE
     Ok(owner)
 }
 
-fn merged_into(rows: &dyn Rows, id: &str) -> Result<Option<(String, Entity)>, StoreError> {
+/// Returns the contact that the contact `id` was merged into.
+pub(crate) fn merged_into(
+    rows: &dyn Rows,
+    id: &str,
+) -> Result<Option<(String, Entity)>, StoreError> {
     let start = IndexList::Merged.start(id, false);
     let end = after_prefix(&start);
     walk(rows, &start, &end, &mut |_, row| {

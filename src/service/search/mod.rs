@@ -13,13 +13,15 @@ mod card_owner;
 mod duplicates;
 mod groups;
 mod listing;
+mod trash;
 mod walk;
 mod words;
 
-pub(crate) use card_owner::{contact_with_uid, find_card_owner};
+pub(crate) use card_owner::{contact_with_uid, find_card_owner, merged_into};
 pub use duplicates::{DuplicateCursor, list_duplicates};
 pub(crate) use groups::{group_cards, group_members};
 pub use listing::list_contacts;
+pub(crate) use trash::list_trash;
 #[cfg(test)]
 pub(crate) use walk::MAX_WORK_PER_PAGE;
 pub use walk::VisitOutcome;

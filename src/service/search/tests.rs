@@ -67,17 +67,15 @@ impl Book {
         let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
         let replica = ReplicaId::from_bytes([1; 16]);
         let written = write_batch.write(&id(number), replica, 1, |edit| {
+            let stamp = WriteStamp {
+                dot: edit.dot,
+                time: edit.time,
+                collected: None,
+                region: None,
+            };
             Ok::<_, StoreError>(match &draft {
-                Some(draft) => {
-                    let stamp = WriteStamp {
-                        dot: edit.dot,
-                        time: edit.time,
-                        collected: None,
-                        region: None,
-                    };
-                    edits::put(edit.entity, draft, stamp).0
-                }
-                None => edits::delete(edit.entity, edit.dot),
+                Some(draft) => edits::put(edit.entity, draft, stamp).0,
+                None => edits::delete(edit.entity, stamp),
             })
         });
         written

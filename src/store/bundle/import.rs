@@ -117,9 +117,18 @@ pub fn verify(input: impl Read) -> Result<ImportStats, BundleError> {
 /// Checks that `input` is a complete bundle of everything, such as a backup. Returns its header and
 /// what it contains.
 pub(crate) fn verify_backup(input: impl Read) -> Result<(BundleHeader, ImportStats), BundleError> {
+    walk_backup(input, &mut |_| Ok(()))
+}
+
+/// Like [`verify_backup`], and calls `visit` for each page.
+pub(super) fn walk_backup(
+    input: impl Read,
+    visit: &mut dyn FnMut(Vec<EntityCells>) -> Result<(), BundleError>,
+) -> Result<(BundleHeader, ImportStats), BundleError> {
     walk(input, &mut |piece| match piece {
         Piece::Partition(head) if !head.base.is_empty() => Err(BundleError::Partial),
-        Piece::Partition(_) | Piece::Page(_) | Piece::Omission(_) | Piece::Done => Ok(()),
+        Piece::Page(entities) => visit(entities),
+        Piece::Partition(_) | Piece::Omission(_) | Piece::Done => Ok(()),
     })
 }
 

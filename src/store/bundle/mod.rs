@@ -3,7 +3,8 @@
 //! For each partition, a bundle has the same pages of a delta that peers exchange, the version
 //! vector that the importing node needs, the vector that it reaches, and the GC frontier. `format`
 //! is the file format, `export` writes a bundle from snapshots, and `import` reads one into a
-//! store. A backup is a bundle of everything, at one moment; `restore` makes a store from it.
+//! store. A backup is a bundle of everything, at one moment; `restore` makes a store from it, and
+//! `selection` reads it for a recovery.
 //!
 //! Invariants: a file is refused as a whole, before anything is applied, if it is damaged,
 //! incomplete or from another cluster, if it needs writes that are missing here, or if the
@@ -19,6 +20,7 @@ mod head;
 mod import;
 mod partition_import;
 mod restore;
+mod selection;
 #[cfg(test)]
 mod tests;
 
@@ -29,3 +31,4 @@ pub(crate) use import::verify_backup;
 pub use import::{Admission, ImportStats, Importer, verify};
 pub use partition_import::PartitionImport;
 pub use restore::{RestoreError, RestoreSummary, restore};
+pub use selection::{Selection, encode_chunk};

@@ -91,6 +91,7 @@ async fn lists_show_only_what_the_token_allows() {
         (&contacts, "/v1/contacts?group=all"),
         (&contacts, "/v1/contacts/duplicates"),
         (&contacts, "/v1/conflicts"),
+        (&contacts, "/v1/trash"),
         (&contacts, "/v1/contacts/yours-a"),
         (&contacts, "/v1/kv"),
         (&kv, "/v1/contacts"),
@@ -189,6 +190,7 @@ async fn each_write_of_a_batch_and_each_offline_edit_is_authorized_alone() {
         ("DELETE", "/v1/contacts/ada"),
         ("POST", "/v1/counters/mine/increment"),
         ("POST", "/v1/bundle"),
+        ("POST", "/v1/recover"),
     ] {
         assert_eq!(
             world.status(&kv, method, path).await,

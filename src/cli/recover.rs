@@ -1,0 +1,147 @@
+//! `grapevine recover`: writes data of a backup into a running cluster.
+//!
+//! The command reads the file itself, and sends only the selected entities, in chunks.
+
+use std::{fs::File, io::BufReader, path::PathBuf};
+
+use anyhow::Context as _;
+use clap::Args;
+use grapevine_client::{Client, RecoveryCounts, RecoveryKey, RecoveryOptions};
+use grapevine_model::RecoveryFilter;
+use grapevine_store::bundle::{Selection, encode_chunk};
+use indicatif::ProgressBar;
+use serde_json::json;
+use tokio::{runtime::Handle, task::spawn_blocking};
+
+use super::{
+    bundle::Node,
+    terminal::{
+        output::{Output, printable},
+        progress,
+    },
+};
+
+/// Bring deleted or changed data back from a backup, while the cluster runs
+///
+/// The command writes what the backup has and the node lacks, as new writes. Keys keep their
+/// deadlines, and no key is deleted. Expired keys and keys that are bound to a lease are skipped and
+/// listed. Access tokens and members are never recovered. Repeating the command on the same node
+/// changes nothing.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  grapevine recover monday.backup --dry-run\n  \
+    grapevine recover monday.backup --collection kv,maps --prefix orders/ --overwrite"
+)]
+pub(super) struct Recover {
+    /// Backup, or a bundle that was exported without --since
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Only these collections: contacts, counters, kv, topics, maps, sets [default: all]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    collection: Vec<String>,
+    /// Only keys, ids and topics that begin with this text
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+    /// Also replace values that differ from the backup
+    #[arg(long)]
+    overwrite: bool,
+    /// List what would happen, and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print each listed key and the totals as lines of JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    node: Node,
+}
+
+impl Recover {
+    /// Runs the command.
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let client = self.node.client()?;
+        let options = RecoveryOptions {
+            collections: self.collection,
+            prefix: self.prefix.unwrap_or_default(),
+            overwrite: self.overwrite,
+            dry_run: self.dry_run,
+        };
+        let filter = RecoveryFilter::new(&options.collections, &options.prefix)?;
+        let (path, json) = (self.file, self.json);
+        let recovering = move || {
+            let file = File::open(&path);
+            let file = file.with_context(|| format!("cannot read {}", path.display()))?;
+            let selection = Selection::new(BufReader::new(file), filter)
+                .with_context(|| format!("{} is not a valid backup", path.display()))?;
+            let bar = progress::items("recovering", selection.count());
+            let mut output = Output::new(json);
+            let counts = send(&client, selection, &options, &bar, &mut output);
+            bar.finish_and_clear();
+            print_totals(counts?, &options, &mut output)
+        };
+        spawn_blocking(recovering).await?
+    }
+}
+
+/// Sends the chunks, and prints the skipped keys. A dry run also prints the keys that differ.
+fn send(
+    client: &Client,
+    selection: Selection<BufReader<File>>,
+    options: &RecoveryOptions,
+    bar: &ProgressBar,
+    output: &mut Output,
+) -> anyhow::Result<RecoveryCounts> {
+    let header = selection.header().clone();
+    let mut counts = RecoveryCounts::default();
+    selection.for_each_chunk(|chunk| {
+        let backup = encode_chunk(&header, &chunk)?;
+        let report = Handle::current().block_on(client.bundles().recover(backup, options))?;
+        counts += report.counts;
+        bar.inc(chunk.len() as u64);
+        let differing = report.differing.iter().filter(|_| options.dry_run);
+        bar.suspend(|| {
+            for key in differing.chain(&report.skipped) {
+                output.emit(key, line)?;
+            }
+            output.flush()
+        })
+    })?;
+    Ok(counts)
+}
+
+fn line(key: &RecoveryKey) -> String {
+    let outcome = json!(key.outcome);
+    let outcome = outcome.as_str().unwrap_or_default();
+    format!(
+        "{outcome:<11}  {:<8}  {}",
+        key.collection,
+        printable(&key.key)
+    )
+}
+
+fn print_totals(
+    counts: RecoveryCounts,
+    options: &RecoveryOptions,
+    output: &mut Output,
+) -> anyhow::Result<()> {
+    let RecoveryCounts {
+        recovered,
+        overwritten,
+        unchanged,
+        kept,
+        skipped,
+    } = counts;
+    output.emit(&counts, |_| {
+        format!(
+            "recovered: {recovered}\noverwritten: {overwritten}\nunchanged: {unchanged}\n\
+             kept: {kept}\nskipped: {skipped}"
+        )
+    })?;
+    output.flush()?;
+    if kept > 0 {
+        eprintln!("grapevine: kept keys differ from the backup; --overwrite replaces them");
+    }
+    if options.dry_run {
+        eprintln!("grapevine: this was a dry run; nothing was written");
+    }
+    Ok(())
+}

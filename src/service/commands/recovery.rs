@@ -1,0 +1,126 @@
+//! Writes one entity of a backup again.
+
+use grapevine_api::RecoveryOutcome;
+use grapevine_contacts::recovery::recover;
+use grapevine_crdt::{Cell, Dot, Entity, FieldCell, LwwMap, PnCounter, Rank};
+use grapevine_model::{
+    Collection, Direction, EntityId, counter,
+    kv::{self, KeyValue},
+    map::Map,
+    merged,
+};
+use grapevine_store::Edit;
+
+use super::{Reply, Writer, contacts::stamp, maps::write_of, trash};
+use crate::{ServiceError, recovery::plan};
+
+/// Writes what an entity of a backup shows.
+#[derive(Debug)]
+pub struct RecoverCommand {
+    pub(crate) backup: Entity,
+    /// Whether a different value is replaced.
+    pub(crate) overwrite: bool,
+}
+
+impl RecoverCommand {
+    pub(super) fn run(
+        self,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_, '_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let now_ms = writer.context.now_ms;
+        // Another client may have written since the recovery made its plan.
+        let current = writer.entity(id)?;
+        let outcome = plan(id, [&self.backup, &current], now_ms, self.overwrite);
+        let Some(outcome @ (RecoveryOutcome::Recovered | RecoveryOutcome::Overwritten)) = outcome
+        else {
+            let outcome = outcome.unwrap_or(RecoveryOutcome::Unchanged);
+            return Ok(Reply::Recovered(outcome));
+        };
+        if id.collection() == Collection::Contacts {
+            // The trash may have a newer version. This puts it into the history of the contact.
+            trash::restore(id, writer)?;
+        }
+        writer.write(id, |edit| {
+            Ok(match self.cells(id.collection(), edit, now_ms)? {
+                Some(cells) => (cells, Reply::Recovered(outcome)),
+                None => (Vec::new(), Reply::Recovered(RecoveryOutcome::Overflow)),
+            })
+        })
+    }
+
+    /// Returns the cells of the write; `None` if a counter would overflow.
+    fn cells(
+        &self,
+        collection: Collection,
+        edit: &Edit<'_>,
+        now_ms: u64,
+    ) -> Result<Option<Vec<FieldCell>>, ServiceError> {
+        let (backup, current, dot, time) = (&self.backup, edit.entity, edit.dot, edit.time);
+        let no_value = || ServiceError::internal("a planned key has no value in the backup");
+        Ok(Some(match collection {
+            Collection::Contacts => recover(current, backup, stamp(edit, None)),
+            Collection::Counters => return Ok(counter_cells(backup, current, dot)),
+            Collection::Kv => {
+                let value = KeyValue::read(backup, now_ms).ok_or_else(no_value)?;
+                let value = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
+                kv::put(current, value, dot, time)
+            }
+            Collection::Maps => {
+                let map = Map::read(backup, now_ms).ok_or_else(no_value)?;
+                let fields = map.fields();
+                let fields = fields.map(|(name, value)| (name.to_owned(), Some(value)));
+                let write = write_of(edit, now_ms);
+                if self.overwrite || !write.exists() {
+                    write.put(&fields.collect(), map.expires_ms)
+                } else {
+                    let missing = fields.filter(|(name, _)| write.get(name).is_none());
+                    write.change(&missing.collect())
+                }
+            }
+            Collection::Sets => LwwMap::new(backup)
+                .iter()
+                .flat_map(|(name, bytes)| LwwMap::new(current).set(name, bytes, dot, time))
+                .collect(),
+            // Messages, settings and records are one register each.
+            Collection::Topics => backup
+                .cells()
+                .filter(|(_, cell)| cell.bytes().is_some())
+                .map(|(field, cell)| FieldCell {
+                    field: field.clone(),
+                    cell: Cell {
+                        rank: Rank::at(time),
+                        dot,
+                        ..cell.clone()
+                    },
+                })
+                .collect(),
+            Collection::Members
+            | Collection::Tokens
+            | Collection::Checkpoints
+            | Collection::Fences => return Err(no_value()),
+        }))
+    }
+}
+
+/// Returns the cells after which the counter `current` has the value of `backup`; `None` if this
+/// replica cannot count so far.
+fn counter_cells(backup: &Entity, current: &Entity, dot: Dot) -> Option<Vec<FieldCell>> {
+    // Without its external count, a writer that repeats it would count twice.
+    let mut cells = Vec::new();
+    for tally in PnCounter::new(backup).tallies() {
+        let raised = PnCounter::new(current).raise_tally(tally.writer, tally.count, dot);
+        cells.extend(raised.ok()?);
+    }
+    let raised = merged(current, &cells);
+    let difference = PnCounter::new(backup).value() - PnCounter::new(&raised).value();
+    let direction = if difference < 0 {
+        Direction::Decrement
+    } else {
+        Direction::Increment
+    };
+    // A count of 0 is written too, because it makes a deleted counter visible.
+    let by = u64::try_from(difference.unsigned_abs()).ok()?;
+    cells.extend(counter::count(&raised, direction, by, dot).ok()?);
+    Some(cells)
+}

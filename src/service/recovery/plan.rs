@@ -1,0 +1,88 @@
+//! Decides what a recovery does with one entity.
+
+use grapevine_api::RecoveryOutcome;
+use grapevine_contacts::recovery::shows_same;
+use grapevine_crdt::{Entity, OrMap, PnCounter};
+use grapevine_model::{
+    Collection, EntityId, Retention, TopicEntity, kv::KeyValue, map::Map, read_topic_key,
+};
+
+/// How the current entity compares with that of the backup.
+enum Comparison {
+    Missing,
+    /// Some fields of a map are missing.
+    Incomplete,
+    Equal,
+    Different,
+    Expired,
+}
+
+/// Returns what happens to the entity `id`, which is `current` now. `None` if the backup does not
+/// have it either.
+pub(crate) fn plan(
+    id: &EntityId,
+    [backup, current]: [&Entity; 2],
+    now_ms: u64,
+    overwrite: bool,
+) -> Option<RecoveryOutcome> {
+    let by_value = |is_equal| match (current.is_visible(), is_equal) {
+        (false, _) => Comparison::Missing,
+        (true, true) => Comparison::Equal,
+        (true, false) => Comparison::Different,
+    };
+    let comparison = match id.collection() {
+        Collection::Kv | Collection::Maps if !OrMap::new(backup).has_data() => return None,
+        Collection::Kv => compare_values(backup, current, now_ms),
+        Collection::Maps => compare_maps(backup, current, now_ms),
+        _ if !backup.is_visible() => return None,
+        Collection::Contacts => by_value(shows_same(backup, current)),
+        Collection::Counters => {
+            by_value(PnCounter::new(backup).value() == PnCounter::new(current).value())
+        }
+        Collection::Sets => by_value(true),
+        Collection::Topics => match read_topic_key(id.key())?.1 {
+            TopicEntity::Settings => by_value(Retention::read(backup) == Retention::read(current)),
+            TopicEntity::Message(_) | TopicEntity::Request => by_value(true),
+        },
+        Collection::Members | Collection::Tokens | Collection::Checkpoints | Collection::Fences => {
+            return None;
+        }
+    };
+    Some(match comparison {
+        Comparison::Expired => RecoveryOutcome::Expired,
+        _ if backup.fence().is_some() || current.fence().is_some() => RecoveryOutcome::Fenced,
+        Comparison::Equal => RecoveryOutcome::Unchanged,
+        Comparison::Incomplete | Comparison::Different if overwrite => RecoveryOutcome::Overwritten,
+        Comparison::Missing | Comparison::Incomplete => RecoveryOutcome::Recovered,
+        Comparison::Different => RecoveryOutcome::Kept,
+    })
+}
+
+fn compare_values(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison {
+    let read = |entity| {
+        let value = KeyValue::read(entity, now_ms)?;
+        Some((value.content_type, value.bytes, value.expires_ms))
+    };
+    match (read(backup), read(current)) {
+        (None, _) => Comparison::Expired,
+        (Some(_), None) => Comparison::Missing,
+        (backup, current) if backup == current => Comparison::Equal,
+        (Some(_), Some(_)) => Comparison::Different,
+    }
+}
+
+fn compare_maps(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison {
+    let Some(backup) = Map::read(backup, now_ms) else {
+        return Comparison::Expired;
+    };
+    let Some(current) = Map::read(current, now_ms) else {
+        return Comparison::Missing;
+    };
+    if backup.fields().any(|(name, _)| current.get(name).is_none()) {
+        Comparison::Incomplete
+    } else if backup.expires_ms == current.expires_ms && backup.fields().eq(current.fields()) {
+        Comparison::Equal
+    } else {
+        Comparison::Different
+    }
+}

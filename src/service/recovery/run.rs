@@ -1,0 +1,226 @@
+//! Runs a recovery: reads the backup in chunks, plans each on a snapshot, and commits its writes.
+
+use std::{fs::File, io::BufReader, time::Duration};
+
+use grapevine_api::{
+    MAX_RECOVERY_KEYS, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
+};
+use grapevine_crdt::Entity;
+use grapevine_model::{
+    Collection, EntityCells, EntityId, RecoveryFilter, Retention, Role, TopicEntity, read_topic_key,
+};
+use grapevine_store::bundle::Selection;
+use tokio::{
+    sync::{SemaphorePermit, mpsc},
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+
+use super::{plan, topic_cutoffs::TopicCutoffs};
+use crate::{
+    Caller, Command, Preconditions, Reader, Reply, Service, ServiceError, Session, Write, Writes,
+    commands::RecoverCommand, long_read, search::merged_into,
+};
+
+/// How long a recovery waits for a node that has just started to catch up.
+const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(30);
+/// How often it checks that.
+const CATCH_UP_CHECK_PERIOD: Duration = Duration::from_millis(50);
+
+/// The permission to run a recovery. Until it is dropped, other recoveries and imports of bundles
+/// are refused.
+pub struct Recovery<'a> {
+    service: &'a Service,
+    caller: &'a Caller,
+    options: RecoveryOptions,
+    filter: RecoveryFilter,
+    _permit: SemaphorePermit<'a>,
+}
+
+/// An entity of the backup, and what happens to it.
+type PlannedEntity = (EntityId, Entity, RecoveryOutcome);
+
+impl Service {
+    /// Begins a recovery, before the backup is received.
+    pub fn begin_recovery<'a>(
+        &'a self,
+        caller: &'a Caller,
+        options: RecoveryOptions,
+    ) -> Result<Recovery<'a>, ServiceError> {
+        caller.require(Role::Admin)?;
+        let filter = RecoveryFilter::new(&options.collections, &options.prefix);
+        let filter =
+            filter.map_err(|error| ServiceError::malformed("collection", error.to_string()))?;
+        let Ok(permit) = self.bundle_imports.try_acquire() else {
+            let detail = "another backup or bundle is being read; try again later";
+            return Err(ServiceError::Unavailable(detail.to_owned()));
+        };
+        Ok(Recovery {
+            service: self,
+            caller,
+            options,
+            filter,
+            _permit: permit,
+        })
+    }
+}
+
+impl Recovery<'_> {
+    /// Recovers from the backup in `file`, and returns the report and the new session token. The
+    /// file is checked to its end before anything is written. After another error, the writes so
+    /// far stay.
+    pub async fn run(
+        self,
+        session: Session,
+        file: File,
+    ) -> Result<(RecoveryReport, String), ServiceError> {
+        let audited = self.caller.begin(Role::Admin, "recover");
+        let result = self.recover_all(session, file).await;
+        audited.end(&result);
+        result
+    }
+
+    async fn recover_all(
+        &self,
+        session: Session,
+        file: File,
+    ) -> Result<(RecoveryReport, String), ServiceError> {
+        let (service, caller) = (self.service, self.caller);
+        self.wait_until_caught_up().await?;
+        service.wait_for_session(caller, &session).await?;
+        let (sender, mut chunks) = mpsc::channel(1);
+        let filter = self.filter.clone();
+        let reading = spawn_blocking(move || {
+            let send = |chunk| sender.blocking_send(chunk).map_err(ServiceError::internal);
+            Selection::new(BufReader::new(file), filter)?.for_each_chunk(send)
+        });
+        let mut report = RecoveryReport::default();
+        let mut written = Writes::default();
+        while let Some(chunk) = chunks.recv().await {
+            let (reader, retention) = (service.reader(caller), service.retention);
+            let overwrite = self.options.overwrite;
+            let planned = long_read(move || plan_chunk(&reader, chunk, retention, overwrite));
+            self.commit(planned.await?, &session, &mut written, &mut report)
+                .await?;
+        }
+        reading.await.map_err(ServiceError::internal)??;
+        Ok((report, service.token_after(session, written)))
+    }
+
+    /// Data that is still on its way would look missing, and a counter would count it twice.
+    async fn wait_until_caught_up(&self) -> Result<(), ServiceError> {
+        let deadline = Instant::now() + MAX_CATCH_UP_WAIT;
+        while let Some(reason) = self.service.cluster.catching_up() {
+            if Instant::now() >= deadline {
+                let detail = format!("this node is catching up: {reason}; try again later");
+                return Err(ServiceError::Unavailable(detail));
+            }
+            let pause = sleep(CATCH_UP_CHECK_PERIOD);
+            self.service.unless_closing(pause).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the planned writes, and adds all outcomes to `report`.
+    async fn commit(
+        &self,
+        planned: Vec<PlannedEntity>,
+        session: &Session,
+        written: &mut Writes,
+        report: &mut RecoveryReport,
+    ) -> Result<(), ServiceError> {
+        let (mut ids, mut writes) = (Vec::new(), Vec::new());
+        for (id, backup, outcome) in planned {
+            let is_written = matches!(
+                outcome,
+                RecoveryOutcome::Recovered | RecoveryOutcome::Overwritten
+            );
+            if self.options.dry_run || !is_written {
+                record(report, &id, outcome);
+                continue;
+            }
+            let overwrite = self.options.overwrite;
+            ids.push(id.clone());
+            writes.push(Write {
+                id,
+                command: Command::Recover(Box::new(RecoverCommand { backup, overwrite })),
+                preconditions: Preconditions::default(),
+            });
+        }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let (service, caller) = (self.service, self.caller);
+        let replies = service
+            .write_in_commits(caller, session, writes, written)
+            .await?;
+        for (id, reply) in ids.iter().zip(replies) {
+            if let Reply::Recovered(outcome) = reply? {
+                record(report, id, outcome);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Plans the entities of a chunk. `retention` has the limits of the node for all topics.
+fn plan_chunk(
+    reader: &Reader,
+    chunk: Vec<EntityCells>,
+    retention: Retention,
+    overwrite: bool,
+) -> Result<Vec<PlannedEntity>, ServiceError> {
+    let mut cutoffs = TopicCutoffs::new(&reader.snapshot, retention, reader.now_ms);
+    let mut planned = Vec::new();
+    for EntityCells { id, fence, cells } in chunk {
+        let mut backup = Entity::default();
+        backup.merge_under(fence.as_ref(), cells);
+        let current = reader.entity(&id)?;
+        let Some(mut outcome) = plan(&id, [&backup, &current], reader.now_ms, overwrite) else {
+            continue;
+        };
+        if outcome == RecoveryOutcome::Recovered {
+            if id.collection() == Collection::Topics && cutoffs.is_too_old(&id, &backup)? {
+                outcome = RecoveryOutcome::Expired;
+            } else if id.collection() == Collection::Contacts
+                && !overwrite
+                && merged_into(&*reader.snapshot, id.key())?.is_some()
+            {
+                // The person is not missing, and would become a duplicate again.
+                outcome = RecoveryOutcome::Kept;
+            }
+        }
+        planned.push((id, backup, outcome));
+    }
+    Ok(planned)
+}
+
+/// Adds the outcome of `id` to `report`. Users do not see the records of idempotency keys.
+fn record(report: &mut RecoveryReport, id: &EntityId, outcome: RecoveryOutcome) {
+    let (collection, mut key) = (id.collection(), id.key());
+    if collection == Collection::Sets {
+        key = collection.rules().partitioning.group_of(key).unwrap_or(key);
+    } else if collection == Collection::Topics
+        && matches!(read_topic_key(key), Some((_, TopicEntity::Request)))
+    {
+        return;
+    }
+    let counts = &mut report.counts;
+    let (count, list) = match outcome {
+        RecoveryOutcome::Unchanged => (&mut counts.unchanged, None),
+        RecoveryOutcome::Recovered => (&mut counts.recovered, Some(&mut report.differing)),
+        RecoveryOutcome::Overwritten => (&mut counts.overwritten, Some(&mut report.differing)),
+        RecoveryOutcome::Kept => (&mut counts.kept, Some(&mut report.differing)),
+        RecoveryOutcome::Expired | RecoveryOutcome::Fenced | RecoveryOutcome::Overflow => {
+            (&mut counts.skipped, Some(&mut report.skipped))
+        }
+    };
+    *count += 1;
+    if let Some(list) = list.filter(|list| list.len() < MAX_RECOVERY_KEYS) {
+        list.push(RecoveryKey {
+            collection: collection.name().to_owned(),
+            key: key.to_owned(),
+            outcome,
+        });
+    }
+}

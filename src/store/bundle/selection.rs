@@ -1,0 +1,147 @@
+//! Reads selected entities of a backup in chunks, for a recovery.
+
+use std::{
+    collections::BTreeSet,
+    io::{Read, Seek},
+};
+
+use grapevine_crdt::{Timestamp, VersionVector};
+use grapevine_model::{EntityCells, Frontier, RecoveryFilter};
+
+use super::{
+    format::{BundleError, BundleHeader, BundleWriter, Section},
+    head::PartitionHead,
+    import::walk_backup,
+};
+
+/// Maximum number of entities of a chunk.
+const MAX_CHUNK_ENTITIES: usize = 1_000;
+/// The size of the values of a chunk, in bytes. The entity that reaches it is the last.
+const CHUNK_BYTES: usize = 4 * 1_024 * 1_024;
+
+/// A backup that was checked to its end, and the entities to take from it.
+#[derive(Debug)]
+pub struct Selection<R> {
+    input: R,
+    filter: RecoveryFilter,
+    header: BundleHeader,
+    /// The number of selected entities in each pass.
+    counts: [u64; RecoveryFilter::PASSES],
+}
+
+impl<R: Read + Seek> Selection<R> {
+    /// Checks the backup `input`, and counts the entities that `filter` selects. Blocks.
+    pub fn new(mut input: R, filter: RecoveryFilter) -> Result<Self, BundleError> {
+        let mut counts = [0; RecoveryFilter::PASSES];
+        let header = each_entity(&mut input, &filter, &mut |pass, _| {
+            counts[pass] += 1;
+            Ok(())
+        })?;
+        Ok(Self {
+            input,
+            filter,
+            header,
+            counts,
+        })
+    }
+
+    /// Returns the origin of the backup.
+    pub const fn header(&self) -> &BundleHeader {
+        &self.header
+    }
+
+    /// Returns the number of selected entities, deleted ones included.
+    pub fn count(&self) -> u64 {
+        self.counts.iter().sum()
+    }
+
+    /// Calls `visit` for each chunk. A chunk has whole entities of one pass, in the order of their
+    /// partitions. Blocks.
+    pub fn for_each_chunk<E: From<BundleError>>(
+        mut self,
+        mut visit: impl FnMut(Vec<EntityCells>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for current in (0..RecoveryFilter::PASSES).filter(|pass| self.counts[*pass] > 0) {
+            self.input.rewind().map_err(BundleError::Io)?;
+            let (mut chunk, mut bytes, mut failure) = (Vec::new(), 0, None);
+            let read = each_entity(&mut self.input, &self.filter, &mut |pass, entity| {
+                if pass == current {
+                    let sizes = entity.cells.iter().map(|it| it.cell.value.size());
+                    bytes += sizes.sum::<usize>();
+                    chunk.push(entity);
+                }
+                if chunk.len() == MAX_CHUNK_ENTITIES || bytes >= CHUNK_BYTES {
+                    bytes = 0;
+                    failure = visit(std::mem::take(&mut chunk)).err();
+                }
+                // Any error ends the walk. `failure` replaces it below.
+                failure
+                    .as_ref()
+                    .map_or(Ok(()), |_| Err(BundleError::CutOff))
+            });
+            failure.map_or(Ok(()), Err)?;
+            read?;
+            if !chunk.is_empty() {
+                visit(chunk)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Encodes a chunk as a bundle that is good only for a recovery. An import refuses it for its
+/// clock.
+pub fn encode_chunk(header: &BundleHeader, chunk: &[EntityCells]) -> Result<Vec<u8>, BundleError> {
+    let header = BundleHeader {
+        is_full: false,
+        membership: Vec::new(),
+        ..header.clone()
+    };
+    let mut bytes = Vec::new();
+    let mut writer = BundleWriter::begin(&mut bytes, header)?;
+    let mut partitions = 0;
+    for page in chunk.chunk_by(|one, other| one.id.partition() == other.id.partition()) {
+        writer.section(&Section::Partition(PartitionHead {
+            partition: page[0].id.partition(),
+            base: VersionVector::default(),
+            vector: VersionVector::default(),
+            frontier: Frontier::default(),
+            clock: Timestamp::MAX,
+        }))?;
+        writer.section(&Section::Page(page.to_vec()))?;
+        partitions += 1;
+    }
+    writer.section(&Section::End {
+        partitions,
+        entities: chunk.len() as u64,
+    })?;
+    writer.finish()?;
+    Ok(bytes)
+}
+
+/// Calls `visit` once for each selected entity, with its pass.
+fn each_entity(
+    input: impl Read,
+    filter: &RecoveryFilter,
+    visit: &mut dyn FnMut(usize, EntityCells) -> Result<(), BundleError>,
+) -> Result<BundleHeader, BundleError> {
+    // A partition of a bundle can repeat an entity for each replica that wrote to it.
+    let (mut partition, mut seen) = (None, BTreeSet::new());
+    let (header, _) = walk_backup(input, &mut |page| {
+        for entity in page {
+            let Some(pass) = filter.pass(&entity.id) else {
+                continue;
+            };
+            if partition.replace(entity.id.partition()) != Some(entity.id.partition()) {
+                seen.clear();
+            }
+            let mut replicas = entity.cells.iter().map(|it| it.cell.dot.replica);
+            let first = replicas.next();
+            if replicas.all(|replica| Some(replica) == first) || seen.insert(entity.id.clone()) {
+                visit(pass, entity)?;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(header)
+}

@@ -1,0 +1,360 @@
+//! Recovery from a backup into a running node.
+
+use std::time::Duration;
+
+use grapevine_crdt::{Entity, Fence};
+use grapevine_model::{Collection, EntityId, kv};
+use serde_json::{Value, json};
+
+use crate::support::{
+    responses::{expect, expect_problem, send},
+    server::TestServer,
+};
+
+/// Sends a request that must succeed, and returns its body.
+async fn call(server: &TestServer, method: &str, path: &str, body: Value) -> Value {
+    let response = if body.is_null() {
+        send(server.request(method, path)).await
+    } else {
+        server.json(method, path, &body).await
+    };
+    assert!(response.status().is_success(), "{path}: {response:?}");
+    response.json().await.unwrap_or_default()
+}
+
+async fn get(server: &TestServer, path: &str) -> Value {
+    call(server, "GET", path, Value::Null).await
+}
+
+async fn delete(server: &TestServer, path: &str) {
+    call(server, "DELETE", path, Value::Null).await;
+}
+
+async fn backup(server: &TestServer) -> Vec<u8> {
+    let response = server.get("/v1/backup").await;
+    response.bytes().await.expect("a backup").to_vec()
+}
+
+async fn recover(server: &TestServer, backup: &[u8], query: &str) -> Value {
+    let request = server.request("POST", &format!("/v1/recover?{query}"));
+    expect(send(request.body(backup.to_vec())).await, 200).await
+}
+
+/// Returns the counts: recovered, overwritten, unchanged, kept, skipped.
+fn counts(report: &Value) -> [u64; 5] {
+    ["recovered", "overwritten", "unchanged", "kept", "skipped"]
+        .map(|name| report["counts"][name].as_u64().expect("a count"))
+}
+
+fn keys(list: &Value) -> Vec<String> {
+    let text = |it: &Value| format!("{} {}", it["outcome"], it["key"]).replace('"', "");
+    let mut keys: Vec<String> = list.as_array().expect("a list").iter().map(text).collect();
+    keys.sort();
+    keys
+}
+
+/// Recovers, and checks that the node writes nothing.
+async fn recover_nothing(server: &TestServer, backup: &[u8], query: &str) -> Value {
+    let before = server.store.snapshot().changed();
+    let report = recover(server, backup, query).await;
+    assert_eq!(server.store.snapshot().changed(), before, "{report}");
+    report
+}
+
+async fn post(server: &TestServer, topic: &str, body: &str) -> String {
+    let path = format!("/v1/topics/{topic}/messages");
+    let request = server
+        .request("POST", &path)
+        .header("Idempotency-Key", body);
+    let message = request.json(&json!({"author": "ada", "body": body}));
+    let message = expect(send(message).await, 201).await;
+    format!("{path}/{}", message["id"].as_str().expect("an id"))
+}
+
+/// Writes nine keys in all collections, and returns the path of the message.
+async fn fill(server: &TestServer) -> String {
+    for (method, path, body) in [
+        ("PUT", "/v1/kv/a?ttl=3600", json!("one")),
+        ("PUT", "/v1/maps/a?ttl=3600", json!({"x": 1, "y": "two"})),
+        (
+            "POST",
+            "/v1/sets/a/add",
+            json!({"members": ["ada", "b".repeat(2_000)]}),
+        ),
+        ("POST", "/v1/counters/a/decrement", json!({"by": 5})),
+        ("PUT", "/v1/counters/a/tallies/kiosk", json!({"value": 12})),
+        ("POST", "/v1/counters/zero/increment", json!({})),
+        ("POST", "/v1/counters/zero/decrement", json!({})),
+        (
+            "PUT",
+            "/v1/contacts/a",
+            json!({"name": "Ada", "groups": ["choir"]}),
+        ),
+        ("PUT", "/v1/topics/a", json!({"retain_count": 50})),
+    ] {
+        call(server, method, path, body).await;
+    }
+    post(server, "a", "hello").await
+}
+
+/// Returns what users see of the data of [`fill`], with the deadlines.
+async fn visible(server: &TestServer) -> Vec<String> {
+    let mut visible = Vec::new();
+    for path in [
+        "kv/a",
+        "maps/a",
+        "sets/a/members",
+        "counters",
+        "contacts?fields=name,groups,created_at",
+        "topics/a",
+        "topics/a/messages",
+    ] {
+        let response = server.get(&format!("/v1/{path}")).await;
+        let expires = format!("{:?}", response.headers().get("grapevine-expires"));
+        visible.push(expires + &response.text().await.expect("text"));
+    }
+    visible
+}
+
+#[tokio::test]
+async fn deleted_data_comes_back_once_with_its_deadlines() {
+    let server = TestServer::start().await;
+    let message = fill(&server).await;
+    let (before, file) = (visible(&server).await, backup(&server).await);
+    for path in [
+        "kv/a",
+        "maps/a",
+        "sets/a",
+        "counters/a",
+        "counters/zero",
+        "contacts/a",
+    ] {
+        delete(&server, &format!("/v1/{path}")).await;
+    }
+    delete(&server, &message).await;
+    server.clock.advance(Duration::from_secs(60));
+    let planned = recover_nothing(&server, &file, "dry_run=true").await;
+    let report = recover(&server, &file, "").await;
+    assert_eq!(counts(&report), [8, 0, 1, 0, 0]);
+    assert_eq!(keys(&planned["differing"]), keys(&report["differing"]));
+    assert_eq!(visible(&server).await, before);
+    for query in ["", "overwrite=true"] {
+        let again = recover_nothing(&server, &file, query).await;
+        assert_eq!(counts(&again), [0, 0, 9, 0, 0]);
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn an_empty_cluster_gets_the_data_but_not_the_access_tokens() {
+    let (source, target) = (TestServer::start().await, TestServer::start().await);
+    fill(&source).await;
+    let before = visible(&source).await;
+    let id = EntityId::new(Collection::Tokens, "other").expect("a valid key");
+    write_directly(&source, id.clone(), None).await;
+    let report = recover(&target, &backup(&source).await, "").await;
+    assert_eq!(counts(&report), [9, 0, 0, 0, 0]);
+    assert_eq!(visible(&target).await, before);
+    assert_eq!(target.store.snapshot().entity(&id).expect("readable"), None);
+    // An external count that is sent again does not count twice.
+    call(
+        &target,
+        "PUT",
+        "/v1/counters/a/tallies/kiosk",
+        json!({"value": 13}),
+    )
+    .await;
+    assert_eq!(get(&target, "/v1/counters/a").await["value"], 8);
+    let refused = send(target.request("POST", "/v1/recover?collection=tokens")).await;
+    expect_problem(refused, 400, Some("collection")).await;
+    source.stop().await;
+    target.stop().await;
+}
+
+#[tokio::test]
+async fn changed_data_stays_unless_it_is_to_be_overwritten() {
+    let server = TestServer::start().await;
+    fill(&server).await;
+    let (before, file) = (visible(&server).await, backup(&server).await);
+    for (method, path, body) in [
+        ("PUT", "/v1/kv/a", json!("newer")),
+        ("PUT", "/v1/kv/later", json!("stays")),
+        (
+            "PATCH",
+            "/v1/maps/a",
+            json!({"x": null, "y": "newer", "z": 3}),
+        ),
+        ("POST", "/v1/counters/a/increment", json!({"by": 100})),
+        (
+            "PATCH",
+            "/v1/contacts/a",
+            json!({"name": "Newer", "title": "Cook"}),
+        ),
+        ("PUT", "/v1/topics/a", json!({"retain_count": 7})),
+    ] {
+        call(&server, method, path, body).await;
+    }
+    assert_eq!(counts(&recover(&server, &file, "").await), [1, 0, 4, 4, 0]);
+    assert_eq!(
+        get(&server, "/v1/maps/a").await,
+        json!({"x": 1, "y": "newer", "z": 3})
+    );
+    assert_eq!(get(&server, "/v1/kv/a").await, "newer");
+    assert_eq!(
+        counts(&recover_nothing(&server, &file, "").await),
+        [0, 0, 4, 5, 0]
+    );
+    let report = recover(&server, &file, "overwrite=true").await;
+    assert_eq!(counts(&report), [0, 5, 4, 0, 0]);
+    assert_eq!(visible(&server).await, before);
+    assert_eq!(get(&server, "/v1/kv/later").await, "stays");
+    recover_nothing(&server, &file, "overwrite=true").await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn only_the_selected_collections_and_prefix_are_recovered() {
+    let (source, target) = (TestServer::start().await, TestServer::start().await);
+    for path in ["kv/in-1", "kv/out", "maps/in-2"] {
+        call(&source, "PUT", &format!("/v1/{path}"), json!({"x": 1})).await;
+    }
+    call(
+        &source,
+        "POST",
+        "/v1/sets/in-3/add",
+        json!({"members": ["x"]}),
+    )
+    .await;
+    let file = backup(&source).await;
+    let report = recover(&target, &file, "collection=kv,sets&prefix=in-").await;
+    assert_eq!(
+        keys(&report["differing"]),
+        ["recovered in-1", "recovered in-3"]
+    );
+    expect_problem(target.get("/v1/kv/out").await, 404, None).await;
+    // A file that is damaged at its end writes nothing.
+    let request = target.request("POST", "/v1/recover");
+    let refused = send(request.body(file[..file.len() - 1].to_vec())).await;
+    expect_problem(refused, 400, Some("body")).await;
+    expect_problem(target.get("/v1/maps/in-2").await, 404, None).await;
+    source.stop().await;
+    target.stop().await;
+}
+
+/// Stores a value without the checks of the service.
+async fn write_directly(server: &TestServer, id: EntityId, fence: Option<Fence>) {
+    let written = server.store.write_batch(move |batch| {
+        batch.write_under(fence.as_ref(), &id, |edit| {
+            let value = kv::encode("text/plain", b"x", None)?;
+            Ok::<_, kv::InvalidValue>((kv::put(&Entity::default(), value, edit.dot, edit.time), ()))
+        })
+    });
+    written.await.expect("durable").expect("accepted");
+}
+
+#[tokio::test]
+async fn expired_and_fenced_keys_are_skipped_and_listed() {
+    let (source, target) = (TestServer::start().await, TestServer::start().await);
+    for path in [
+        "kv/brief?ttl=100",
+        "maps/short?ttl=100",
+        "kv/bound-now",
+        "kv/long?ttl=900",
+    ] {
+        call(&source, "PUT", &format!("/v1/{path}"), json!({"x": 1})).await;
+    }
+    for (server, key) in [(&source, "bound-then"), (&target, "bound-now")] {
+        let id = EntityId::new(Collection::Kv, key).expect("a valid key");
+        let lease = "report".to_owned();
+        write_directly(server, id, Some(Fence { token: 1, lease })).await;
+    }
+    target.clock.advance(Duration::from_secs(200));
+    let report = recover(&target, &backup(&source).await, "overwrite=true").await;
+    assert_eq!(counts(&report), [1, 0, 0, 0, 4]);
+    assert_eq!(
+        keys(&report["skipped"]),
+        [
+            "expired brief",
+            "expired short",
+            "fenced bound-now",
+            "fenced bound-then"
+        ]
+    );
+    expect_problem(target.get("/v1/kv/bound-then").await, 404, None).await;
+    source.stop().await;
+    target.stop().await;
+}
+
+#[tokio::test]
+async fn messages_that_their_topic_does_not_keep_are_skipped() {
+    let server = TestServer::start().await;
+    let mut old = Vec::new();
+    for topic in ["full", "aged"] {
+        call(
+            &server,
+            "PUT",
+            &format!("/v1/topics/{topic}"),
+            json!({"retain_count": 9}),
+        )
+        .await;
+        old.push(post(&server, topic, "old").await);
+        post(&server, topic, "new").await;
+    }
+    let file = backup(&server).await;
+    call(
+        &server,
+        "PUT",
+        "/v1/topics/full",
+        json!({"retain_count": 1}),
+    )
+    .await;
+    call(
+        &server,
+        "PUT",
+        "/v1/topics/aged",
+        json!({"retain_seconds": 100}),
+    )
+    .await;
+    for message in old {
+        delete(&server, &message).await;
+    }
+    server.clock.advance(Duration::from_secs(200));
+    assert_eq!(
+        counts(&recover_nothing(&server, &file, "").await),
+        [0, 0, 2, 2, 2]
+    );
+    // The settings come back first, so one run is enough.
+    let report = recover(&server, &file, "overwrite=true").await;
+    assert_eq!(counts(&report), [2, 2, 2, 0, 0]);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_recovery_neither_splits_merged_contacts_nor_loses_the_version_in_the_trash() {
+    let server = TestServer::start().await;
+    for id in ["ada", "twin", "bo"] {
+        call(
+            &server,
+            "PUT",
+            &format!("/v1/contacts/{id}"),
+            json!({"name": id}),
+        )
+        .await;
+    }
+    let file = backup(&server).await;
+    call(&server, "POST", "/v1/contacts/ada/merge/twin", json!({})).await;
+    call(
+        &server,
+        "PATCH",
+        "/v1/contacts/bo",
+        json!({"note": "newer"}),
+    )
+    .await;
+    delete(&server, "/v1/contacts/bo").await;
+    let report = recover(&server, &file, "").await;
+    assert_eq!(keys(&report["differing"]), ["kept twin", "recovered bo"]);
+    assert_eq!(get(&server, "/v1/contacts/bo").await["note"], Value::Null);
+    let undone = call(&server, "POST", "/v1/contacts/bo/undo", json!({})).await;
+    assert_eq!(undone["note"], "newer");
+    server.stop().await;
+}
