@@ -21,6 +21,7 @@
 //! with the store. This crate does not know clients, or how the two sources are combined.
 
 mod bundle_link;
+mod copy;
 mod datagram;
 pub mod driver;
 mod gossip;
@@ -35,6 +36,7 @@ mod view;
 mod window;
 
 pub use bundle_link::BundleLink;
+pub use copy::{cluster_of_copy, make_copy};
 pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
 pub use gossip::{Gossip, GossipConfig, GossipPeer, GossipTotals};
 pub use member_list::{

@@ -29,7 +29,7 @@ use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::driver::LocalPeer;
+use super::{copy::COPY_KEY, driver::LocalPeer};
 
 /// Maximum number of members that are read. If there are more, those with the lowest replica ids
 /// are read.
@@ -319,6 +319,9 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     listed.vector.clone_from(&member_list.vector);
     let is_whole = |dot| member_list.vector.covers(dot);
     snapshot.list(&listing, &mut |id, entity| {
+        if id.key() == COPY_KEY {
+            return ControlFlow::Continue(());
+        }
         let Ok(incarnation) = Uuid::parse_str(id.key()) else {
             tracing::warn!(
                 entry = id.key(),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use grapevine_cluster::{
-    ClusterView, Gossip, GossipConfig, GossipTotals, Member, MemberList,
+    ClusterView, Gossip, GossipConfig, GossipTotals, Member, MemberList, cluster_of_copy,
     driver::{Driver, DriverConfig, DriverTotals, LocalPeer},
     transport::{TcpConnector, TcpTransport},
 };
@@ -80,8 +80,11 @@ impl NodeCore {
     ) -> Result<Self, NodeError> {
         let store = open_store(config, Arc::clone(&clock)).await?;
         let advertiser = Advertiser::new(config, addresses.peer_addr, http);
-        let started = match check_guarded(config, &store) {
-            Ok(()) => Self::run(config, addresses, advertiser, redis, store.clone(), clock).await,
+        let started = match check_guarded(config, &store).and_then(|()| config_for(config, &store))
+        {
+            Ok(config) => {
+                Self::run(&config, addresses, advertiser, redis, store.clone(), clock).await
+            }
             Err(error) => Err(error),
         };
         if started.is_err() {
@@ -337,6 +340,19 @@ fn check_guarded(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
         return Err(NodeError::PeersUnguarded);
     }
     Ok(())
+}
+
+/// Returns the settings for `store`. A copy has its own cluster, whatever the settings say.
+fn config_for(config: &NodeConfig, store: &Store) -> Result<NodeConfig, NodeError> {
+    let mut config = config.clone();
+    if let Some(cluster) = cluster_of_copy(store)? {
+        tracing::info!(
+            cluster,
+            "this node belongs to a copy, and ignores the setting `cluster`"
+        );
+        config.cluster = cluster;
+    }
+    Ok(config)
 }
 
 fn store_options(config: &NodeConfig) -> StoreOptions {

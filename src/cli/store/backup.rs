@@ -1,29 +1,33 @@
 //! `grapevine backup` and `grapevine restore`: write all data of a node to a file, and make a node
 //! from it.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{io, path::PathBuf, sync::Arc};
 
 use anyhow::Context as _;
 use clap::Args;
+use grapevine_cluster::make_copy;
 use grapevine_contacts::SCHEMA;
 use grapevine_model::rfc3339;
-use grapevine_store::bundle::{RestoreSummary, restore};
+use grapevine_store::{
+    Store,
+    bundle::{RestoreSummary, restore},
+};
 use grapevine_util::clock::SystemClock;
 use indicatif::ProgressBar;
 use serde_json::json;
-use tokio::{fs::File, task::spawn_blocking};
+use tokio::{fs::File, runtime::Handle, task::spawn_blocking};
 
 use crate::{
     bundle::{Node, save_verified},
-    terminal::output::Summary,
+    terminal::output::{Summary, printable},
 };
 
 /// Write a consistent backup of all data of a node to a file
 ///
 /// The node keeps running and accepts writes. The backup is checked while it arrives, and the file
 /// appears only when it is complete. It holds all data of the node, so protect it like the data
-/// directory. `restore` makes a data directory from it; `bundle import` adds its data to a running
-/// node.
+/// directory. `restore` makes a data directory from it; `recover` brings deleted data back into a
+/// running cluster.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine backup --node http://home:7801 -o monday.backup")]
 pub(crate) struct Backup {
@@ -52,11 +56,15 @@ impl Backup {
 
 /// Create a data directory from a backup
 ///
-/// A node that starts with this directory is a new member with the data of the backup. It joins the
-/// existing cluster, or starts a new one. A damaged file and a directory that is not empty are
-/// refused before anything is written.
+/// A node that starts with this directory is a new member with the data of the backup. It dials the
+/// members in the backup, also without seeds, takes over their deletions, and sends them its writes.
+/// With --copy it can never join them. A damaged file and a directory that is not empty are refused
+/// before anything is written.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  grapevine restore monday.backup --data /var/lib/grapevine")]
+#[command(
+    after_help = "Examples:\n  grapevine restore monday.backup --data /var/lib/grapevine\n  \
+    grapevine restore monday.backup --data monday --copy"
+)]
 pub(crate) struct Restore {
     /// Backup, or a bundle that was exported without --since
     #[arg(value_name = "FILE")]
@@ -64,6 +72,9 @@ pub(crate) struct Restore {
     /// Data directory to create; it may exist if it is empty
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
+    /// Make a separate copy, for tests or to look at old data, instead of a member
+    #[arg(long)]
+    copy: bool,
     #[command(flatten)]
     summary: Summary,
 }
@@ -74,21 +85,41 @@ impl Restore {
         let Self {
             file,
             data,
+            copy,
             summary,
         } = self;
         let restoring = move || {
-            restore(&file, &data, Arc::new(SystemClock), SCHEMA)
-                .with_context(|| format!("cannot restore {}", file.display()))
+            let mut new_cluster = None;
+            let finish = |store: &Store| {
+                let cluster = copy.then(|| Handle::current().block_on(make_copy(store)));
+                new_cluster = cluster.transpose().map_err(io::Error::other)?;
+                Ok(())
+            };
+            let restored = restore(&file, &data, Arc::new(SystemClock), SCHEMA, finish)
+                .with_context(|| format!("cannot restore {}", file.display()))?;
+            anyhow::Ok((restored, new_cluster))
         };
-        let RestoreSummary { header, contents } = spawn_blocking(restoring).await??;
+        let (RestoreSummary { header, contents }, new_cluster) =
+            spawn_blocking(restoring).await??;
+        let original = printable(&header.cluster);
         let at = rfc3339(grapevine_crdt::Timestamp::from_unix_ms(header.unix_ms));
         let result = json!({
-            "cluster": header.cluster,
+            "kind": if copy { "copy" } else { "member" },
+            "cluster": new_cluster.unwrap_or(header.cluster),
             "node": header.node,
             "at": at,
             "partitions": contents.partitions,
             "entities": contents.entities,
         });
-        summary.print(&result)
+        summary.print(&result)?;
+        if copy {
+            eprintln!("grapevine: this is a copy; it can never join the cluster {original}");
+        } else {
+            eprintln!(
+                "grapevine: this is a member of the cluster {original}; it will dial the other \
+                 members and exchange writes with them. For a separate copy, use --copy"
+            );
+        }
+        Ok(())
     }
 }

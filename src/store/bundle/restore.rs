@@ -65,11 +65,14 @@ pub enum RestoreError {
 
 /// Makes a store in `directory`, which must be empty or missing, from the backup `file`. Blocks, so
 /// call it on a thread of a runtime where that is allowed.
+///
+/// `finish` can change the store before its files get their final names.
 pub fn restore(
     file: &Path,
     directory: &Path,
     clock: Arc<dyn WallClock>,
     schema: &'static Schema,
+    finish: impl FnOnce(&Store) -> io::Result<()>,
 ) -> Result<RestoreSummary, RestoreError> {
     let open = || {
         File::open(file)
@@ -83,8 +86,10 @@ pub fn restore(
     };
     let created = prepare(directory)?;
     let partial = directory.join(PARTIAL);
-    let restored = fill(&partial, open()?, &header, clock, schema)
-        .and_then(|()| install_files(&partial, directory).map_err(failed));
+    let restored = fill(&partial, open()?, &header, clock, schema, |store| {
+        finish(store).map_err(failed)
+    })
+    .and_then(|()| install_files(&partial, directory).map_err(failed));
     match restored {
         Ok(()) => Ok(RestoreSummary { header, contents }),
         Err(error) => {
@@ -133,6 +138,7 @@ fn fill(
     header: &BundleHeader,
     clock: Arc<dyn WallClock>,
     schema: &'static Schema,
+    finish: impl FnOnce(&Store) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
     let now_unix_ms = clock.unix_ms();
     let store = Store::open(StoreOptions::new(partial, schema), clock)?;
@@ -143,9 +149,10 @@ fn fill(
     };
     // A new store has no evictions and imports everything.
     let import_result = importer.import(input, &mut |_| Ok(Admission::Merge));
+    let result = import_result.map_err(RestoreError::from);
+    let result = result.and_then(|_| finish(&store));
     Handle::current().block_on(store.close());
-    import_result?;
-    Ok(())
+    result
 }
 
 /// Moves the files to their place, the write-ahead log last: without it, `data.redb` does not open.
@@ -217,7 +224,7 @@ mod tests {
 
     async fn restored(file: &Path, directory: &Path) -> Result<RestoreSummary, RestoreError> {
         let (file, directory) = (file.to_owned(), directory.to_owned());
-        let restore = move || restore(&file, &directory, Arc::new(SystemClock), SCHEMA);
+        let restore = move || restore(&file, &directory, Arc::new(SystemClock), SCHEMA, |_| Ok(()));
         spawn_blocking(restore)
             .await
             .expect("the task does not panic")

@@ -1,0 +1,56 @@
+//! Copies: stores that were restored from a backup, and can never join the cluster of the backup.
+//!
+//! A copy is a cluster of its own, with a random name that replaces the setting `cluster`. Peers
+//! and bundles of other clusters are refused in both directions. The name is replicated data, so it
+//! also binds the nodes that join the copy, and the nodes that are restored from its backups.
+
+use std::convert::Infallible;
+
+use grapevine_crdt::{FieldKey, Value};
+use grapevine_model::{Collection, EntityId, register_cell};
+use grapevine_store::{Edit, Store, StoreError, WriteError};
+use uuid::Uuid;
+
+use super::member_list::{MemberList, MemberListError};
+
+/// The key of the name in the collection of members, and the name of its register.
+pub(crate) const COPY_KEY: &str = "copy";
+
+/// Makes `store` a copy, and returns the name of its new cluster. It forgets all members, so that
+/// it neither dials them nor waits for them.
+pub async fn make_copy(store: &Store) -> Result<String, MemberListError> {
+    let member_list = MemberList::new(store.clone());
+    let listed = member_list.read()?;
+    for replica in listed.incarnations() {
+        member_list.remove(replica).await?;
+    }
+    for eviction in listed.evictions {
+        member_list.clear(eviction).await?;
+    }
+    let (_, random) = Uuid::now_v7().as_u64_pair();
+    let cluster = format!("copy-{random:016x}");
+    let name = Value::Bytes(cluster.clone().into_bytes());
+    let put = |edit: Edit<'_>| {
+        Ok::<_, Infallible>((vec![register_cell(field(), name, edit.dot, edit.time)], ()))
+    };
+    match store.write(id(), put).await {
+        Ok(()) => Ok(cluster),
+        Err(WriteError::Rejected(never)) => match never {},
+        Err(WriteError::Store(error)) => Err(error.into()),
+    }
+}
+
+/// Returns the name of the cluster if `store` belongs to a copy.
+pub fn cluster_of_copy(store: &Store) -> Result<Option<String>, StoreError> {
+    let entity = store.snapshot().entity(&id())?.unwrap_or_default();
+    let name = entity.field(&field()).and_then(|it| it.winner().bytes());
+    Ok(name.map(|name| String::from_utf8_lossy(name).into_owned()))
+}
+
+fn id() -> EntityId {
+    EntityId::new(Collection::Members, COPY_KEY).expect("a short word is a valid key")
+}
+
+fn field() -> FieldKey {
+    FieldKey::Register(COPY_KEY.to_owned())
+}
