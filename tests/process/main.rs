@@ -32,4 +32,5 @@ mod secrets;
 mod torn;
 #[cfg(feature = "otlp")]
 mod traces;
+mod undo;
 mod unread;
