@@ -4,7 +4,7 @@
 //! that knows it, it changes nothing.
 
 use grapevine_crdt::{Cell, Dot, FieldCell, FieldKey, Rank, Value};
-use grapevine_model::EditOutcome;
+use grapevine_model::{DELETION_PREFIX, EditOutcome};
 
 use super::Observation;
 use crate::{offline_client::DecidedEdit, world::World};
@@ -27,6 +27,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
 fn timed(decided: &DecidedEdit) -> impl Iterator<Item = &FieldCell> {
     decided.cells.iter().filter(|cell| {
         let own = matches!(&cell.field, FieldKey::Attribute(name) if BOOKKEEPING.contains(&name.as_str()));
+        // A deletion mark is not a value either. It records when the deletion arrived.
+        let own = own || cell.field.attribute() == Some(DELETION_PREFIX);
         // An attribute that is restored with the entity keeps its value.
         let stored = decided.entity.field(&cell.field);
         let again = stored.is_some_and(|stored| {
