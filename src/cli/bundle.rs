@@ -45,6 +45,8 @@ enum Action {
     )]
     Export(Export),
     /// Import a file into a node
+    ///
+    /// An import never undoes a deletion. `recover` brings deleted data back from a backup.
     #[command(
         after_help = "Example:\n  grapevine bundle import for-the-ship --node http://ship:7801"
     )]

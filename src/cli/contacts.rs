@@ -16,7 +16,7 @@ use self::{
     export::Export,
     fields::{Add, Edit},
     import::Import,
-    lookup::{exact_id_of, id_of},
+    lookup::{any_id_of, exact_id_of, id_of},
     photo::PhotoOf,
     trash::{Restore, Trash},
 };
@@ -216,11 +216,11 @@ impl Contacts {
             Action::Import(import) => import.run(&client, &mut output).await?,
             Action::Export(export) => export.run(&client).await?,
             Action::History { id, limit } => {
-                let id = id_of(&client, &id).await?;
+                let id = any_id_of(&client, &id).await?;
                 history::list(&client, &mut output, &id, &limit).await?;
             }
             Action::Undo(Id { id }) => {
-                let id = id_of(&client, &id).await?;
+                let id = any_id_of(&client, &id).await?;
                 history::undo(&client, &mut output, &id).await?;
             }
             Action::Trash(trash) => trash.run(&client, &mut output).await?,

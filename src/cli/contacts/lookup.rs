@@ -1,9 +1,10 @@
 //! Finds the id of a contact by its name.
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use grapevine_client::Client;
 use grapevine_contacts::{contact_key, is_same_text};
 
+use super::trash::find_deleted;
 use crate::terminal::output::printable;
 
 /// Maximum number of search results that are compared with a name. Contacts with all of its words
@@ -16,26 +17,44 @@ pub(super) const MAX_LISTED: usize = 20;
 /// matter. If no contact matches, returns `named` as id, because it may be the id of a removed
 /// contact.
 pub(crate) async fn id_of(client: &Client, named: &str) -> anyhow::Result<String> {
-    find(client, named, &is_same_text).await
+    as_id(find(client, named, &is_same_text).await?, named)
+}
+
+/// Like [`id_of`], and also looks for the name in the trash.
+pub(crate) async fn any_id_of(client: &Client, named: &str) -> anyhow::Result<String> {
+    let found = match find(client, named, &is_same_text).await? {
+        Some(id) => Some(id),
+        None => find_deleted(client, named).await?,
+    };
+    as_id(found, named)
 }
 
 /// Like [`id_of`], but the name must match exactly: removing `ada` twice must not remove Ada.
 pub(crate) async fn exact_id_of(client: &Client, named: &str) -> anyhow::Result<String> {
-    find(client, named, &|one, other| one == other).await
+    as_id(
+        find(client, named, &|one, other| one == other).await?,
+        named,
+    )
+}
+
+/// Returns the id that was found, or else `named` if it can be an id.
+fn as_id(found: Option<String>, named: &str) -> anyhow::Result<String> {
+    let id = found.or_else(|| contact_key(named).is_ok().then(|| named.to_owned()));
+    id.with_context(|| format!("no contact is called {}", printable(named)))
 }
 
 async fn find(
     client: &Client,
     named: &str,
     is_same: &(dyn Fn(&str, &str) -> bool + Sync),
-) -> anyhow::Result<String> {
+) -> anyhow::Result<Option<String>> {
     let id = contact_key(named);
     if uuid::Uuid::try_parse(named).is_ok() {
-        return Ok(named.to_owned());
+        return Ok(Some(named.to_owned()));
     }
     if id.is_ok() {
         match client.contacts().get(named).await {
-            Ok(_) => return Ok(named.to_owned()),
+            Ok(_) => return Ok(Some(named.to_owned())),
             Err(error) if error.is_not_found() => {}
             Err(error) => return Err(error.into()),
         }
@@ -50,12 +69,11 @@ async fn find(
             .filter(|it| it.name == named)
             .collect::<Vec<_>>()[..]
     {
-        return Ok(one.id.clone());
+        return Ok(Some(one.id.clone()));
     }
     match &found[..] {
-        [] if id.is_ok() => Ok(named.to_owned()),
-        [] => bail!("no contact is called {}", printable(named)),
-        [one] => Ok(one.id.clone()),
+        [] => Ok(None),
+        [one] => Ok(Some(one.id.clone())),
         several => {
             let listed = several.iter().take(MAX_LISTED).map(|contact| {
                 let phone = contact.phones.first().map(|phone| phone.number.as_str());

@@ -112,7 +112,7 @@ impl Restore {
 
 /// Returns the id of the only entry of the trash that is called `name`; `None` if there is none.
 /// Case and accents matter only if several entries match.
-async fn find_deleted(client: &Client, name: &str) -> anyhow::Result<Option<String>> {
+pub(super) async fn find_deleted(client: &Client, name: &str) -> anyhow::Result<Option<String>> {
     let mut list = client.trash().list(Some(name), None);
     let mut found = Vec::new();
     while found.len() < MAX_COMPARED
