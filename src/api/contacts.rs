@@ -193,6 +193,8 @@ pub struct Contact {
     pub addresses: Vec<PostalAddress>,
     /// The organization or employer.
     pub organization: Option<String>,
+    /// The department in the organization. `; ` separates its levels, as in `Sales; North`.
+    pub department: Option<String>,
     /// The job title.
     pub title: Option<String>,
     /// The birthday: `YYYY-MM-DD`, or `--MM-DD` if the year is not known.
@@ -243,6 +245,9 @@ pub struct ContactBody {
     /// The organization or employer.
     #[schema(max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$")]
     pub organization: Option<String>,
+    /// The department in the organization. `; ` separates its levels, as in `Sales; North`.
+    #[schema(max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$")]
+    pub department: Option<String>,
     /// The job title.
     #[schema(max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$")]
     pub title: Option<String>,
@@ -319,6 +324,7 @@ impl From<Contact> for ContactBody {
             name_parts: contact.name_parts,
             nickname: contact.nickname,
             organization: contact.organization,
+            department: contact.department,
             title: contact.title,
             birthday: contact.birthday,
             address: contact.address,

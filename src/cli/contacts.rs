@@ -393,6 +393,7 @@ pub(super) fn described(contact: &Contact) -> String {
     for (name, value) in [
         ("nickname", &contact.nickname),
         ("organization", &contact.organization),
+        ("department", &contact.department),
         ("title", &contact.title),
         ("birthday", &contact.birthday),
         ("address", &contact.address),

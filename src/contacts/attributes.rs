@@ -6,10 +6,11 @@ use grapevine_crdt::{Entity, FieldKey};
 pub(super) use grapevine_model::{Attributes, visible_attributes as visible};
 
 /// The scalar fields, in the order in which they are shown.
-pub(super) const SCALARS: [&str; 7] = [
+pub(super) const SCALARS: [&str; 8] = [
     NAME,
     NICKNAME,
     ORGANIZATION,
+    DEPARTMENT,
     "title",
     "birthday",
     "address",
@@ -18,6 +19,7 @@ pub(super) const SCALARS: [&str; 7] = [
 pub(super) const NAME: &str = "name";
 pub(super) const NICKNAME: &str = "nickname";
 pub(super) const ORGANIZATION: &str = "organization";
+pub(super) const DEPARTMENT: &str = "department";
 pub(super) const CREATED: &str = "created";
 pub(super) const TOUCHED: &str = "touched";
 pub(super) const SOURCE: &str = "source";

@@ -42,7 +42,16 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
     };
     let updated = updated(entity);
     let created = map.get(CREATED).and_then(decode_time).unwrap_or(updated);
-    let [name, nickname, organization, title, birthday, address, note] = SCALARS.map(text);
+    let [
+        name,
+        nickname,
+        organization,
+        department,
+        title,
+        birthday,
+        address,
+        note,
+    ] = SCALARS.map(text);
     let raw = RawProperty::read_all(entity);
     Some(Contact {
         id: id.to_owned(),
@@ -54,6 +63,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
         urls: elements(entity, Kind::Url),
         addresses: elements(entity, Kind::Address),
         organization,
+        department,
         title,
         birthday,
         address,

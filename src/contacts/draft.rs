@@ -38,6 +38,8 @@ pub struct ContactDraft {
     pub(crate) nickname: Option<String>,
     /// The organization that the person works for.
     pub(crate) organization: Option<String>,
+    /// The department in the organization.
+    pub(crate) department: Option<String>,
     /// Job title.
     pub title: Option<String>,
     /// `YYYY-MM-DD` or `--MM-DD`.
@@ -80,6 +82,7 @@ impl ContactDraft {
             name: scalar("name", body.name)?.unwrap_or_default(),
             nickname: scalar("nickname", body.nickname)?,
             organization: scalar("organization", body.organization)?,
+            department: scalar("department", body.department)?,
             title: scalar("title", body.title)?,
             birthday: scalar("birthday", body.birthday)?,
             address: scalar("address", body.address)?,
@@ -144,6 +147,7 @@ impl ContactDraft {
             "name" => Some(self.name.as_str()),
             "nickname" => self.nickname.as_deref(),
             "organization" => self.organization.as_deref(),
+            "department" => self.department.as_deref(),
             "title" => self.title.as_deref(),
             "birthday" => self.birthday.as_deref(),
             "address" => self.address.as_deref(),
@@ -161,7 +165,7 @@ impl ContactDraft {
         };
         let separator = match field {
             "note" => "\n",
-            "nickname" | "organization" | "title" => "; ",
+            "nickname" | "organization" | "department" | "title" => "; ",
             _ => return (stored == text).then_some(true),
         };
         if stored.split(separator).all(|stored| stored != text) {
@@ -197,6 +201,7 @@ impl ContactDraft {
             "name" => self.name = text.unwrap_or_default(),
             "nickname" => self.nickname = text,
             "organization" => self.organization = text,
+            "department" => self.department = text,
             "title" => self.title = text,
             "birthday" => self.birthday = text,
             "address" => self.address = text,
@@ -485,6 +490,7 @@ impl From<&Contact> for ContactDraft {
             name_parts: contact.name_parts.clone(),
             nickname: contact.nickname.clone(),
             organization: contact.organization.clone(),
+            department: contact.department.clone(),
             title: contact.title.clone(),
             birthday: contact.birthday.clone(),
             address: contact.address.clone(),

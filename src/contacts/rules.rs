@@ -8,7 +8,7 @@ pub(super) use grapevine_api::InvalidField;
 pub(crate) const MAX_CONTACT_ID_CHARS: usize = 128;
 /// Maximum number of characters of a name.
 pub(crate) const MAX_NAME_CHARS: usize = 256;
-/// Maximum number of characters of an organization or a title.
+/// Maximum number of characters of an organization, a department or a title.
 pub(crate) const MAX_LINE_CHARS: usize = 256;
 /// Maximum number of characters of an address.
 pub(crate) const MAX_ADDRESS_CHARS: usize = 1_024;

@@ -58,6 +58,7 @@
  * @property {NameParts | null} name_parts
  * @property {string | null} nickname
  * @property {string | null} organization
+ * @property {string | null} department
  * @property {string | null} title
  * @property {string | null} birthday
  * @property {string | null} address

@@ -25,6 +25,9 @@ struct Texts {
     /// Company or organization
     #[arg(long)]
     organization: Option<String>,
+    /// Department in the organization
+    #[arg(long)]
+    department: Option<String>,
     /// Job title
     #[arg(long)]
     title: Option<String>,
@@ -229,6 +232,7 @@ impl Texts {
         for (given, field) in [
             (&self.nickname, &mut draft.nickname),
             (&self.organization, &mut draft.organization),
+            (&self.department, &mut draft.department),
             (&self.title, &mut draft.title),
             (&self.birthday, &mut draft.birthday),
             (&self.address, &mut draft.address),

@@ -38,8 +38,8 @@ pub struct ColumnMap(BTreeMap<String, Option<Column>>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not valid in a column map: write Column=field;Column=field, with the fields id, name, prefix, given, middle, family, \
-     suffix, nickname, organization, title, birthday, birthday:dmy, birthday:mdy, address, note, groups, phone, phone:label, \
-     email, email:label, url, url:label, or - to ignore the column"
+     suffix, nickname, organization, department, title, birthday, birthday:dmy, birthday:mdy, address, note, groups, phone, \
+     phone:label, email, email:label, url, url:label, or - to ignore the column"
 )]
 pub struct InvalidMap(String);
 
@@ -105,6 +105,7 @@ fn own(field: &str) -> Option<Column> {
         "name" => Column::Scalar("name"),
         "nickname" => Column::Scalar("nickname"),
         "organization" => Column::Scalar("organization"),
+        "department" => Column::Scalar("department"),
         "title" => Column::Scalar("title"),
         "birthday" => Column::Birthday(None),
         "note" => Column::Scalar("note"),
@@ -136,6 +137,7 @@ fn recognised(key: &str) -> Option<Column> {
             Column::Scalar("organization")
         }
         "job title" | "organization title" | "organization 1 - title" => Column::Scalar("title"),
+        "organization department" | "organization 1 - department" => Column::Scalar("department"),
         "notes" => Column::Scalar("note"),
         "birth year" => Column::BirthdayPart(0),
         "birth month" => Column::BirthdayPart(1),

@@ -32,7 +32,7 @@ const SEPARATOR: &str = " ::: ";
 
 /// The first columns of every export. The names are Google's, except for `Address`, which holds an
 /// address without parts.
-const SCALARS: [&str; 14] = [
+const SCALARS: [&str; 15] = [
     "Id",
     "Name",
     "Last Name",
@@ -43,6 +43,7 @@ const SCALARS: [&str; 14] = [
     "Nickname",
     "Organization Name",
     "Organization Title",
+    "Organization Department",
     "Birthday",
     "Address",
     "Notes",
@@ -85,6 +86,7 @@ pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
         or_empty(contact.nickname),
         or_empty(contact.organization),
         or_empty(contact.title),
+        or_empty(contact.department),
         or_empty(contact.birthday),
         or_empty(contact.address),
         or_empty(contact.note),

@@ -11,14 +11,16 @@ use grapevine_crdt::{Entity, LwwMap};
 
 use super::{
     convert::{data, line_in},
-    fields::{WHOLE_ADDRESS, WHOLE_NAME, address_text, day_line, label_of_types},
+    fields::{
+        WHOLE_ADDRESS, WHOLE_NAME, address_text, day_line, label_of_types, organization_parts,
+    },
     parser::{OWN_ID, raw_labels, reread, reread_all, uid_and_id},
     text::{escaped, push_line, structured},
     version::CardVersion,
 };
 use crate::{
     address_parts::AddressParts,
-    attributes::{CARD_UID, SCALARS},
+    attributes::{CARD_UID, DEPARTMENT, ORGANIZATION, SCALARS},
     draft::ContactDraft,
     element::{ElementDraft, Kind},
     name_parts::{NameParts, NamePartsExt as _},
@@ -165,6 +167,10 @@ impl<'a> Export<'a> {
                 self.covered.insert(scalar);
                 return LineRole::Field;
             }
+            if scalar == ORGANIZATION {
+                let is_current = has_same(&draft, self.contact, scalar);
+                return LineRole::for_field(is_current && self.covered.insert(scalar));
+            }
             let current = self.contact.scalar(scalar);
             // Older versions stored the parts of an address as one text.
             let whole = (scalar == "address").then(|| address_text(raw)).flatten();
@@ -218,9 +224,12 @@ impl<'a> Export<'a> {
         self.identity();
         let contact = self.contact;
         for field in SCALARS {
-            if !self.covered.contains(field)
-                && let Some(text) = contact.scalar(field)
-            {
+            if self.covered.contains(field) || field == DEPARTMENT {
+                continue;
+            }
+            if field == ORGANIZATION {
+                self.organization();
+            } else if let Some(text) = contact.scalar(field) {
                 self.scalar(field, text);
             }
         }
@@ -237,6 +246,16 @@ impl<'a> Export<'a> {
             if self.lists[list].lines.iter().all(Option::is_none) {
                 self.elements(list, usize::MAX);
             }
+        }
+    }
+
+    /// Writes the organization and the department, which share a line.
+    fn organization(&mut self) {
+        let contact = self.contact;
+        let parts = organization_parts(contact.scalar(ORGANIZATION), contact.scalar(DEPARTMENT));
+        if parts != [""] {
+            let parts: Vec<_> = parts.into_iter().map(Some).collect();
+            self.line(&format!("ORG:{}", structured(&parts)));
         }
     }
 
@@ -279,7 +298,6 @@ impl<'a> Export<'a> {
         let value = escaped(text);
         let line = match field {
             "name" => format!("FN:{value}"),
-            "organization" => format!("ORG:{value}"),
             "title" => format!("TITLE:{value}"),
             "birthday" => day_line("BDAY", text, self.version),
             "address" => format!("{WHOLE_ADDRESS};;{value};;;;"),
@@ -424,9 +442,15 @@ fn joined(contact: &ContactDraft, raw: &[RawProperty]) -> BTreeSet<&'static str>
     let is_joined = |scalar: &&'static str| {
         let is_of_field = |raw: &&RawProperty| raw.field.as_deref() == Some(*scalar);
         raw.iter().filter(is_of_field).nth(1).is_some()
-            && reread_all(raw.iter().filter(is_of_field)).scalar(scalar) == contact.scalar(scalar)
+            && has_same(&reread_all(raw.iter().filter(is_of_field)), contact, scalar)
     };
     SCALARS.into_iter().filter(is_joined).collect()
+}
+
+/// Whether two contacts have the same values in the line of `scalar`.
+fn has_same(one: &ContactDraft, other: &ContactDraft, scalar: &str) -> bool {
+    one.scalar(scalar) == other.scalar(scalar)
+        && (scalar != ORGANIZATION || one.department == other.department)
 }
 
 /// Whether a word of a label can be written as a type, and is read back unchanged.

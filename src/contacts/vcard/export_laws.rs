@@ -165,6 +165,44 @@ fn an_export_has_the_edited_values_and_not_those_of_the_card() {
     assert_eq!(lines(&text), expected);
 }
 
+/// Imports a card with these lines, applies `patch`, and returns the lines of its export.
+fn lines_after(card: &str, patch: impl Fn(&crate::Contact) -> Value) -> Vec<String> {
+    let text = format!("BEGIN:VCARD\nVERSION:3.0\nUID:u\nFN:Ada\nN:L;Ada;;;\n{card}\nEND:VCARD");
+    let card = cards(text.as_bytes()).remove(0);
+    let (id, mut entity) = (&card.identity.id, imported(&card));
+    let contact = read_contact(id, &entity).expect("the contact is visible");
+    let draft = ContactDraft::patched(&contact, &patch(&contact)).expect("the patch is valid");
+    let stamp = WriteStamp {
+        dot: Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(2)),
+        time: Timestamp::from_unix_ms(2),
+        ..stamp()
+    };
+    for cell in edits::put(&entity, &draft, stamp).0 {
+        entity.merge_cell(cell);
+    }
+    let text = export_card(id, &entity, CardVersion::V3).expect("the contact is visible");
+    let frame = ["BEGIN:", "VERSION:", "UID:", "FN:", "N:", "END:"];
+    let mut lines = lines(&text);
+    lines.retain(|line| !frame.iter().any(|start| line.starts_with(start)));
+    lines
+}
+
+#[test]
+fn organization_and_department_are_edited_separately() {
+    for (card, patch, line) in [
+        ("ORG:A;B", json!({"organization": "X"}), "ORG:X;B"),
+        ("ORG:A;B;C", json!({"organization": "X;"}), "ORG:X\\;;B;C"),
+        ("ORG:A;B;", json!({"department": "Y; Z"}), "ORG:A;Y;Z"),
+        ("ORG:A;B;", json!({"note": null}), "ORG:A;B;"),
+        ("ORG:A;B", json!({"organization": null}), "ORG:;B"),
+        ("ORG:A;B", json!({"department": null}), "ORG:A"),
+        ("ORG:;B", json!({"organization": "X"}), "ORG:X;B"),
+        ("ORG:A\nORG:;B", json!({"organization": "X"}), "ORG:X;B"),
+    ] {
+        assert_eq!(lines_after(card, |_| patch.clone()), [line], "{card}");
+    }
+}
+
 #[test]
 fn an_export_has_the_edited_name_parts_and_not_those_of_the_card() {
     let text = "BEGIN:VCARD\nVERSION:3.0\nUID:u\nFN:Ada\nN;SORT-AS=L:Lovelace;Ada;;;\nEND:VCARD";

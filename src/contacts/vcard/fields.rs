@@ -21,6 +21,27 @@ pub(crate) const WHOLE_NAME: &str = "N;X-GRAPEVINE-FIELD=name:";
 /// street.
 pub(crate) const WHOLE_ADDRESS: &str = "ADR;X-GRAPEVINE-FIELD=address:";
 
+/// Separates the units of an `ORG` line in the department of a contact.
+pub(crate) const UNIT_SEPARATOR: &str = "; ";
+
+/// Returns the components of an `ORG` line: the organization, then the units of the department.
+pub(crate) fn organization_parts<'a>(
+    organization: Option<&'a str>,
+    department: Option<&'a str>,
+) -> Vec<&'a str> {
+    let mut parts = vec![organization.unwrap_or_default()];
+    if let Some(department) = department {
+        // An import trims units, and leaves out empty ones.
+        let is_unit = |unit: &str| !unit.is_empty() && unit == unit.trim();
+        if department.split(UNIT_SEPARATOR).all(is_unit) {
+            parts.extend(department.split(UNIT_SEPARATOR));
+        } else {
+            parts.push(department);
+        }
+    }
+    parts
+}
+
 /// Returns the labels of groups (`item1.X-ABLabel`) with the names of the groups.
 pub(crate) fn labels(properties: &[Option<Property>]) -> Vec<(String, String)> {
     properties

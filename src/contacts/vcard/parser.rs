@@ -9,8 +9,8 @@ use calcard::vcard::VCardProperty;
 use super::{
     RejectedProperty,
     fields::{
-        WHOLE_ADDRESS, WHOLE_NAME, basic_day, begins, day_of, fit_name, fit_parts, label, labels,
-        name_parts,
+        UNIT_SEPARATOR, WHOLE_ADDRESS, WHOLE_NAME, basic_day, begins, day_of, fit_name, fit_parts,
+        label, labels, name_parts, organization_parts,
     },
     lines::Line,
     property::Property,
@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     address_parts::AddressParts,
+    attributes::{DEPARTMENT, ORGANIZATION},
     draft::{ContactDraft, fit_content, fit_group},
     element::{ElementDraft, Kind},
     identity::{id_of_uid, parse_uuid},
@@ -128,7 +129,7 @@ impl CardParser {
             VCardProperty::Title => self.scalar("title", line, property),
             VCardProperty::Note => self.scalar("note", line, property),
             VCardProperty::Nickname => self.scalar("nickname", line, property),
-            VCardProperty::Org => self.scalar("organization", line, property),
+            VCardProperty::Org => self.organization(line, property),
             VCardProperty::Bday => self.birthday(line, property),
             VCardProperty::Adr if begins(line, WHOLE_ADDRESS) => self.whole_address(property),
             VCardProperty::Adr => self.address(property),
@@ -193,6 +194,27 @@ impl CardParser {
             self.joined.insert(field);
         }
         Some(FieldMapping::new(field, complete))
+    }
+
+    /// Reads the organization, and the units after it as the department.
+    fn organization(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+        let texts = property.components();
+        let (name, units) = texts.split_first()?;
+        let units = units.iter().filter(|unit| !unit.is_empty());
+        let units: Vec<&str> = units.map(String::as_str).collect();
+        let name = scalar_rule(ORGANIZATION).fit(name);
+        let department = scalar_rule(DEPARTMENT).fit(&units.join(UNIT_SEPARATOR));
+        let written = organization_parts(name.as_deref(), department.as_deref());
+        let complete = written == texts && self.has_only_text(line, property);
+        let is_further = self.draft.organization.is_some() || self.draft.department.is_some();
+        let mut is_taken = false;
+        for (field, text) in [(ORGANIZATION, name), (DEPARTMENT, department)] {
+            is_taken |= text.is_some_and(|text| self.draft.join_scalar(field, text).is_some());
+        }
+        if is_taken && is_further {
+            self.joined.insert(ORGANIZATION);
+        }
+        is_taken.then_some(FieldMapping::new(ORGANIZATION, complete))
     }
 
     fn birthday(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {

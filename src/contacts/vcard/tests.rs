@@ -55,7 +55,7 @@ const SAMPLE_LINES: usize = 167;
 
 #[test]
 fn a_line_is_kept_if_its_field_does_not_hold_all_of_it() {
-    let text = "BEGIN:VCARD\nVERSION:3.0\nFN:Ada\nTEL;TYPE=HOME:1\nTEL;TYPE=home,pref:2\nORG:A;B\nEND:VCARD";
+    let text = "BEGIN:VCARD\nVERSION:3.0\nFN:Ada\nTEL;TYPE=HOME:1\nTEL;TYPE=home,pref:2\nORG:A;B;\nEND:VCARD";
     let file = CardFile::read(text.as_bytes(), None, 1).expect("the file can be read");
     let card = file.cards[0].as_ref().expect("the card is valid");
     assert_eq!(card.taken_names, ["FN", "TEL", "TEL", "ORG"]);
@@ -68,7 +68,7 @@ fn a_line_is_kept_if_its_field_does_not_hold_all_of_it() {
         raw,
         [
             ("TEL;TYPE=home,pref:2", Some("phones")),
-            ("ORG:A;B", Some("organization"))
+            ("ORG:A;B;", Some("organization"))
         ]
     );
 }

@@ -217,7 +217,7 @@ fn example_contact() -> Value {
             "extended": null
         }],
         "organization": "Analytical Engines", "title": "Countess", "birthday": "1815-12-10",
-        "address": null, "note": null,
+        "department": null, "address": null, "note": null,
         "groups": ["friends"],
         "photo": null, "created_at": "2025-06-01T12:00:00.000Z",
         "updated_at": "2025-06-01T12:00:00.000Z", "version": "BAENcpebezQB", "revived": false,

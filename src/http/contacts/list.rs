@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The fields of a contact in responses.
-const FIELDS: [&str; 21] = [
+const FIELDS: [&str; 22] = [
     "id",
     "version",
     "name",
@@ -33,6 +33,7 @@ const FIELDS: [&str; 21] = [
     "urls",
     "addresses",
     "organization",
+    "department",
     "title",
     "birthday",
     "address",

@@ -90,6 +90,7 @@ export default {
     suffix: "After the name",
     nickname: "Nickname",
     organization: "Organization",
+    department: "Department",
     title: "Job title",
     phones: "Phone",
     emails: "E-mail",

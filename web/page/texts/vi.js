@@ -92,6 +92,7 @@ export default {
     suffix: "Phần sau tên",
     nickname: "Biệt danh",
     organization: "Tổ chức",
+    department: "Phòng ban",
     title: "Chức danh",
     phones: "Điện thoại",
     emails: "E-mail",
