@@ -189,7 +189,7 @@ settings! {
     /// How long deletions are remembered, positions of clients are valid, and offline edits are
     /// accepted
     #[arg(long, help_heading = "Storage", value_name = "S")]
-    remember_deletions_s: u64 = 604_800, allow number::<u64>(1..=31_536_000, "seconds");
+    remember_deletions_s: u64 = 2_592_000, allow number::<u64>(1..=31_536_000, "seconds");
     /// Space for remembered deletions; above this limit, the oldest are forgotten sooner
     #[arg(long, help_heading = "Storage", value_name = "MIB")]
     remember_deletions_mib: u64 = 1_024, allow number::<u64>(1..=1_048_576, "MiB");

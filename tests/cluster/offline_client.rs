@@ -459,8 +459,10 @@ async fn an_invalid_offline_edit_is_rejected_alone_and_the_others_are_applied() 
         assert_eq!(result["status"], expected, "{index}: {result}");
     }
     assert_eq!(text(ann, "good").await, "1");
-    // Nodes remember for a week which edits they have received.
-    let late = [client.put("late", 8 * 24 * HOUR_MS, "1")];
+    // Nodes remember for 30 days which edits they have received.
+    let in_time = [client.put("in-time", 29 * 24 * HOUR_MS, "1")];
+    assert_eq!(client.merge(ann, &in_time).await[0]["status"], "applied");
+    let late = [client.put("late", 31 * 24 * HOUR_MS, "1")];
     assert_eq!(client.merge(ann, &late).await[0]["status"], "too_old");
     assert_eq!(
         send(ann.request("GET", "/v1/kv/bad"))

@@ -39,7 +39,7 @@ pub(crate) struct ChangesQuery {
 /// List the changes since a token
 ///
 /// The list has contacts, counters, key-values, maps and members of sets, and also deletions. A
-/// token is valid for seven days, on every node, for the same `collection` and `prefix`.
+/// token is valid for 30 days, on every node, for the same `collection` and `prefix`.
 #[utoipa::path(
     get, path = "/v1/changes", tag = "offline", operation_id = "getChanges",
     params(ChangesQuery, SessionTokenHeader),

@@ -63,11 +63,11 @@ pub struct TombstoneRetention {
 }
 
 impl Default for TombstoneRetention {
-    /// Seven days, 1 GiB.
+    /// 30 days, 1 GiB.
     fn default() -> Self {
         Self {
             keeping: CheckpointRetention {
-                good_for_ms: 7 * 24 * 60 * 60 * 1_000,
+                good_for_ms: 30 * 24 * 60 * 60 * 1_000,
                 period_ms: 10_000,
             },
             max_bytes: 1_024 * 1_024 * 1_024,
