@@ -258,6 +258,12 @@ fn new_id(kind: Kind, content: &str, taken: &mut BTreeSet<String>) -> String {
     id
 }
 
+/// Whether `id` is the id that an element got when it was added with `content`. Only the first
+/// two elements with equal content are recognized.
+pub(super) fn began_as(id: &str, kind: Kind, content: &str) -> bool {
+    (0..2).any(|attempt| short_id(&[kind.prefix(), content], attempt) == id)
+}
+
 /// Derives a short id from `parts` and `attempt`.
 pub(super) fn short_id(parts: &[&str], attempt: u64) -> String {
     let mut hasher = blake3::Hasher::new();

@@ -26,6 +26,7 @@ mod merge;
 mod name_parts;
 mod offline;
 pub mod order;
+mod partial_edit;
 mod patch;
 mod phone_digits;
 mod phone_parser;

@@ -34,8 +34,9 @@ pub(super) fn read_operation(
         "create" => (create(edit, id)?, &["contact"]),
         "patch" => {
             let patch = edit.get("patch").ok_or("patch is missing")?;
-            let patch = ContactPatch::read(patch).map_err(|error| error.to_string())?;
-            (Operation::Patch(patch), &["patch"])
+            let base = edit.get("base").unwrap_or(&Value::Null);
+            let patch = ContactPatch::read(patch, base).map_err(|error| error.to_string())?;
+            (Operation::Patch(patch), &["patch", "base"])
         }
         "remove" => (Operation::Remove, &[]),
         _ => return Ok(None),

@@ -2,7 +2,7 @@
 //! fields stay.
 
 use grapevine_crdt::{
-    Cell, Dot, Entity, FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, OutsideEdit, Value as CellValue, Verdict,
 };
 use grapevine_model::{EditOutcome, WinningEdit, offline_edit::bring_back, rfc3339};
 use serde_json::{Map, Value};
@@ -14,6 +14,7 @@ use super::{
     draft::{check_element_id, check_group, check_scalar, element, read_json},
     element::{Element, ElementDraft, Kind},
     name_parts::NameParts,
+    partial_edit::PartialEdit,
     raw_property::RAW_PREFIX,
     rules::{InvalidField, MAX_ELEMENTS, checked},
 };
@@ -23,8 +24,39 @@ use crate::name_parts::NamePartsExt as _;
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Change {
     Set(Vec<u8>),
-    SetElement(Kind, ElementDraft),
+    EditElement(Kind, String, PartialEdit),
+    EditNameParts(PartialEdit),
     Delete,
+}
+
+impl Change {
+    /// Returns the new value of `attribute`, and the causal context of its cell.
+    fn apply(
+        &self,
+        attribute: &str,
+        outside: &OutsideEdit<'_>,
+        (position, region): (i64, Option<Region>),
+    ) -> Result<(CellValue, CausalContext), InvalidField> {
+        let (bytes, seen) = match self {
+            Self::Set(bytes) => (Some(bytes.clone()), outside.seen.clone()),
+            Self::Delete => (None, outside.seen.clone()),
+            Self::EditElement(kind, id, edit) => {
+                let (json, seen) = edit.apply(attribute, outside);
+                let draft = ElementDraft {
+                    id: Some(id.clone()),
+                    ..element(&json, *kind, &format!("{}.{id}", kind.list()))?
+                };
+                let bytes = encode_element(outside.entity, (*kind, region), &draft, position);
+                (Some(bytes), seen)
+            }
+            Self::EditNameParts(edit) => {
+                let (json, seen) = edit.apply(attribute, outside);
+                let parts = read_json::<NameParts>(&json, attribute)?.checked()?;
+                (parts.map(|parts| parts.encode()), seen)
+            }
+        };
+        Ok((bytes.map_or(CellValue::Tombstone, CellValue::Bytes), seen))
+    }
 }
 
 /// The changes of a patch, by the names of their attributes.
@@ -32,25 +64,27 @@ enum Change {
 pub(crate) struct ContactPatch(Vec<(String, Change)>);
 
 impl ContactPatch {
-    /// Reads a patch: scalars (a text, or `null` to delete), the parts of the name (all of them, or
-    /// `null`), elements by id (`null` to delete) and groups by name (`null` or `false` to delete).
-    pub(crate) fn read(json: &Value) -> Result<Self, InvalidField> {
+    /// Reads a patch: scalars (a text, or `null` to delete), the changed parts of the name and of
+    /// elements by id (`null` to delete), and groups by name (`null` or `false` to delete). `base`
+    /// has the shape of a patch, with these elements and the name as the client had read them.
+    pub(crate) fn read(json: &Value, base: &Value) -> Result<Self, InvalidField> {
         let object = json
             .as_object()
             .ok_or_else(|| InvalidField::new("patch", "must be a JSON object"))?;
         let mut changes = Vec::new();
         for (field, value) in object {
             match field.as_str() {
-                "phones" => elements(Kind::Phone, value, &mut changes)?,
-                "emails" => elements(Kind::Email, value, &mut changes)?,
-                "urls" => elements(Kind::Url, value, &mut changes)?,
-                "addresses" => elements(Kind::Address, value, &mut changes)?,
+                "phones" => elements(Kind::Phone, value, base, &mut changes)?,
+                "emails" => elements(Kind::Email, value, base, &mut changes)?,
+                "urls" => elements(Kind::Url, value, base, &mut changes)?,
+                "addresses" => elements(Kind::Address, value, base, &mut changes)?,
                 "groups" => groups(value, &mut changes)?,
+                NameParts::FIELD if value.is_null() => {
+                    changes.push((field.clone(), Change::Delete))
+                }
                 NameParts::FIELD => {
-                    let parts: Option<NameParts> = read_json(value, field)?;
-                    let parts = parts.map_or(Ok(None), NameParts::checked)?;
-                    let change = parts.map_or(Change::Delete, |it| Change::Set(it.encode()));
-                    changes.push((field.clone(), change));
+                    let edit = PartialEdit::read(value, base.get(field), field)?;
+                    changes.push((field.clone(), Change::EditNameParts(edit)));
                 }
                 name if SCALARS.contains(&name) => {
                     let check = |text: &str| check_scalar(name, text);
@@ -97,14 +131,15 @@ impl ContactPatch {
         let (mut cells, mut later, mut any_set) = (Vec::new(), Vec::new(), false);
         for (index, (name, change)) in self.0.iter().enumerate() {
             let position = position.saturating_add_unsigned(index as u64);
-            let value = match change {
-                Change::Set(bytes) => CellValue::Bytes(bytes.clone()),
-                Change::SetElement(kind, draft) => {
-                    CellValue::Bytes(encode_element(entity, (*kind, region), draft, position))
-                }
-                Change::Delete => CellValue::Tombstone,
+            let (value, seen) = match change.apply(name, outside, (position, region)) {
+                Ok(applied) => applied,
+                Err(error) => return (Vec::new(), EditOutcome::Rejected(error.to_string())),
             };
             any_set |= value != CellValue::Tombstone;
+            let outside = OutsideEdit {
+                seen: &seen,
+                ..*outside
+            };
             match outside.decide(FieldKey::Attribute(name.clone()), value, dot) {
                 Verdict::Written(cell) => cells.push(cell),
                 Verdict::Beaten(cell, winner) => {
@@ -174,6 +209,7 @@ fn encode_element(
 fn elements(
     kind: Kind,
     json: &Value,
+    base: &Value,
     changes: &mut Vec<(String, Change)>,
 ) -> Result<(), InvalidField> {
     for (id, value) in bounded(kind.list(), json)? {
@@ -183,20 +219,17 @@ fn elements(
         let change = if value.is_null() {
             Change::Delete
         } else {
-            let draft = element(value, kind, &at)?;
-            if draft.id.as_ref().is_some_and(|given| given != id) {
+            if value
+                .get("id")
+                .is_some_and(|given| !given.is_null() && given != id)
+            {
                 return Err(InvalidField::new(
                     at,
                     "has another id inside: remove it, or make both equal",
                 ));
             }
-            Change::SetElement(
-                kind,
-                ElementDraft {
-                    id: Some(id.clone()),
-                    ..draft
-                },
-            )
+            let edit = PartialEdit::read(value, base[kind.list()].get(id), &at)?;
+            Change::EditElement(kind, id.clone(), edit)
         };
         changes.push((name, change));
     }

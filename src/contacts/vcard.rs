@@ -15,6 +15,7 @@ pub(crate) mod fields;
 pub(crate) mod groups;
 pub(crate) mod lines;
 pub(crate) mod media_types;
+mod origin;
 pub(crate) mod parser;
 pub(crate) mod property;
 mod rejected;

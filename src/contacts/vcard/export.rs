@@ -2,8 +2,8 @@
 //!
 //! Law: an export loses nothing that an import read or kept. Importing it into an empty contact
 //! makes the same contact. A raw line that became a field is written as long as the field still has
-//! the same value. Otherwise the field is written. Elements are written in the order in which the
-//! contact shows them.
+//! the same value. Otherwise the field is written, with the parameters of that line. Elements are
+//! written in the order in which the contact shows them.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +14,7 @@ use super::{
     fields::{
         WHOLE_ADDRESS, WHOLE_NAME, address_text, day_line, label_of_types, organization_parts,
     },
+    origin::Origin,
     parser::{OWN_ID, raw_labels, reread, reread_all, uid_and_id},
     text::{escaped, push_line, structured},
     version::CardVersion,
@@ -22,7 +23,7 @@ use crate::{
     address_parts::AddressParts,
     attributes::{CARD_UID, DEPARTMENT, ORGANIZATION, SCALARS},
     draft::ContactDraft,
-    element::{ElementDraft, Kind},
+    element::{ElementDraft, Kind, began_as},
     name_parts::{NameParts, NamePartsExt as _},
     raw_property::RawProperty,
     read_contact,
@@ -87,6 +88,8 @@ struct List {
     items: Vec<ElementDraft>,
     /// The index of the raw line of each item, if it has one.
     lines: Vec<Option<usize>>,
+    /// The origin of each edited item, and whether it still has the label of the item.
+    origins: Vec<Option<(Origin, bool)>>,
     /// The number of items that are written.
     written: usize,
 }
@@ -140,7 +143,56 @@ impl<'a> Export<'a> {
             let role = export.role_of(index, line, &labels);
             export.roles.push(role);
         }
+        for index in 0..raw.len() {
+            if export.roles[index] == LineRole::Outdated {
+                export.find_edited_element(index, &labels);
+            }
+        }
         export
+    }
+
+    /// Makes the outdated line `index` the origin of the element that was read from it.
+    fn find_edited_element(&mut self, index: usize, labels: &[(String, String)]) -> Option<()> {
+        let raw = &self.raw[index];
+        let field = raw.field.as_deref()?;
+        let list = self.lists.iter_mut().find(|it| it.kind.list() == field)?;
+        let draft = reread(raw, labels)?;
+        let old = draft.elements(list.kind).first()?;
+        let position = (0..list.items.len()).find(|position| {
+            let id = list.items[*position].id.as_deref().unwrap_or_default();
+            let is_free = list.lines[*position].is_none() && list.origins[*position].is_none();
+            is_free && began_as(id, list.kind, &old.content)
+        })?;
+        let item = &list.items[position];
+        let mut origin = Origin::new(raw, self.version, item.content != old.content);
+        let has_label = item.label == old.label;
+        if !has_label {
+            origin.remove_label();
+            let group = line_group(raw);
+            let is_in_group = |other: &RawProperty| group.is_some() && line_group(other) == group;
+            let fields = self.raw.iter().filter(|it| it.field.is_some());
+            if fields.filter(|it| is_in_group(it)).count() > 1 {
+                // The label of the group is also that of another element.
+                origin.group = None;
+            } else {
+                for (other, role) in self.raw.iter().zip(&mut self.roles) {
+                    if other.property == "X-ABLABEL" && is_in_group(other) {
+                        *role = LineRole::Outdated;
+                    }
+                }
+            }
+        }
+        list.origins[position] = Some((origin, has_label));
+        Some(())
+    }
+
+    /// Writes a field that a card has once, with the parameters that it had in the card.
+    fn field_line(&mut self, field: &str, name: &str, value: &str) {
+        let is_origin =
+            |raw: &&RawProperty| raw.field.as_deref() == Some(field) && raw.property == name;
+        let origin = self.raw.iter().find(is_origin);
+        let origin = origin.map(|raw| Origin::new(raw, self.version, true));
+        self.line(&origin.unwrap_or_default().line(name, value));
     }
 
     fn role_of(
@@ -255,7 +307,7 @@ impl<'a> Export<'a> {
         let parts = organization_parts(contact.scalar(ORGANIZATION), contact.scalar(DEPARTMENT));
         if parts != [""] {
             let parts: Vec<_> = parts.into_iter().map(Some).collect();
-            self.line(&format!("ORG:{}", structured(&parts)));
+            self.field_line(ORGANIZATION, "ORG", &structured(&parts));
         }
     }
 
@@ -264,7 +316,7 @@ impl<'a> Export<'a> {
             return;
         }
         if let Some(parts) = &self.contact.name_parts {
-            return self.line(&format!("N:{}", structured(&parts.parts())));
+            return self.field_line(NameParts::FIELD, "N", &structured(&parts.parts()));
         }
         let mut lines = self.raw.iter().zip(&self.roles);
         let has_raw = lines.any(|(raw, role)| raw.property == "N" && *role != LineRole::Outdated);
@@ -296,14 +348,12 @@ impl<'a> Export<'a> {
 
     fn scalar(&mut self, field: &str, text: &str) {
         let value = escaped(text);
-        let line = match field {
-            "name" => format!("FN:{value}"),
-            "title" => format!("TITLE:{value}"),
-            "birthday" => day_line("BDAY", text, self.version),
-            "address" => format!("{WHOLE_ADDRESS};;{value};;;;"),
-            _ => format!("{}:{value}", field.to_ascii_uppercase()),
-        };
-        self.line(&line);
+        match field {
+            "name" => self.field_line(field, "FN", &value),
+            "birthday" => self.line(&day_line("BDAY", text, self.version)),
+            "address" => self.line(&format!("{WHOLE_ADDRESS};;{value};;;;")),
+            _ => self.field_line(field, &field.to_ascii_uppercase(), &value),
+        }
     }
 
     fn raw_line(&mut self, index: usize, raw: &RawProperty) {
@@ -379,15 +429,16 @@ impl<'a> Export<'a> {
         // Without this mark, a URL that begins with `data:` would be read as data.
         let is_data = list.kind == Kind::Url && data(&item.content).is_some();
         let name = if is_data { "URL;VALUE=text" } else { name };
-        let Some(label) = item.label.clone() else {
-            return self.line(&format!("{name}:{value}"));
+        let (mut origin, has_label) = list.origins[position].clone().unwrap_or_default();
+        let Some(label) = item.label.clone().filter(|_| !has_label) else {
+            return self.line(&origin.line(name, &value));
         };
         let words: Vec<&str> = label.split(' ').collect();
         if words.iter().all(|word| is_type(word)) && label_of_types(&words) == label {
-            return self.line(&format!("{name};TYPE={}:{value}", words.join(",")));
+            return self.line(&origin.line(&format!("{name};TYPE={}", words.join(",")), &value));
         }
-        let group = self.free_group();
-        self.line(&format!("{group}.{name}:{value}"));
+        let group = origin.group.take().unwrap_or_else(|| self.free_group());
+        self.line(&format!("{group}.{}", origin.line(name, &value)));
         self.line(&format!("{group}.X-ABLabel:{}", escaped(&label)));
     }
 
@@ -415,6 +466,7 @@ impl List {
         Self {
             kind,
             lines: vec![None; items.len()],
+            origins: vec![None; items.len()],
             items,
             written: 0,
         }

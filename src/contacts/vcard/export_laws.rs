@@ -154,7 +154,7 @@ fn an_export_has_the_edited_values_and_not_those_of_the_card() {
     let expected = [
         "BEGIN:VCARD",
         "END:VCARD",
-        "FN:Ada L.",
+        "FN;X-A=1:Ada L.",
         "N;X-GRAPEVINE-FIELD=name:;Ada L.;;;",
         "ORG:A;B",
         "TEL:3",
@@ -201,6 +201,45 @@ fn organization_and_department_are_edited_separately() {
     ] {
         assert_eq!(lines_after(card, |_| patch.clone()), [line], "{card}");
     }
+}
+
+#[test]
+fn an_edited_entry_keeps_its_group_and_its_parameters() {
+    let apple = "item1.TEL;type=pref:1\nitem1.X-ABLabel:Boat";
+    for (card, change, expected) in [
+        (
+            "TEL;TYPE=CELL,PREF;X-A=1:1",
+            json!({"number": "2"}),
+            "TEL;TYPE=CELL,PREF;X-A=1:2",
+        ),
+        (
+            "TEL;TYPE=CELL,PREF;X-A=1:1",
+            json!({"label": "home"}),
+            "TEL;TYPE=home;TYPE=PREF;X-A=1:1",
+        ),
+        ("TEL;VALUE=uri:tel:1", json!({"number": "2"}), "TEL:2"),
+        (
+            apple,
+            json!({"number": "2"}),
+            "item1.TEL;type=pref:2 item1.X-ABLabel:Boat",
+        ),
+        (
+            apple,
+            json!({"label": "Ship"}),
+            "item1.TEL;type=pref:1 item1.X-ABLabel:Ship",
+        ),
+        (apple, json!({"label": null}), "item1.TEL;type=pref:1"),
+    ] {
+        let patch = |it: &crate::Contact| json!({"phones": {&it.phones[0].id: change}});
+        assert_eq!(lines_after(card, patch).join(" "), expected);
+    }
+    let card = "item1.ADR;TYPE=home;LABEL=Old 1:;;Old 1;Oslo;;;\nitem1.X-ABADR:no";
+    let patch =
+        |it: &crate::Contact| json!({"addresses": {&it.addresses[0].id: {"street": "New 2"}}});
+    assert_eq!(
+        lines_after(card, patch),
+        ["item1.ADR;TYPE=home:;;New 2;Oslo;;;", "item1.X-ABADR:no"]
+    );
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Types that do not say what a number or an address is for.
-const NOT_LABELS: [&str; 7] = [
+pub(super) const NOT_LABELS: [&str; 7] = [
     "pref", "internet", "voice", "dom", "intl", "postal", "parcel",
 ];
 /// The beginning of an `N` line that holds a full name without parts, for programs that show only

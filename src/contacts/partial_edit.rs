@@ -1,0 +1,162 @@
+//! An offline edit of some parts of an entry or of the name, such as the street of an address.
+//!
+//! All parts are one cell. So the edit is applied to the current value, and the other parts stay as
+//! they are now. If nobody else has changed the edited parts, the result contains both edits, and
+//! replaces the current value without a conflict.
+
+use grapevine_crdt::{CausalContext, Field, FieldKey, OutsideEdit};
+use serde_json::{Map, Value};
+
+use super::{conflicts::decoded, rules::InvalidField};
+
+/// The changed parts of one attribute.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PartialEdit {
+    /// The new texts by the names of their parts; null deletes a part.
+    parts: Map<String, Value>,
+    /// All parts as the client had read them, if it says so.
+    base: Option<Map<String, Value>>,
+}
+
+impl PartialEdit {
+    /// `at` is the path of `parts` for error messages.
+    pub(super) fn read(
+        parts: &Value,
+        base: Option<&Value>,
+        at: &str,
+    ) -> Result<Self, InvalidField> {
+        let parts = parts.as_object().cloned();
+        Ok(Self {
+            parts: parts.ok_or_else(|| InvalidField::new(at, "must be an object, or null"))?,
+            base: base.map(|base| base.as_object().cloned().unwrap_or_default()),
+        })
+    }
+
+    /// Returns the value of `attribute` after the edit, and the causal context of its cell.
+    pub(super) fn apply(
+        &self,
+        attribute: &str,
+        outside: &OutsideEdit<'_>,
+    ) -> (Value, CausalContext) {
+        let key = FieldKey::Attribute(attribute.to_owned());
+        let field = outside.entity.field(&key);
+        let current = field.and_then(|field| decoded(attribute, field.winner().bytes()?));
+        let current = current.as_ref().and_then(Value::as_object);
+        let mut seen = outside.seen.clone();
+        if let Some((field, current)) = field.zip(current)
+            && outside.entity.is_visible()
+            && self.is_independent_of(current)
+            && can_replace_winner_alone(field, &seen)
+        {
+            seen.insert(field.winner().dot);
+        }
+        // If somebody else has deleted the value, it comes back as the client had read it.
+        let mut value = current.or(self.base.as_ref()).cloned().unwrap_or_default();
+        value.extend(self.parts.clone());
+        (Value::Object(value), seen)
+    }
+
+    /// Whether the edit overwrites no part of `current` that the client had not read.
+    fn is_independent_of(&self, current: &Map<String, Value>) -> bool {
+        self.base.as_ref().is_some_and(|base| {
+            self.parts.iter().all(|(name, new)| {
+                let [current, base] = [current, base].map(|parts| parts.get(name));
+                [base.unwrap_or(&Value::Null), new].contains(&current.unwrap_or(&Value::Null))
+            })
+        })
+    }
+}
+
+/// A context that covers a write also covers the earlier writes of its replica. Those may be
+/// conflicts that the client had not seen.
+fn can_replace_winner_alone(field: &Field, seen: &CausalContext) -> bool {
+    let winner: CausalContext = [field.winner().dot].into_iter().collect();
+    let mut dots = field.conflicts().iter().map(|cell| cell.dot);
+    dots.all(|dot| seen.covers(dot) || !winner.covers(dot))
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::{Dot, Entity, Rank, ReplicaId, Seq, Timestamp};
+    use grapevine_model::{EntityVersion, merged};
+    use serde_json::json;
+
+    use super::*;
+    use crate::{Contact, ContactDraft, WriteStamp, edits, patch::ContactPatch, read_contact};
+
+    fn dot(seq: u64) -> Dot {
+        Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(seq))
+    }
+
+    fn put(entity: &Entity, contact: &Value, seq: u64) -> Entity {
+        let draft = ContactDraft::from_json(None, contact).expect("the contact is valid");
+        let stamp = WriteStamp {
+            dot: dot(seq),
+            time: Timestamp::from_unix_ms(seq * 1_000),
+            collected: None,
+            region: None,
+        };
+        merged(entity, &edits::put(entity, &draft, stamp).0)
+    }
+
+    /// A client changes the street at `at_ms`. A colleague writes `addresses` at 2,000 ms.
+    fn merge(addresses: &Value, at_ms: u64) -> Contact {
+        let old = json!({"id": "h", "street": "Old 1", "locality": "Oslo"});
+        let read = put(
+            &Entity::default(),
+            &json!({"name": "A", "addresses": [old]}),
+            1,
+        );
+        let entity = put(&read, &json!({"name": "A", "addresses": addresses}), 2);
+        let outside = OutsideEdit {
+            entity: &entity,
+            seen: &EntityVersion::from_entity(&read).seen(&entity),
+            frontier: Rank::default(),
+            edit_time: Timestamp::from_unix_ms(at_ms),
+            latest: Timestamp::from_unix_ms(9_000),
+            mark: 7,
+        };
+        let patch = json!({"addresses": {"h": {"street": "New 2"}}});
+        let patch = ContactPatch::read(&patch, &json!({"addresses": {"h": old}}));
+        let patch = patch.expect("the patch is valid");
+        let (cells, _) = patch.decide(&outside, 0, (dot(3), None));
+        read_contact("a", &merged(&entity, &cells)).expect("the contact is visible")
+    }
+
+    fn summary(contact: &Contact) -> Value {
+        let address = &contact.addresses[0];
+        json!([address.street, address.locality, contact.conflicts])
+    }
+
+    #[test]
+    fn edits_of_different_parts_both_stay_without_a_conflict() {
+        let theirs = json!([{"id": "h", "street": "Old 1", "locality": "Bergen"}]);
+        for at_ms in [1_500, 2_500] {
+            assert_eq!(
+                summary(&merge(&theirs, at_ms)),
+                json!(["New 2", "Bergen", 0])
+            );
+        }
+    }
+
+    #[test]
+    fn of_two_edits_of_one_part_the_earlier_is_a_conflict() {
+        let theirs = json!([{"id": "h", "street": "Other 3", "locality": "Bergen"}]);
+        assert_eq!(
+            summary(&merge(&theirs, 1_500)),
+            json!(["Other 3", "Bergen", 1])
+        );
+        assert_eq!(
+            summary(&merge(&theirs, 2_500)),
+            json!(["New 2", "Bergen", 1])
+        );
+    }
+
+    #[test]
+    fn a_later_edit_of_a_part_brings_a_deleted_entry_back_whole() {
+        assert_eq!(
+            summary(&merge(&json!([]), 2_500)),
+            json!(["New 2", "Oslo", 0])
+        );
+    }
+}
