@@ -17,7 +17,7 @@
  */
 
 export { Leadership } from "./cluster.js";
-export { applyEdit } from "./edits.js";
+export { applyEdit, isMerged } from "./edits.js";
 export { GrapevineError } from "./error.js";
 export { Grapevine } from "./grapevine.js";
 export { LocalCopy } from "./local_copy.js";

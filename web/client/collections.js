@@ -276,7 +276,12 @@ export class KeyValues {
    * @param {{ type?: string, ttl?: number }} [options]
    * @returns {Promise<void>}
    */
-  put(key, value, { type, ttl } = {}) {
+  async put(key, value, { type, ttl } = {}) {
+    const isBytes =
+      value instanceof Blob || value instanceof ArrayBuffer || ArrayBuffer.isView(value);
+    // `fetch` would store an object as "[object Object]".
+    if (typeof value !== "string" && !isBytes)
+      throw new TypeError("the value must be a string, a Blob or bytes");
     const defaultType =
       typeof value === "string"
         ? "text/plain; charset=utf-8"

@@ -1,6 +1,42 @@
-// Applies offline edits to values, as a node does.
+// Offline edits: checks them, and applies them to values as a node does.
 
-/** @import { PendingEdit } from "./types.js" */
+import { writeJson } from "./util.js";
+
+/** @import { GrapevineError } from "./error.js" */
+/** @import { Grapevine } from "./grapevine.js" */
+/** @import { Conflict, Edit, LostField, Outcome, PendingEdit } from "./types.js" */
+
+/** @param {any} it */
+const isObject = (it) => typeof it === "object" && it !== null && !Array.isArray(it);
+/** @param {any} it */
+const isText = (it) => typeof it === "string";
+
+/** @typedef {[(edit: any) => boolean, string]} Rule A check, and what it asks for. */
+/** @type {Rule} */
+const ANY = [() => true, ""];
+/** @type {Rule} */
+const PATCH = [({ patch }) => isObject(patch), "patch must be an object"];
+/** @type {Rule} */
+const COUNT = [
+  ({ by = 1 }) => Number.isSafeInteger(by) && by > 0,
+  "by must be a whole number from 1",
+];
+/** @type {Rule} */
+const MEMBER = [({ member }) => isText(member?.$base64 ?? member), "member must be a string"];
+/** @type {Record<string, Rule>} */
+const OPERATIONS = {
+  "contacts create": [({ contact }) => isObject(contact), "contact must be an object"],
+  "contacts patch": PATCH,
+  "contacts remove": ANY,
+  "counters increment": COUNT,
+  "counters decrement": COUNT,
+  "kv put": [({ text, base64 }) => isText(text ?? base64), "text or base64 must be a string"],
+  "kv delete": ANY,
+  "maps patch": PATCH,
+  "maps remove": ANY,
+  "sets add": MEMBER,
+  "sets remove": MEMBER,
+};
 
 const LISTS = ["phones", "emails", "urls", "addresses"];
 const EMPTY_CONTACT = {
@@ -8,6 +44,7 @@ const EMPTY_CONTACT = {
     name_parts: null,
     nickname: null,
     organization: null,
+    department: null,
     title: null,
     birthday: null,
     address: null,
@@ -27,6 +64,73 @@ const EMPTY_CONTACT = {
 };
 
 /**
+ * Returns an edit as a node will get it, without what a copy adds. Throws if it cannot be sent.
+ * @param {unknown} given
+ * @returns {Edit}
+ */
+export function checkEdit(given) {
+  const { seq, id, at, version, base, name, isSent, ...edit } = JSON.parse(writeJson(given));
+  const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
+  if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
+  if (!isText(edit.key) || !edit.key) throw new TypeError("key must be a string, and not empty");
+  const [isValid, problem] = rule;
+  if (!isValid(edit)) throw new TypeError(problem);
+  return edit;
+}
+
+/** Whether a node has stored the edit of an outcome. @param {{ status: string }} outcome */
+export function isMerged({ status }) {
+  return status === "applied" || status === "already_there";
+}
+
+/**
+ * Returns the entries and the parts of the name that `patch` changes, as `contact` has them.
+ * @param {any} contact
+ * @param {Record<string, any>} [patch]
+ */
+export function baseOf(contact, patch) {
+  if (!contact || !patch) return undefined;
+  /** @type {Record<string, any>} */
+  const base = patch.name_parts ? { name_parts: contact.name_parts ?? null } : {};
+  for (const list of LISTS)
+    for (const { id, ...entry } of entriesOf(contact, list))
+      if (patch[list]?.[id]) base[list] = { ...base[list], [id]: entry };
+  return base;
+}
+
+/**
+ * Returns the fields in which an edit lost. A node says that once, and the response may have been
+ * lost.
+ * @param {Grapevine} client
+ * @param {PendingEdit} edit
+ */
+export async function lostFields(client, { collection, key, patch }) {
+  if (!patch) return undefined;
+  /** @type {Outcome["later"]} */
+  let later;
+  try {
+    if (collection === "maps") {
+      const fields = await client.maps.get(key);
+      const { items } = fields ? await client.maps.conflicts(key) : { items: [] };
+      const isOurs = (/** @type {LostField} */ { field, value }) =>
+        JSON.stringify(patch[field]) === JSON.stringify(value);
+      later = items.filter(isOurs).map(({ field, at }) => ({ field, value: fields?.[field], at }));
+    } else {
+      const { items } = await client.contacts.conflicts(key);
+      const isOurs = (/** @type {Conflict} */ { field, element, value }) =>
+        element ? element in (patch[field] ?? {}) : patch[field] === value;
+      later = items
+        .filter(isOurs)
+        .map(({ field, shown }) => ({ field, value: shown.value, at: shown.at }));
+    }
+  } catch (error) {
+    // Somebody has deleted it since. That must not hold up the queue.
+    if (/** @type {GrapevineError} */ (error).kind !== "not-found") throw error;
+  }
+  return later?.length ? later : undefined;
+}
+
+/**
  * Returns what a value is after an edit: the same as on a node that has merged it.
  * @param {any} value
  * @param {PendingEdit} edit
@@ -38,7 +142,7 @@ export function applyEdit(value, edit) {
     case "contacts create":
       return { ...EMPTY_CONTACT, ...edit.contact, id: key, created_at: at, updated_at: at };
     case "contacts patch":
-      return value && { ...value, ...patchContact(value, edit.patch ?? {}), updated_at: at };
+      return value && { ...value, ...patchContact(value, edit), updated_at: at };
     case "counters increment":
       return { name: key, value: Number(value?.value ?? 0) + by };
     case "counters decrement":
@@ -48,7 +152,7 @@ export function applyEdit(value, edit) {
         content_type: edit.content_type ?? "text/plain",
         size: edit.text?.length,
         updated_at: at,
-        text: edit.text,
+        ...(edit.base64 === undefined ? { text: edit.text } : { base64: edit.base64 }),
       };
     case "maps patch": {
       const fields = mergePatch(value?.fields, edit.patch);
@@ -69,8 +173,6 @@ export function applyEdit(value, edit) {
  * @returns {any}
  */
 function mergePatch(value, patch) {
-  const isObject = (/** @type {any} */ it) =>
-    typeof it === "object" && it !== null && !Array.isArray(it);
   if (!isObject(patch)) return patch;
   const fields = new Map(Object.entries(isObject(value) ? value : {}));
   for (const [name, change] of Object.entries(patch)) {
@@ -80,23 +182,37 @@ function mergePatch(value, patch) {
   return Object.fromEntries(fields);
 }
 
-/** @param {any} contact @param {Record<string, any>} patch */
-function patchContact(contact, patch) {
+/**
+ * No node has checked a contact that was created offline, so it may contain anything.
+ * @param {any} contact
+ * @param {string} list
+ * @returns {any[]}
+ */
+function entriesOf(contact, list) {
+  return Array.isArray(contact[list]) ? contact[list].filter(Boolean) : [];
+}
+
+/** @param {any} contact @param {PendingEdit} edit */
+function patchContact(contact, { patch = {}, base }) {
   const changed = { ...patch };
-  for (const list of LISTS.filter((name) => patch[name])) {
-    const changes = new Map(Object.entries(patch[list]));
-    const retained = contact[list].map((/** @type {any} */ entry) =>
-      changes.has(entry.id) ? { id: entry.id, ...changes.get(entry.id) } : entry,
-    );
-    const added = [...changes].filter(
-      ([id]) => !contact[list].some((/** @type {any} */ entry) => entry.id === id),
-    );
-    const entries = [...retained, ...added.map(([id, entry]) => ({ id, ...entry }))];
-    changed[list] = entries.filter((entry) => changes.get(entry.id) !== null);
+  if (patch.name_parts) {
+    const parts = { ...contact.name_parts, ...patch.name_parts };
+    changed.name_parts = Object.values(parts).some(Boolean) ? parts : null;
   }
-  if (patch.groups) {
-    const groups = [...contact.groups, ...Object.keys(patch.groups)];
-    changed.groups = [...new Set(groups)].filter((group) => patch.groups[group] ?? true).sort();
+  for (const list of LISTS.filter((name) => name in patch)) {
+    const entries = new Map(entriesOf(contact, list).map((entry) => [entry.id ?? entry, entry]));
+    for (const [id, parts] of Object.entries(patch[list] ?? {})) {
+      const old = entries.get(id) ?? base?.[list]?.[id];
+      if (parts === null) entries.delete(id);
+      else entries.set(id, { ...old, ...(parts.number && { e164: null }), ...parts, id });
+    }
+    changed[list] = [...entries.values()];
+  }
+  if ("groups" in patch) {
+    const groups = [...entriesOf(contact, "groups"), ...Object.keys(patch.groups ?? {})];
+    const isMember = (/** @type {string} */ group) =>
+      ![false, null].includes(patch.groups?.[group]);
+    changed.groups = [...new Set(groups)].filter(isMember).sort();
   }
   return changed;
 }

@@ -4,7 +4,7 @@ import { Cluster, Leases, Tokens } from "./cluster.js";
 import { Contacts, Counters, KeyValues, Maps, Sets, Topics } from "./collections.js";
 import { GrapevineError, readProblem } from "./error.js";
 import { Subscription } from "./subscription.js";
-import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, sleep } from "./util.js";
+import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, sleep, writeJson } from "./util.js";
 
 /** @import { Call, Change, ClientOptions, Lease, SubscriptionOptions } from "./types.js" */
 
@@ -65,6 +65,8 @@ export class Grapevine {
     this.token = options.token ?? "";
     /** See `ClientOptions`. It can be changed at any time. */
     this.onSessionLost = options.onSessionLost;
+    /** See `ClientOptions`. It can be changed at any time. */
+    this.onUnauthorized = options.onUnauthorized;
     this.contacts = new Contacts(this);
     this.counters = new Counters(this);
     this.kv = new KeyValues(this);
@@ -89,6 +91,7 @@ export class Grapevine {
       timeoutMs: this.#timeoutMs,
       rounds: this.#rounds,
       onSessionLost: this.onSessionLost,
+      onUnauthorized: this.onUnauthorized,
     };
     const client = new Grapevine(options);
     client.#session = this.#session;
@@ -259,12 +262,13 @@ export class Grapevine {
         url.searchParams.set(name, String(value));
     }
     const headers = new Headers({ ...(method !== "GET" && this.#lease), ...call.headers });
-    if (this.token) headers.set("Authorization", `Bearer ${this.token}`);
+    const { token } = this;
+    if (token) headers.set("Authorization", `Bearer ${token}`);
     if (this.#session) headers.set("Grapevine-Token", this.#session);
     let body = call.body;
     if (call.json !== undefined) {
       headers.set("Content-Type", "application/json");
-      body = JSON.stringify(call.json);
+      body = writeJson(call.json);
     }
     const timeout = new AbortController();
     const silenceMs = call.timeoutMs ?? this.#timeoutMs;
@@ -277,10 +281,23 @@ export class Grapevine {
     };
     const signal = call.signal ? AbortSignal.any([timeout.signal, call.signal]) : timeout.signal;
     try {
-      // Nodes decide for themselves what a browser may cache.
-      const response = await fetch(url, { method, headers, body, signal, credentials: "omit" });
+      // Data that needs a token must not stay in the browser's cache after the token is gone.
+      const cache = token ? "no-store" : "default";
+      const response = await fetch(url, {
+        method,
+        headers,
+        body,
+        signal,
+        cache,
+        credentials: "omit",
+      });
+      if (isFromProxy(response)) {
+        response.body?.cancel().catch(() => {});
+        throw new Error(`a proxy responded with status ${response.status}`);
+      }
       this.#respondedAt.set(node, Date.now());
       onProgress();
+      if (response.status === 401) this.onUnauthorized?.(token);
       if (!response.ok) throw await readProblem(node, response);
       this.#session = response.headers.get("Grapevine-Token") ?? this.#session;
       return await read(response, onProgress);
@@ -301,6 +318,16 @@ export class Grapevine {
       clearTimeout(timer);
     }
   }
+}
+
+/**
+ * Whether a proxy responded in place of a node that it cannot reach or has no route to. The errors
+ * of a node are problem documents.
+ * @param {Response} response
+ */
+function isFromProxy({ status, headers }) {
+  const isProblem = headers.get("Content-Type")?.includes("problem+json");
+  return (status >= 500 || status === 404) && !isProblem;
 }
 
 /**

@@ -1,12 +1,22 @@
 // A copy of the data in IndexedDB, for reads and edits without a network.
 
-import { applyEdit } from "./edits.js";
+import {
+  begin,
+  committed,
+  MEMBER_SEPARATOR,
+  openDatabase,
+  prefixRange,
+  resultOf,
+  rowKey,
+  withMembers,
+} from "./database.js";
+import { download, readProgress } from "./download.js";
+import { applyEdit, baseOf, checkEdit, isMerged, lostFields } from "./edits.js";
 import { GrapevineError } from "./error.js";
 import { setBounded, sleep, throttle, uuid } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { Change, Conflict, CopyState, Edit, LostField } from "./types.js" */
-/** @import { Outcome, PendingEdit, SetMember, StoredEntity } from "./types.js" */
+/** @import { Change, CopyState, Edit, Outcome, PendingEdit, StoredEntity } from "./types.js" */
 
 /** Maximum number of entities of a copy, unless its options say otherwise. */
 const MAX_ENTITIES = 20_000;
@@ -20,8 +30,10 @@ const MAX_EDITS_CHARS = 2_000_000;
  * @param {string | undefined} version
  */
 const versionKey = (edit, version) => JSON.stringify([edit.collection, rowKey(edit), version]);
-/** How many outcomes are kept until somebody has read them. */
-const MAX_OUTCOMES = 200;
+/** How many outcomes of merged edits are kept until somebody has read them. */
+const MAX_MERGED_OUTCOMES = 200;
+/** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
+const MAX_UNSENT_EDITS = 100_000;
 /** The longest pause before the copy tries again. */
 const MAX_RETRY_MS = 30_000;
 /** Changes that arrive within this time are read together. */
@@ -30,10 +42,11 @@ const CHANGES_PAUSE_MS = 150;
 /**
  * A copy of the cluster's data in this browser. Reads and edits work without a network. Edits are
  * kept on the disk until a node has merged them, and take effect once, however often and through
- * whichever node they are sent.
+ * whichever node they are sent. An edit that a node does not apply stays in `outcomes`.
  *
- * It sends the event `change` when data or edits change, `state` when its state changes, and
- * `merged` with the edits that a node has taken. All tabs share one copy.
+ * It sends the event `change` when data or edits change, `state` when its state changes,
+ * `merged` with the edits that a node has applied, and `failed` with the others. All tabs share one
+ * copy.
  */
 export class LocalCopy extends EventTarget {
   #client;
@@ -42,7 +55,9 @@ export class LocalCopy extends EventTarget {
   #prefix;
   #maxEntities;
   #channel;
-  #closing = new AbortController();
+  /** Ends the synchronization. */
+  #stopping = new AbortController();
+  #isClosed = false;
   /** @type {Promise<void> | undefined} */
   #running;
   /**
@@ -60,7 +75,7 @@ export class LocalCopy extends EventTarget {
   /** @type {() => void} */
   #wake = () => {};
   /** @type {CopyState} */
-  state = { isOnline: true, partial: [], waiting: 0, unread: 0 };
+  state = { isOnline: true, complete: [], partial: [], waiting: 0, unread: 0, failed: 0 };
 
   /**
    * Opens the copy `name`, and keeps it synchronized until it is closed.
@@ -73,23 +88,8 @@ export class LocalCopy extends EventTarget {
     const { name = "grapevine", collections = ["contacts", "counters", "kv", "maps", "sets"] } =
       options;
     const { prefix = "", maxEntities = MAX_ENTITIES } = options;
-    const request = indexedDB.open(name, 1);
-    request.onupgradeneeded = () => {
-      request.result.createObjectStore("entities", { keyPath: ["collection", "key"] });
-      const edits = request.result.createObjectStore("edits", {
-        keyPath: "seq",
-        autoIncrement: true,
-      });
-      edits.createIndex("entity", ["collection", "key"]);
-      request.result.createObjectStore("outcomes", { keyPath: "seq", autoIncrement: true });
-      request.result.createObjectStore("meta");
-    };
-    const copy = new LocalCopy(client, await resultOf(request), {
-      name,
-      collections,
-      prefix,
-      maxEntities,
-    });
+    const settings = { name, collections, prefix, maxEntities };
+    const copy = new LocalCopy(client, await openDatabase(name), settings);
     await copy.#count();
     copy.#keepInSync();
     return copy;
@@ -115,10 +115,29 @@ export class LocalCopy extends EventTarget {
 
   /** Ends the synchronization. What waits stays, until the copy is opened again. */
   close() {
-    this.#closing.abort();
+    this.#isClosed = true;
+    this.#stopping.abort();
     this.#wake();
     this.#channel.close();
     this.#database.close();
+  }
+
+  /**
+   * Ends the synchronization, and deletes the copied data. Edits that wait or were not applied stay.
+   * Call it in each tab that has the copy open.
+   */
+  async clear() {
+    this.#stopping.abort();
+    this.#wake();
+    const { entities, meta, outcomes } = this.#stores("readwrite", "entities", "meta", "outcomes");
+    entities.clear();
+    meta.clear();
+    for (const { later, ...outcome } of await resultOf(outcomes.getAll())) {
+      if (isMerged(outcome)) outcomes.delete(outcome.seq);
+      else outcomes.put(outcome);
+    }
+    await committed(entities);
+    await this.#changed();
   }
 
   /** Deletes the copy, with all edits that wait. */
@@ -135,10 +154,7 @@ export class LocalCopy extends EventTarget {
    */
   async get(collection, key) {
     const only = IDBKeyRange.only([collection, key]);
-    const members = IDBKeyRange.bound(
-      [collection, key + MEMBER_SEPARATOR],
-      [collection, `${key}${MEMBER_SEPARATOR}\uffff`],
-    );
+    const members = prefixRange(collection, key + MEMBER_SEPARATOR);
     const [found] = await this.#read(collection, collection === "sets" ? members : only, only);
     return found?.value;
   }
@@ -151,7 +167,7 @@ export class LocalCopy extends EventTarget {
    * @returns {Promise<{ key: string, value: any }[]>}
    */
   list(collection, prefix = "") {
-    const range = IDBKeyRange.bound([collection, prefix], [collection, `${prefix}\uffff`]);
+    const range = prefixRange(collection, prefix);
     return this.#read(collection, range, range);
   }
 
@@ -162,7 +178,9 @@ export class LocalCopy extends EventTarget {
       resultOf(entities.getAll(stored)),
       resultOf(edits.index("entity").getAll(edited)),
     ]);
-    const values = new Map(rows.map(({ key, value }) => [key, value]));
+    // Nothing updates the rows that were copied for another prefix.
+    const current = rows.filter(({ key, round }) => !round || key.startsWith(this.#prefix));
+    const values = new Map(current.map(({ key, value }) => [key, value]));
     waiting.sort((one, other) => one.seq - other.seq);
     for (const edit of waiting) values.set(rowKey(edit), applyEdit(values.get(rowKey(edit)), edit));
     const listed = [...values]
@@ -173,34 +191,86 @@ export class LocalCopy extends EventTarget {
   }
 
   /**
-   * Edits an entity. Resolves when the edit is on the disk of this device; it is sent as soon as a
-   * node can be reached.
+   * Edits an entity. Resolves with the id of the edit when it is on the disk of this device; it is
+   * sent as soon as a node can be reached. Rejects with a `TypeError` if it cannot be sent.
    * @param {Edit} edit
    * @param {any} [read] The contact, key-value or map as the person saw it, if it came from a node.
    *   The edit replaces all that it contains.
    */
-  async edit(edit, read) {
-    const { entities, edits } = this.#stores("readwrite", "entities", "edits");
+  edit(edit, read) {
+    return this.#store(edit, read);
+  }
+
+  /**
+   * Sends the edit of an outcome again, as an edit of now, or a corrected edit in its place.
+   * @param {number} seq
+   * @param {Edit} [edit]
+   * @param {any} [read]
+   * @returns {Promise<string | undefined>} The id; undefined if another tab was first.
+   */
+  resend(seq, edit, read) {
+    return this.#store(edit, read, { replaces: seq });
+  }
+
+  /**
+   * Keeps an unfinished edit as an outcome with the status `draft`. Only `resend` sends it.
+   * @param {Edit} edit
+   * @param {any} [read]
+   */
+  saveDraft(edit, read) {
+    return this.#store(edit, read, { isDraft: true });
+  }
+
+  /**
+   * @param {Edit | undefined} given
+   * @param {any} read
+   * @param {{ replaces?: number, isDraft?: boolean }} [options]
+   */
+  async #store(given, read, { replaces, isDraft } = {}) {
+    const checked = replaces === undefined || given ? checkEdit(given) : undefined;
+    const { waiting, failed } = this.state;
+    if (replaces === undefined && waiting + failed >= MAX_UNSENT_EDITS)
+      throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
+    const stores = this.#stores("readwrite", "entities", "edits", "outcomes");
+    const { edits, outcomes } = stores;
+    /** @type {Outcome | undefined} */
+    const old = replaces === undefined ? undefined : await resultOf(outcomes.get(replaces));
+    const source = checked ?? (old && checkEdit(old.edit));
+    if (!source) return undefined;
+    const edit = await this.#prepare(stores, source, read);
+    // The person has not seen what others wrote since, so that must not be replaced silently.
+    if (old?.edit.version && !checked && old.status !== "gone")
+      Object.assign(edit, { version: old.edit.version, base: old.edit.base });
+    if (old) outcomes.delete(old.seq);
+    if (isDraft) outcomes.add({ edit, status: "draft" });
+    else edits.put({ ...edit, ...(await joinedCount(edits, edit)) });
+    await committed(edits);
+    await this.#changed();
+    this.sync().catch(() => {});
+    return edit.id;
+  }
+
+  /**
+   * Adds to an edit its id, its time, and what the person had read.
+   * @param {Record<string, IDBObjectStore>} stores
+   * @param {Edit} edit
+   * @param {any} read
+   */
+  async #prepare({ entities, edits }, edit, read) {
     const { collection, key } = edit;
     const stored = /** @type {StoredEntity | undefined} */ (
       await resultOf(entities.get([collection, rowKey(edit)]))
     );
-    if (read && !stored) entities.put({ collection, key, value: read });
+    if (read?.version && !stored && !this.#stopping.signal.aborted)
+      entities.put({ collection, key, value: read });
     let version = read?.version ?? stored?.value.version;
     while (this.#versions.has(versionKey(edit, version)))
       version = this.#versions.get(versionKey(edit, version));
-    // A counter remembers a limited number of edits. So counts become one edit while no node can
-    // know of them.
-    const last =
-      collection === "counters" &&
-      (await resultOf(edits.index("entity").getAll([collection, key]))).at(-1);
-    const by =
-      last && !last.isSent && last.op === edit.op ? (last.by ?? 1) + (edit.by ?? 1) : undefined;
-    const joined = Number.isSafeInteger(by) && { by, seq: last.seq };
-    edits.put({ ...edit, id: uuid(), at: new Date().toISOString(), version, ...joined });
-    await committed(edits);
-    await this.#changed();
-    this.sync().catch(() => {});
+    const prepared = { ...edit, id: uuid(), at: new Date().toISOString(), version };
+    if (collection !== "contacts") return prepared;
+    const waiting = await resultOf(edits.index("entity").getAll([collection, key]));
+    const contact = read ?? waiting.reduce(applyEdit, stored?.value);
+    return { ...prepared, name: contact?.name, base: baseOf(contact, edit.patch) };
   }
 
   /**
@@ -210,7 +280,7 @@ export class LocalCopy extends EventTarget {
    * @param {any} value
    */
   async keep(collection, key, value) {
-    if (!this.state.partial.includes(collection)) return;
+    if (!this.state.partial.includes(collection) || this.#stopping.signal.aborted) return;
     await resultOf(this.#stores("readwrite", "entities").entities.put({ collection, key, value }));
   }
 
@@ -225,14 +295,27 @@ export class LocalCopy extends EventTarget {
     await this.#changed();
   }
 
-  /** Returns what became of edits that were not simply applied. @returns {Promise<Outcome[]>} */
+  /**
+   * Returns what became of edits that were not simply applied. An edit that was not applied stays
+   * here, whole, until `resend` or `forget`.
+   * @returns {Promise<Outcome[]>}
+   */
   outcomes() {
     return resultOf(this.#stores("readonly", "outcomes").outcomes.getAll());
   }
 
-  /** Forgets an outcome that somebody has read. @param {number} seq */
+  /** Forgets an outcome, and so discards its edit. @param {number} seq */
   async forget(seq) {
     await resultOf(this.#stores("readwrite", "outcomes").outcomes.delete(seq));
+    await this.#changed();
+  }
+
+  /** Discards all edits that wait, and all outcomes. */
+  async discardAll() {
+    const { edits, outcomes } = this.#stores("readwrite", "edits", "outcomes");
+    edits.clear();
+    outcomes.clear();
+    await committed(edits);
     await this.#changed();
   }
 
@@ -251,23 +334,29 @@ export class LocalCopy extends EventTarget {
   }
 
   async #sync() {
+    const { signal } = this.#stopping;
     try {
+      signal.throwIfAborted();
       // Counts that were sent cannot be joined any more, even if the request failed. So a node must
       // respond first.
       const needsProbe =
         !this.state.isOnline && (await this.edits()).some((edit) => edit.collection === "counters");
-      if (needsProbe) await this.#client.request("GET", "/healthz");
+      if (needsProbe) await this.#client.request("GET", "/healthz", { signal });
       while (await this.#send());
       const areComplete = await Promise.all(
-        this.#collections.map((collection) => this.#receive(collection)),
+        this.#collections.map((collection) => {
+          const scope = { collection, prefix: this.#prefix, maxEntities: this.#maxEntities };
+          const onChange = () => this.#changed();
+          return download(this.#client, this.#database, scope, { signal, onChange });
+        }),
       );
       const partial = this.#collections.filter((_, index) => !areComplete[index]);
       // Nothing tells what has changed in a collection that is not copied.
       if (partial.length) this.#emit("change");
       this.#set({ isOnline: true, error: undefined, partial, syncedAt: new Date().toISOString() });
     } catch (error) {
-      if (this.#closing.signal.aborted) return;
-      const hasResponse = error instanceof GrapevineError && error.status > 0;
+      if (signal.aborted) return;
+      const hasResponse = error instanceof GrapevineError && error.kind !== "unreachable";
       this.#set({ isOnline: hasResponse, error: /** @type {GrapevineError} */ (error) });
       throw error;
     }
@@ -275,6 +364,7 @@ export class LocalCopy extends EventTarget {
 
   /** Sends some of the edits that wait. Returns false if there are none. */
   async #send() {
+    const { signal } = this.#stopping;
     const queue = this.#stores("readwrite", "edits").edits;
     const waiting = await resultOf(queue.getAll(null, this.#maxEdits));
     let chars = 0;
@@ -289,11 +379,12 @@ export class LocalCopy extends EventTarget {
     const counts = batch.filter((edit) => edit.collection === "counters" && !edit.isSent);
     for (const count of counts) queue.put({ ...count, isSent: true });
     await committed(queue);
-    const edits = batch.map(({ seq, isSent, ...edit }) => edit);
+    const edits = batch.map(({ seq, isSent, name, ...edit }) => edit);
     const json = { now: new Date().toISOString(), edits };
     let results;
     try {
-      ({ results } = await this.#client.request("POST", "/v1/merge", { json, repeatable: true }));
+      const call = { json, repeatable: true, signal };
+      ({ results } = await this.#client.request("POST", "/v1/merge", call));
     } catch (error) {
       const { status, message, field } = /** @type {GrapevineError} */ (error);
       if (![400, 403, 413, 422].includes(status) || field === "Origin") throw error;
@@ -303,8 +394,22 @@ export class LocalCopy extends EventTarget {
       results = [{ status: "rejected", why: message }];
     }
     for (const [index, result] of results.entries()) {
-      if (result.status === "already_there") result.later = await this.#lostFields(batch[index]);
+      if (result.status === "already_there")
+        result.later = await lostFields(this.#client, batch[index]);
+      if (result.leaves_out_later) result.later = [];
     }
+    signal.throwIfAborted();
+    await this.#storeResults(batch, results);
+    await this.#changed();
+    const merged = batch.filter((_, index) => isMerged(results[index]));
+    const failed = batch.filter((_, index) => !isMerged(results[index]));
+    for (const [name, detail] of Object.entries({ merged, failed }))
+      if (detail.length) this.dispatchEvent(new CustomEvent(name, { detail }));
+    return true;
+  }
+
+  /** Takes edits from the queue. @param {PendingEdit[]} batch @param {any[]} results */
+  async #storeResults(batch, results) {
     const {
       entities,
       edits: pending,
@@ -317,8 +422,8 @@ export class LocalCopy extends EventTarget {
       if (!(await resultOf(pending.get(edit.seq)))) continue;
       pending.delete(edit.seq);
       const { status, later, why, version } = result;
-      if (later || !["applied", "already_there"].includes(status))
-        outcomes.add({ edit, status, later, why });
+      if (later || !isMerged(result)) outcomes.add({ edit, status, later, why });
+      if (!isMerged(result)) continue;
       if (version && edit.version && version !== edit.version) {
         // An edit that undoes an earlier one can lead back to an earlier version.
         this.#versions.delete(versionKey(edit, version));
@@ -341,102 +446,11 @@ export class LocalCopy extends EventTarget {
       ))
         if (rowKey(next) === entity[1]) pending.put({ ...next, version: version ?? next.version });
     }
-    const surplus = (await resultOf(outcomes.count())) - MAX_OUTCOMES;
-    if (surplus > 0)
-      for (const key of await resultOf(outcomes.getAllKeys(null, surplus))) outcomes.delete(key);
-    await this.#changed();
-    this.dispatchEvent(new CustomEvent("merged", { detail: batch }));
-    return true;
-  }
-
-  /**
-   * Returns the fields in which an edit lost. A node says that once, and the response may have been
-   * lost.
-   * @param {PendingEdit} edit
-   */
-  async #lostFields({ collection, key, patch }) {
-    if (!patch) return undefined;
-    let later;
-    if (collection === "maps") {
-      const fields = await this.#client.maps.get(key);
-      const { items } = fields ? await this.#client.maps.conflicts(key) : { items: [] };
-      const isOurs = (/** @type {LostField} */ { field, value }) =>
-        JSON.stringify(patch[field]) === JSON.stringify(value);
-      later = items.filter(isOurs).map(({ field, at }) => ({ field, value: fields?.[field], at }));
-    } else {
-      const { items } = await this.#client.contacts.conflicts(key);
-      const isOurs = (/** @type {Conflict} */ { field, element, value }) =>
-        element ? element in (patch[field] ?? {}) : patch[field] === value;
-      later = items
-        .filter(isOurs)
-        .map(({ field, shown }) => ({ field, value: shown.value, at: shown.at }));
+    if (results.some(({ later }) => later)) {
+      const merged = (await resultOf(outcomes.getAll())).filter(isMerged);
+      for (const { seq } of merged.slice(0, -MAX_MERGED_OUTCOMES)) outcomes.delete(seq);
     }
-    return later.length ? later : undefined;
-  }
-
-  /**
-   * Gets the changes of a collection since the last time. Returns false if it is too large.
-   * @param {string} collection
-   */
-  async #receive(collection) {
-    const progress = await resultOf(this.#stores("readonly", "meta").meta.get(collection));
-    let { since, round, isComplete, tooLargeFor } = progress ?? {
-      round: 0,
-      isComplete: false,
-      tooLargeFor: 0,
-    };
-    if (tooLargeFor >= this.#maxEntities) return false;
-    const all = IDBKeyRange.bound([collection], [collection, []]);
-    for (let next = true; next; ) {
-      let page;
-      try {
-        const query = { collection, prefix: this.#prefix, since, limit: 1_000 };
-        page = await this.#client.request("GET", "/v1/changes", { query });
-      } catch (error) {
-        const { kind } = /** @type {GrapevineError} */ (error);
-        // The access token does not allow this collection, so there is nothing to copy.
-        if (kind === "forbidden") return true;
-        if (!since || kind !== "gone") throw error;
-        // The position is too old. Everything is read again; what is not there any more is deleted
-        // at the end.
-        [since, round, isComplete] = [undefined, round + 1, false];
-        continue;
-      }
-      // A removed member that is long, or no text, has no name in the list. So everything is read
-      // again.
-      if (
-        isComplete &&
-        page.items.some(
-          (/** @type {Change} */ { deleted, value }) => deleted && value?.member === null,
-        )
-      ) {
-        [since, round, isComplete] = [undefined, round + 1, false];
-        continue;
-      }
-      const { entities, meta } = this.#stores("readwrite", "entities", "meta");
-      for (const change of page.items) {
-        const { deleted, value } = change;
-        const key = rowKey(change);
-        if (deleted) entities.delete([collection, key]);
-        else entities.put({ collection, key, value, round });
-      }
-      since = page.token;
-      next = page.next !== null;
-      if (!next && !isComplete) {
-        isComplete = true;
-        const stored = round > 0 ? await resultOf(entities.getAll(all)) : [];
-        for (const { key, round: last } of stored)
-          if (last !== round) entities.delete([collection, key]);
-      }
-      if ((await resultOf(entities.count(all))) > this.#maxEntities) {
-        entities.delete(all);
-        tooLargeFor = this.#maxEntities;
-        next = false;
-      }
-      await resultOf(meta.put({ since, round, isComplete, tooLargeFor }, collection));
-      if (page.items.length) await this.#changed();
-    }
-    return tooLargeFor < this.#maxEntities;
+    await committed(outcomes);
   }
 
   /**
@@ -444,7 +458,7 @@ export class LocalCopy extends EventTarget {
    * reached.
    */
   async #keepInSync() {
-    const { signal } = this.#closing;
+    const { signal } = this.#stopping;
     const wake = () => {
       this.#isDue = true;
       this.#wake();
@@ -481,17 +495,21 @@ export class LocalCopy extends EventTarget {
   async #changed() {
     await this.#count();
     this.#emit("change");
-    if (!this.#closing.signal.aborted) this.#channel.postMessage("change");
+    if (!this.#isClosed) this.#channel.postMessage("change");
   }
 
   async #count() {
-    if (this.#closing.signal.aborted) return;
-    const { edits, outcomes } = this.#stores("readonly", "edits", "outcomes");
-    const [waiting, unread] = await Promise.all([
+    if (this.#isClosed) return;
+    const { edits, outcomes, meta } = this.#stores("readonly", "edits", "outcomes", "meta");
+    const prefix = this.#prefix;
+    const [waiting, all, ...progress] = await Promise.all([
       resultOf(edits.count()),
-      resultOf(outcomes.count()),
+      resultOf(outcomes.getAll()),
+      ...this.#collections.map((collection) => readProgress(meta, { collection, prefix })),
     ]);
-    this.#set({ waiting, unread });
+    const failed = all.filter((outcome) => !isMerged(outcome)).length;
+    const complete = this.#collections.filter((_, index) => progress[index].isComplete);
+    this.#set({ waiting, unread: all.length, failed, complete });
   }
 
   /** @param {Partial<CopyState>} changes */
@@ -505,66 +523,21 @@ export class LocalCopy extends EventTarget {
     this.dispatchEvent(new Event(name));
   }
 
-  /**
-   * Begins a transaction, and returns its stores. A write is on the disk when the transaction ends.
-   * @param {IDBTransactionMode} mode
-   * @param {string[]} names
-   * @returns {Record<string, IDBObjectStore>}
-   */
+  /** @param {IDBTransactionMode} mode @param {string[]} names */
   #stores(mode, ...names) {
-    const transaction = this.#database.transaction(names, mode, { durability: "strict" });
-    return Object.fromEntries(names.map((name) => [name, transaction.objectStore(name)]));
+    return begin(this.#database, mode, ...names);
   }
 }
 
 /**
- * Waits until a write to a database is on the disk.
- * @param {IDBObjectStore} store
- * @returns {Promise<void>}
+ * A counter remembers a limited number of edits. So counts become one edit while no node can know
+ * of them. Returns the place and the sum of that edit.
+ * @param {IDBObjectStore} edits
+ * @param {Edit} edit
  */
-function committed({ transaction }) {
-  return new Promise((resolve, reject) => {
-    transaction.oncomplete = () => resolve();
-    transaction.onabort = () => reject(transaction.error);
-  });
-}
-
-/**
- * Waits for a request to a database.
- * @template T
- * @param {IDBRequest<T>} request
- * @returns {Promise<T>}
- */
-function resultOf(request) {
-  return new Promise((resolve, reject) => {
-    request.onsuccess = () => resolve(request.result);
-    request.onerror = () => reject(request.error);
-  });
-}
-
-/** Stands between the key of a set and a member: a copy keeps each member by itself. */
-const MEMBER_SEPARATOR = "\u0000";
-
-/**
- * Returns the key under which a copy keeps what a change or an edit is about.
- * @param {any} change
- */
-function rowKey({ collection, key, member, value }) {
-  return collection === "sets"
-    ? key + MEMBER_SEPARATOR + JSON.stringify(member ?? value.member)
-    : key;
-}
-
-/** Puts the members of each set together. @param {{ key: string, value: any }[]} rows */
-function withMembers(rows) {
-  /** @type {Map<string, SetMember[]>} */
-  const sets = new Map();
-  for (const { key: row, value } of rows) {
-    const [key] = row.split(MEMBER_SEPARATOR);
-    sets
-      .set(key, sets.get(key) ?? [])
-      .get(key)
-      ?.push(value.member);
-  }
-  return [...sets].map(([key, members]) => ({ key, value: { key, members } }));
+async function joinedCount(edits, { collection, key, op, by = 1 }) {
+  if (collection !== "counters") return undefined;
+  const last = (await resultOf(edits.index("entity").getAll([collection, key]))).at(-1);
+  const sum = last && !last.isSent && last.op === op && (last.by ?? 1) + by;
+  return Number.isSafeInteger(sum) ? { by: sum, seq: last.seq } : undefined;
 }

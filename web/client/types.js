@@ -14,6 +14,8 @@
  * @property {() => void} [onSessionLost] If no reachable node has the client's last writes, the
  *   client begins a new session, calls this, and repeats the request. Without this option, the
  *   request fails with `behind`.
+ * @property {(token: string) => void} [onUnauthorized] Called for each response with the status
+ *   401, with the token that the request had.
  */
 
 /**
@@ -187,10 +189,14 @@
  * @property {Record<string, any>} [patch]
  * @property {number} [by]
  * @property {string} [text]
+ * @property {string} [base64]
  * @property {string} [content_type]
  * @property {SetMember} [member]
  */
-/** @typedef {Edit & { seq: number, id: string, at: string, version?: string }} PendingEdit */
+/**
+ * @typedef {Edit & { seq: number, id: string, at: string, version?: string, name?: string,
+ *   base?: Record<string, any> }} PendingEdit `name` is that of the contact before the edit.
+ */
 /**
  * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: any,
  *   at: string }[], why?: string }} Outcome What became of an edit that was not simply applied.
@@ -199,10 +205,12 @@
 /**
  * @typedef {object} CopyState
  * @property {boolean} isOnline Whether a node responded last time. True until the first attempt.
+ * @property {string[]} complete The collections that were copied to their end.
  * @property {string[]} partial The collections that have more entities than the copy may hold. The
  *   copy then has only those that were given to `keep`, or edited.
  * @property {number} waiting The number of edits that wait.
  * @property {number} unread The number of outcomes that nobody has read.
+ * @property {number} failed How many of these have an edit that was not applied.
  * @property {string} [syncedAt] When the copy last got all changes.
  * @property {GrapevineError} [error] Why the copy could not synchronize.
  */

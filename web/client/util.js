@@ -6,6 +6,8 @@ export const MAX_BACKOFF_MS = 5_000;
  * A subscription remembers this many messages, to leave out repeated ones; a copy as many versions.
  */
 const MAX_CACHE_ENTRIES = 10_000;
+/** Half of a character, which UTF-8 cannot hold. */
+const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /**
  * Adds an entry to a map, and forgets the oldest if there are too many.
@@ -55,6 +57,30 @@ export function readJson(text) {
     if (typeof value !== "string" || value[0] !== "\u0001") return value;
     const count = BigInt(value.slice(1));
     return Number.isSafeInteger(Number(count)) ? Number(count) : count;
+  });
+}
+
+/**
+ * Writes JSON. Throws a `TypeError` for a value that would be changed or left out, such as `NaN`,
+ * which becomes `null` and so deletes a field. A property that is `undefined` counts as absent.
+ * @param {unknown} value
+ */
+export function writeJson(value) {
+  return JSON.stringify(value, function (name, it) {
+    // `toJSON` has run. An invalid date gives null.
+    const isPlain = Array.isArray(it) || Object.prototype.toString.call(it) === "[object Object]";
+    const isValid =
+      (it === undefined && name !== "" && !Array.isArray(this)) ||
+      (it === null && this[name] === null) ||
+      (typeof it === "string" && !LONE_SURROGATE.test(it)) ||
+      typeof it === "boolean" ||
+      Number.isFinite(it) ||
+      isPlain;
+    if (isValid && !LONE_SURROGATE.test(name)) return it;
+    const what = name ? `the value of ${JSON.stringify(name)}` : "the value";
+    throw new TypeError(
+      `${what} cannot be stored as JSON: ${typeof it} ${String(it).slice(0, 40)}`,
+    );
   });
 }
 

@@ -1,13 +1,12 @@
 // The frame of the page: the parts to choose from, the state of the connection, and the chosen part.
-import { GrapevineError } from "../client/error.js";
-import { copy, grapevine, isUnreachable, mayOpen, readStatus } from "./data.js";
+import { changes, copy, EDIT_WAIT_MS, isUnreachable, mayOpen, readStatus, signedOut } from "./data.js";
 import { t } from "./texts.js";
-import { describe, Failure, go, html, Icon, link, notify, Overlay, useCopyState, useData, useRoute } from "./ui.js";
+import { describe, Failure, go, html, Icon, link, notify, Overlay, useCopyState, useData, useLatest, useRoute } from "./ui.js";
+import "./unsaved.js";
 import { useEffect } from "./vendor/hooks.js";
 import { DATA } from "./views/browser.js";
 import { Contacts } from "./views/contacts.js";
 import { DropTarget } from "./views/import.js";
-import { Offline } from "./views/offline.js";
 import { SignIn } from "./views/sign_in.js";
 
 /** The paths of the modules that the first paint does not wait for. @type {string[]} */
@@ -21,7 +20,7 @@ const VIEWS = {
   topics: lazy("topics"),
   cluster: lazy("cluster"),
   access: lazy("access"),
-  offline: Offline,
+  offline: lazy("offline"),
 };
 /** The parts of the page, with their views. */
 const PARTS = /** @type {const} */ ({
@@ -32,10 +31,12 @@ const PARTS = /** @type {const} */ ({
   access: ["access"],
 });
 
-/** Edits that waited for longer than this are worth a message when they are merged. */
-const LATE_MS = 3_000;
-
 export function App() {
+  const reason = useLatest(changes, "access", () => signedOut);
+  return html`${reason ? html`<${SignIn} isWrong=${reason === "refused"} />` : html`<${Frame} />`}<${Overlay} />`;
+}
+
+function Frame() {
   const [first, ...rest] = useRoute();
   const parts = Object.entries(PARTS).flatMap(([part, views]) => {
     const allowed = views.filter(mayOpen);
@@ -44,10 +45,10 @@ export function App() {
   const name = /** @type {keyof typeof VIEWS} */ (first in VIEWS ? first : parts[0].views[0]);
   const { data: status, error } = useData(readStatus, [], { everyMs: 5_000 });
   useShortcuts();
+  useLateResults();
   useEffect(() => {
     document.title = `${name === "offline" ? t.offline.title : t.nav[name]} · Grapevine`;
   }, [name]);
-  if (error instanceof GrapevineError && error.status === 401) return html`<${SignIn} isWrong=${Boolean(grapevine.token)} />`;
   const View = VIEWS[name];
   return html`
     <a class="skip" href="#content" onClick=${skip}>${t.nav.skip}</a>
@@ -72,7 +73,6 @@ export function App() {
       <${View} key=${name} route=${rest} status=${status} />
     </main>
     <${DropTarget} />
-    <${Overlay} />
   `;
 }
 
@@ -89,26 +89,35 @@ function lazy(name) {
 /** Says in words whether a node can be reached, and what waits. @param {{ node?: string, isLost: boolean }} properties */
 function Connection({ node, isLost }) {
   const state = useCopyState();
-  useEffect(() => {
-    const merged = (/** @type {any} */ event) => {
-      const late = event.detail.filter((/** @type {any} */ edit) => Date.now() - Date.parse(edit.at) > LATE_MS).length;
-      if (late) notify(t.offline.merged(late));
-    };
-    copy?.addEventListener("merged", merged);
-    return () => copy?.removeEventListener("merged", merged);
-  }, []);
   const isOnline = !isLost && state?.isOnline !== false;
   const waiting = state?.waiting ?? 0;
-  const unread = state?.unread ?? 0;
-  const kind = !isOnline ? "offline" : unread || waiting ? "waiting" : "online";
+  const failed = state?.failed ?? 0;
+  const unread = (state?.unread ?? 0) - failed;
+  const kind = !isOnline ? "offline" : failed || unread || waiting || !node ? "waiting" : "online";
   return html`<a class=${`connection ${kind}`} href=${link("offline")}>
     <span class="dot"></span>
     <span class="connection-text" role="status">
-      <span>${isOnline ? t.state.online(node ?? "…") : t.state.offline}</span>
+      <span>${isOnline ? (node ? t.state.online(node) : t.state.connecting) : t.state.offline}</span>
       ${waiting > 0 && html`<strong>${t.state.waiting(waiting)}</strong>`}
+      ${failed > 0 && html`<strong>${t.state.failed(failed)}</strong>`}
       ${unread > 0 && html`<strong>${t.state.unread(unread)}</strong>`}
     </span>
   </a>`;
+}
+
+/** Says what became of edits for which no form waits any more. */
+function useLateResults() {
+  useEffect(() => {
+    const closing = new AbortController();
+    const isLate = (/** @type {{ at: string }} */ edit) => Date.now() - Date.parse(edit.at) > EDIT_WAIT_MS;
+    const listen = (/** @type {string} */ name, /** @type {(count: number) => void} */ tell) => {
+      const count = (/** @type {any} */ { detail }) => detail.some(isLate) && tell(detail.filter(isLate).length);
+      copy?.addEventListener(name, count, { signal: closing.signal });
+    };
+    listen("merged", (count) => notify(t.offline.merged(count)));
+    listen("failed", (count) => notify(t.state.failed(count), { label: t.offline.show, act: () => go("offline") }));
+    return () => closing.abort();
+  }, []);
 }
 
 /** @param {Event} event */

@@ -1,9 +1,10 @@
 // The data of the page: from a node if one responds, otherwise from the copy in this browser.
-import { applyEdit } from "../client/edits.js";
+import { applyEdit, isMerged } from "../client/edits.js";
 import { GrapevineError } from "../client/error.js";
 import { Grapevine } from "../client/grapevine.js";
 import { LocalCopy } from "../client/local_copy.js";
-import { language } from "./texts.js";
+import { sleep } from "../client/util.js";
+import { language, t } from "./texts.js";
 
 /** @typedef {import("../client/client.js").Contact} Contact */
 /** @typedef {import("../client/client.js").Edit} Edit */
@@ -13,6 +14,11 @@ import { language } from "./texts.js";
 const LISTED = "name,organization,title,conflicts";
 const FIRST_ROWS = 100;
 const MORE_ROWS = 1_000;
+/** How long the page waits for a node before it shows the copy: of one entity, and of a list. */
+const ENTITY_WAIT_MS = 300;
+const LIST_WAIT_MS = 1_500;
+/** How long a form waits for the result of its edit. A later result is shown as a message. */
+export const EDIT_WAIT_MS = 3_000;
 const sorter = new Intl.Collator(language);
 
 /** Other members of the cluster take over if the node of this page fails, also when the page opens without it. */
@@ -23,28 +29,37 @@ export const grapevine = new Grapevine({
   token: localStorage.getItem("token") ?? "",
   rounds: 1,
   timeoutMs: 5_000,
+  onUnauthorized,
 });
 
 /** The copy for work without a network. Undefined if the browser keeps no data. @type {LocalCopy | undefined} */
 export let copy;
 
-/** Sends `change` when data has changed, here or on a node, and when the connection to the nodes ends or is back. */
+/**
+ * Sends `change` when data has changed, here or on a node, and when the connection to the nodes ends or is back. Sends `access`
+ * when `signedOut` is set.
+ */
 export const changes = new EventTarget();
+
+function emitChange() {
+  everyone = undefined;
+  changes.dispatchEvent(new Event("change"));
+}
 
 /** Opens the copy, and finds the other members. */
 export async function open() {
   copy = await LocalCopy.open(grapevine).catch(() => undefined);
   let wasOnline = copy?.state.isOnline;
-  const emitChange = () => {
-    everyone = undefined;
-    changes.dispatchEvent(new Event("change"));
-  };
   copy?.addEventListener("change", emitChange);
   copy?.addEventListener("state", () => {
     if (wasOnline === copy?.state.isOnline) return;
     wasOnline = copy?.state.isOnline;
     emitChange();
   });
+  // A tab that the browser had frozen may have missed `storage`.
+  for (const event of ["storage", "pageshow", "focus"]) addEventListener(event, followAccess);
+  await followAccess();
+  if (signedOut) return;
   const remember = () =>
     localStorage.setItem("members", JSON.stringify(grapevine.nodes.filter((node) => node !== location.origin)));
   grapevine.discover().then(remember, () => {});
@@ -69,8 +84,12 @@ export function mayOpen(view) {
   return view === "cluster" || (hasData && (view !== "access" || mayManage));
 }
 
-/** The response to a wrong access token. The page asks nothing after it, because nodes lock out who tries too often. */
-let refusal = /** @type {unknown} */ (undefined);
+/**
+ * Why this browser has no access: `left` after signing out, `refused` after a 401 to a token, `missing` after a 401 without one.
+ * It is in `localStorage`, so it holds for all tabs, and without a network.
+ * @type {string | undefined}
+ */
+export let signedOut;
 
 /** The request for the first access token. The node can refuse other requests before the token arrives here. */
 let closing = /** @type {Promise<unknown> | undefined} */ (undefined);
@@ -86,42 +105,110 @@ export function createFirstToken() {
   return created;
 }
 
-/** Returns the state of the cluster. @returns {ReturnType<typeof grapevine.cluster.status>} */
-export async function readStatus() {
-  if (refusal) throw refusal;
-  const { token } = grapevine;
-  try {
-    return await grapevine.cluster.status();
-  } catch (error) {
-    if (/** @type {GrapevineError} */ (error).status === 401) {
-      await closing;
-      if (token !== grapevine.token) return readStatus();
-      refusal = error;
-      copy?.close();
-    }
-    throw error;
+/** Ends the access, unless the refused token has been replaced. @param {string} token */
+async function onUnauthorized(token) {
+  await closing;
+  if (!signedOut && token === (localStorage.getItem("token") ?? "")) await signOut(token ? "refused" : "missing");
+  else await followAccess();
+}
+
+/** Makes this tab follow the access that `localStorage` has. */
+async function followAccess() {
+  await closing;
+  const token = localStorage.getItem("token") ?? "";
+  const reason = !token && localStorage.getItem("signedOut");
+  if (reason) return endAccess(reason);
+  // Another tab may have created the first token.
+  if (!signedOut && [token, ""].includes(grapevine.token)) grapevine.token = token;
+  else {
+    await endAccess("left");
+    location.reload();
   }
 }
 
-/** Whether no node responded. @param {unknown} error */
-export function isUnreachable(error) {
-  return error instanceof GrapevineError && error.status === 0;
+/** Hides and deletes the data in this tab. Edits that are not sent stay. @param {string} reason */
+async function endAccess(reason) {
+  if (signedOut) return;
+  [signedOut, grapevine.token] = [reason, ""];
+  changes.dispatchEvent(new Event("access"));
+  await copy?.clear();
 }
 
-/** @param {string} token */
+/** Signs in. Without a token, it succeeds if the cluster needs none. @param {string} token */
 export async function signIn(token) {
   const given = new Grapevine({ nodes: grapevine.nodes, token, rounds: 1 });
   await given.cluster.status();
-  localStorage.setItem("rights", JSON.stringify(await given.tokens.own()));
-  localStorage.setItem("token", token);
+  if (token) {
+    localStorage.setItem("rights", JSON.stringify(await given.tokens.own()));
+    localStorage.setItem("token", token);
+  }
+  localStorage.removeItem("signedOut");
   location.reload();
 }
 
-export async function signOut() {
-  await copy?.delete();
+/** Ends the access in all tabs. */
+export function signOut(reason = "left") {
+  localStorage.setItem("signedOut", reason);
   localStorage.removeItem("token");
   localStorage.removeItem("rights");
-  location.reload();
+  return endAccess(reason);
+}
+
+/** The request that runs. A silent node must not get more and more of them. @type {ReturnType<typeof readStatus> | undefined} */
+let statusRequest;
+let isStatusLost = false;
+
+/** Whether the last attempt to reach a node failed. */
+const isOffline = () => isStatusLost || copy?.state.isOnline === false;
+
+/** Returns the state of the cluster. @returns {ReturnType<typeof grapevine.cluster.status>} */
+export function readStatus() {
+  const finish = (/** @type {boolean} */ isLost) => {
+    const wasOffline = isOffline();
+    [statusRequest, isStatusLost] = [undefined, isLost];
+    if (wasOffline !== isOffline()) emitChange();
+    if (!isLost && isOffline()) copy?.sync().catch(() => {});
+  };
+  if (!statusRequest) {
+    statusRequest = grapevine.cluster.status();
+    statusRequest.then(
+      () => finish(false),
+      (error) => finish(isUnreachable(error)),
+    );
+  }
+  return statusRequest;
+}
+
+/** Whether no node responded. The response of a proxy does not count. @param {unknown} error */
+export function isUnreachable(error) {
+  return error instanceof GrapevineError && error.kind === "unreachable";
+}
+
+/**
+ * Reads from a node, or from the copy if no node responds soon.
+ * @template T
+ * @param {string} collection
+ * @param {() => Promise<T>} fromNode
+ * @param {(copy: LocalCopy) => Promise<T>} fromCopy
+ * @param {number} [waitMs]
+ * @returns {Promise<T>}
+ */
+export async function read(collection, fromNode, fromCopy, waitMs = ENTITY_WAIT_MS) {
+  const localCopy = copy;
+  if (!localCopy) return fromNode();
+  const isComplete = localCopy.state.complete.includes(collection);
+  const isEmpty = (/** @type {any} */ result) => result === undefined || result.items?.length === 0;
+  const fallBack = async (/** @type {unknown} */ error) => {
+    const result = await fromCopy(localCopy);
+    // What an incomplete copy lacks may still exist.
+    if (!isComplete && isEmpty(result)) throw error;
+    return result;
+  };
+  if (isOffline()) return fallBack(new GrapevineError(t.errors.unreachable, { kind: "unreachable" }));
+  const response = fromNode().catch((error) => (error.isTemporary ? fallBack(error) : Promise.reject(error)));
+  if (!isComplete || (await Promise.race([response.then(() => true), sleep(waitMs)]))) return response;
+  const copied = await fromCopy(localCopy);
+  return isEmpty(copied) ? response : Promise.race([response, copied]);
 }
 
 /**
@@ -130,21 +217,14 @@ export async function signOut() {
  * @param {string | null} cursor
  * @returns {Promise<Page<Contact>>}
  */
-export async function listContacts({ q, group }, cursor) {
-  if (copy?.state.isOnline !== false || cursor) {
-    try {
-      return await grapevine.contacts.list({
-        q,
-        group,
-        cursor,
-        fields: LISTED,
-        limit: cursor ? MORE_ROWS : FIRST_ROWS,
-        ...(!q && { locale: language }),
-      });
-    } catch (error) {
-      if (!isUnreachable(error) || !copy) throw error;
-    }
-  }
+export function listContacts({ q, group }, cursor) {
+  const limit = cursor ? MORE_ROWS : FIRST_ROWS;
+  const fromNode = () => grapevine.contacts.list({ q, group, cursor, fields: LISTED, limit, ...(!q && { locale: language }) });
+  return cursor ? fromNode() : read("contacts", fromNode, () => searchCopy({ q, group }), LIST_WAIT_MS);
+}
+
+/** @param {{ q: string, group: string }} query @returns {Promise<Page<Contact>>} */
+async function searchCopy({ q, group }) {
   const words = plain(q).split(" ").filter(Boolean);
   const digits = /^[+\d\s()./-]+$/.test(q) && q.replace(/\D/g, "").replace(/^0+/, "");
   const items = (await contactsInCopy()).filter(({ contact, text }) => {
@@ -195,29 +275,43 @@ function plain(text) {
  */
 export async function readContact(id) {
   const edits = ((await copy?.edits()) ?? []).filter(({ collection, key }) => collection === "contacts" && key === id);
-  let contact;
-  try {
-    contact = await grapevine.contacts.get(id);
-    await copy?.keep("contacts", id, contact);
-    contact = edits.reduce(applyEdit, contact);
-  } catch (error) {
-    const isGone = error instanceof GrapevineError && error.status === 404;
-    if (!copy || !(isGone || isUnreachable(error))) throw error;
-    contact = isGone && !edits.length ? undefined : await copy.get("contacts", id);
-  }
+  const fromNode = async () => {
+    try {
+      const contact = await grapevine.contacts.get(id);
+      await copy?.keep("contacts", id, contact);
+      return edits.reduce(applyEdit, contact);
+    } catch (error) {
+      if (/** @type {GrapevineError} */ (error).status !== 404) throw error;
+      return edits.length ? copy?.get("contacts", id) : undefined;
+    }
+  };
+  const contact = await read("contacts", fromNode, (copy) => copy.get("contacts", id));
   return contact && { contact, isWaiting: edits.length > 0 };
 }
 
+/** A node did not apply an edit. The edit stays among the outcomes of the copy. */
+export class RejectedEdit extends Error {
+  /** @param {import("../client/client.js").Outcome} outcome */
+  constructor({ seq, status, why = "" }) {
+    super(`${t.offline[/** @type {"lost"} */ (status)]} ${why}`);
+    this.seq = seq;
+  }
+}
+
 /**
- * Edits a contact or a map. The edit is kept in this browser until a node has it. Waits a moment for that.
+ * Edits a contact or a map. The edit is kept in this browser until a node has it. Waits a moment for that, and throws
+ * `RejectedEdit` if the node does not apply it.
  * @param {Edit} change
- * @param {Contact | import("../client/client.js").MapEntry} [read] What the person saw.
+ * @param {Contact | import("../client/client.js").MapEntry} [seen] What the person saw.
+ * @param {number} [replaces] The `seq` of the outcome that this edit corrects.
  */
-export async function edit(change, read) {
-  const localCopy = /** @type {LocalCopy} */ (copy);
-  await localCopy.edit(change, read);
-  if (localCopy.state.isOnline) await localCopy.sync().catch(() => {});
-  else navigator.storage?.persist?.().catch(() => {});
+export async function edit(change, seen, replaces) {
+  if (!copy) throw new Error(t.errors.storage);
+  const id = await (replaces ? copy.resend(replaces, change, seen) : copy.edit(change, seen));
+  if (isOffline()) return void navigator.storage?.persist?.().catch(() => {});
+  await Promise.race([copy.sync().catch(() => {}), sleep(EDIT_WAIT_MS)]);
+  const outcome = (await copy.outcomes()).find((it) => it.edit.id === id && !isMerged(it));
+  if (outcome) throw new RejectedEdit(outcome);
 }
 
 /**
@@ -226,6 +320,7 @@ export async function edit(change, read) {
  * @param {Edit} edit
  */
 export async function now(act, edit) {
+  if (copy && isOffline()) return void (await copy.edit(edit));
   try {
     await act();
   } catch (error) {
@@ -243,16 +338,16 @@ export async function now(act, edit) {
  * @param {string} collection
  * @param {string} prefix
  * @param {(key: string, value: any) => T} show
+ * @param {string | null} [cursor] The cursor of `fetchPage`. The copy has only a first page, with everything.
  * @returns {Promise<Page<T>>}
  */
-export async function list(fetchPage, collection, prefix, show) {
-  try {
-    return await fetchPage();
-  } catch (error) {
-    if (!copy || !isUnreachable(error)) throw error;
+export function list(fetchPage, collection, prefix, show, cursor) {
+  /** @type {(copy: LocalCopy) => Promise<Page<T>>} */
+  const fromCopy = async (copy) => {
     const items = await copy.list(collection, prefix);
     return { items: items.map(({ key, value }) => show(key, value)), next: null };
-  }
+  };
+  return cursor ? fetchPage() : read(collection, fetchPage, fromCopy, LIST_WAIT_MS);
 }
 
 /** Saves what comes from a node as a file. @param {Blob} blob @param {string} name */

@@ -186,11 +186,13 @@ export function notify(text, action) {
 /**
  * Asks the person before something is done.
  * @param {string} question
- * @param {{ help?: string, yes: string }} options
+ * @param {{ help?: string, yes: string, no?: string }} options With `no`, that button has the focus.
  * @returns {Promise<boolean>}
  */
-export function ask(question, { help, yes }) {
-  return new Promise((resolve) => overlay.dispatchEvent(new CustomEvent("ask", { detail: { question, help, yes, resolve } })));
+export function ask(question, { help, yes, no }) {
+  return new Promise((resolve) =>
+    overlay.dispatchEvent(new CustomEvent("ask", { detail: { question, help, yes, no, resolve } })),
+  );
 }
 
 /** Shows questions and messages above the page. */
@@ -221,8 +223,10 @@ export function Overlay() {
         <h2 id="question">${confirmation.question}</h2>
         ${confirmation.help && html`<p>${confirmation.help}</p>`}
         <div class="actions">
-          <button type="button" onClick=${() => closeDialog(false)}>${t.common.cancel}</button>
-          <button type="button" class="main" autofocus onClick=${() => closeDialog(true)}>${confirmation.yes}</button>
+          <button type="button" autofocus=${Boolean(confirmation.no)} onClick=${() => closeDialog(false)}>
+            ${confirmation.no ?? t.common.cancel}
+          </button>
+          <button type="button" class="main" autofocus=${!confirmation.no} onClick=${() => closeDialog(true)}>${confirmation.yes}</button>
         </div>
       </dialog>`
     }

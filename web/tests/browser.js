@@ -48,6 +48,20 @@ export async function visit(browser, url, { width = 1300, height = 800, ...optio
   return { page, context, errors, show };
 }
 
+/** Returns the keys of the entities in the page's copy. @param {Page} page @returns {Promise<string[]>} */
+export function copiedKeys(page) {
+  return page.evaluate(async () => {
+    // Opening would create an empty database.
+    if ((await indexedDB.databases()).length === 0) return [];
+    const request = indexedDB.open("grapevine");
+    await new Promise((resolve) => (request.onsuccess = resolve));
+    const keys = request.result.transaction("entities").objectStore("entities").getAllKeys();
+    await new Promise((resolve) => (keys.onsuccess = resolve));
+    request.result.close();
+    return keys.result.map((key) => /** @type {string[]} */ (key)[1]);
+  });
+}
+
 /** Returns what axe finds wrong with a page for people with disabilities. @param {Page} page */
 export async function barriers(page) {
   // The policy of the page allows no script but its own, so this one comes through the debugger.

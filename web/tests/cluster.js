@@ -2,6 +2,7 @@
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
+import * as http from "node:http";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -188,6 +189,48 @@ export class Link {
         });
       }
     };
+  }
+}
+
+/** An HTTP proxy in front of a node, as a load balancer is. */
+export class ReverseProxy {
+  /** `open`; `silent`: takes requests and never responds; or the status of its own error page. @type {string | number} */
+  #state = "open";
+  #server = http.createServer();
+
+  /** @param {string} address */
+  static async to(address) {
+    const proxy = new ReverseProxy();
+    proxy.#server.on("request", (request, response) => {
+      const { method, headers, url } = request;
+      if (typeof proxy.#state === "number")
+        response.writeHead(proxy.#state, { "Content-Type": "text/html" }).end("<h1>Error</h1>");
+      if (proxy.#state !== "open") return;
+      const upstream = http.request(`http://${address}${url}`, { method, headers }, (answer) =>
+        answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
+      );
+      request.pipe(upstream).on("error", () => response.destroy());
+      response.on("close", () => upstream.destroy());
+    });
+    await once(proxy.#server.listen(0, "127.0.0.1"), "listening");
+    return proxy;
+  }
+
+  get url() {
+    const { port } = /** @type {import("node:net").AddressInfo} */ (this.#server.address());
+    return `http://127.0.0.1:${port}`;
+  }
+
+  /** @param {"open" | "silent" | number} state */
+  set(state) {
+    // Connections to a silent node stay until it is back.
+    if (state !== "silent") this.#server.closeAllConnections();
+    this.#state = state;
+  }
+
+  close() {
+    this.#server.close();
+    this.#server.closeAllConnections();
   }
 }
 

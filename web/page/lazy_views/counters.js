@@ -15,6 +15,7 @@ export default function Counters({ route }) {
       "counters",
       prefix,
       (_, counter) => counter,
+      cursor,
     );
   return html`<${Browser}
     ...${{ name: "counters", route, read, Item: CounterView }}

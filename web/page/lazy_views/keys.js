@@ -1,7 +1,8 @@
 // Key-values: browse by prefix, look at a value, and change it.
-import { copy, grapevine, isUnreachable, list, mayWrite, now, saveFile } from "../data.js";
+import { grapevine, list, mayWrite, now, read, saveFile } from "../data.js";
 import { formatNumber, formatSize, t } from "../texts.js";
 import { Ago, ask, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
+import { useUnsaved } from "../unsaved.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "../views/browser.js";
 import { CountButtons } from "../views/count_buttons.js";
@@ -18,15 +19,16 @@ const NUMBER = /^-?\d{1,19}$/;
 
 /** @param {{ route: string[] }} properties */
 export default function Keys({ route }) {
-  const read = (/** @type {string} */ prefix, /** @type {string | null} */ cursor) =>
+  const readPage = (/** @type {string} */ prefix, /** @type {string | null} */ cursor) =>
     list(
       () => grapevine.kv.list({ prefix, cursor, limit: 500 }),
       "kv",
       prefix,
       (key, value) => ({ key, ...value }),
+      cursor,
     );
   return html`<${Browser}
-    ...${{ name: "keys", route, read, Item: KeyView, New: Editor }}
+    ...${{ name: "keys", route, read: readPage, Item: KeyView, New: Editor }}
     idOf=${(/** @type {KeyEntry} */ entry) => entry.key}
     detail=${(/** @type {KeyEntry} */ entry) => formatSize(entry.size)}
   />`;
@@ -35,17 +37,17 @@ export default function Keys({ route }) {
 /** @typedef {{ type: string, blob: Blob, text?: string, expires?: string | null }} Value */
 
 /** @param {string} key @returns {Promise<Value | undefined>} */
-async function readValue(key) {
-  try {
+function readValue(key) {
+  const fromNode = async () => {
     const response = await grapevine.kv.get(key);
     if (!response) return undefined;
     const blob = await response.blob();
     return show(response.headers.get("Content-Type") ?? "", blob, response.headers.get("Grapevine-Expires"));
-  } catch (error) {
-    if (!copy || !isUnreachable(error)) throw error;
+  };
+  return read("kv", fromNode, async (copy) => {
     const value = await copy.get("kv", key);
     return value && show(value.content_type, new Blob([value.text ?? ""]));
-  }
+  });
 }
 
 /** @param {string} type @param {Blob} blob @param {string | null} [expires] @returns {Promise<Value>} */
@@ -63,7 +65,12 @@ async function show(type, blob, expires) {
 
 /** @param {{ name: string }} properties */
 function KeyView({ name }) {
-  const { data, error, isLoaded } = useData(() => readValue(name), [name]);
+  const { data: stored, error, isLoaded } = useData(() => readValue(name), [name]);
+  // A text that is being edited must stay if somebody deletes the key.
+  const isEdited = useRef(() => false);
+  const last = useRef(stored);
+  if (stored || !isEdited.current()) last.current = stored;
+  const data = last.current;
   const { run, error: failure } = useAction();
   if (!isLoaded) return null;
   const remove = async () => {
@@ -73,7 +80,7 @@ function KeyView({ name }) {
   };
   return html`<h2 class="mono">${name}</h2>
     <${Failure} error=${error ?? failure} />
-    ${!data && !error && html`<p class="muted">${t.errors["not-found"]}</p>`}
+    ${!stored && !error && html`<p class="muted">${t.errors["not-found"]}</p>`}
     ${
       data &&
       html`<p class="muted">
@@ -84,7 +91,7 @@ function KeyView({ name }) {
             ? html`<${Picture} blob=${data.blob} name=${name} />`
             : data.text === undefined
               ? html`<p>${data.blob.size > MAX_PREVIEW_BYTES ? t.keys.large : t.keys.binary}</p>`
-              : html`${NUMBER.test(data.text) && html`<${Counted} name=${name} text=${data.text} />`}<${Editor} name=${name} type=${data.type} text=${data.text} />`
+              : html`${NUMBER.test(data.text) && html`<${Counted} name=${name} text=${data.text} />`}<${Editor} name=${name} type=${data.type} text=${data.text} isEdited=${isEdited} />`
         }
         <div class="actions">
           <button type="button" onClick=${() => saveFile(data.blob, name.split("/").pop() || name)}>${t.common.download}</button>
@@ -114,28 +121,40 @@ function Picture({ blob, name }) {
 
 /**
  * The form for a new key, or for the text of one. If somebody else changes the text, what this person has typed stays.
- * @param {{ name?: string, type?: string, text?: string }} properties
+ * @param {{ name?: string, type?: string, text?: string, isEdited?: { current: () => boolean } }} properties
  */
-function Editor({ name, type = "text/plain; charset=utf-8", text = "" }) {
+function Editor({ name, type = "text/plain; charset=utf-8", text = "", isEdited }) {
   const { run, isRunning, error } = useAction();
   const [begun, begin] = useState(text);
   const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   useEffect(() => {
     if ([begun, text].includes(area.current?.value ?? begun)) begin(text);
   }, [text]);
+  const saved = useRef(/** @type {string | undefined} */ (undefined));
+  const field = (/** @type {string} */ id) => /** @type {any} */ (area.current?.form?.elements.namedItem(id))?.value ?? "";
+  const editOf = () => ({
+    collection: "kv",
+    key: name ?? field("key"),
+    op: "put",
+    text: field("value"),
+    content_type: field("type") || type,
+  });
+  // A text area has no other line breaks.
+  const hasChanges = () =>
+    Boolean(area.current) && ![begun, text, saved.current ?? begun].some((it) => it.replace(/\r\n?/g, "\n") === field("value"));
+  if (isEdited) isEdited.current = hasChanges;
+  useUnsaved(() => hasChanges() && { edit: { ...editOf(), key: editOf().key || t.keys.add } });
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
-    const field = (/** @type {string} */ id) => String(form.get(id) ?? "");
+    const edit = editOf();
+    const { key, text: value, content_type: kind } = edit;
     run(async () => {
-      const key = name ?? field("key");
-      const [value, kind] = [field("value").replaceAll("\r\n", "\n"), field("type") || type];
       if (kind.includes("json")) JSON.parse(value);
-      const edit = { collection: "kv", key, op: "put", text: value, content_type: kind };
       const ttl = Number(field("ttl")) || undefined;
       const put = () => grapevine.kv.put(key, value, { type: kind, ttl });
       // An edit that waits has no lifetime.
       await (ttl ? put() : now(put, edit));
+      saved.current = value;
       notify(t.common.saved);
       go("keys", "id", key);
     });

@@ -2,7 +2,8 @@
 import { edit, grapevine, list, mayWrite } from "../data.js";
 import { t } from "../texts.js";
 import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
-import { useEffect, useState } from "../vendor/hooks.js";
+import { useUnsaved } from "../unsaved.js";
+import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "../views/browser.js";
 import { Choice } from "../views/conflicts.js";
 
@@ -15,6 +16,7 @@ function read(prefix, cursor, limit = 500) {
     "maps",
     prefix,
     (_, map) => /** @type {MapEntry} */ (map),
+    cursor,
   );
 }
 
@@ -34,7 +36,12 @@ function MapView({ name }) {
   const find = async () => (await read(name, null, 1)).items.find(({ key }) => key === name);
   const { data: map, error, isLoaded } = useData(find, [name]);
   const { run, error: failure } = useAction();
+  // The fields with unsaved text, and their values. They must stay if somebody deletes them.
+  const [edited] = useState(() => new Map());
   if (!isLoaded) return null;
+  const fields = Object.entries({ ...Object.fromEntries(edited), ...map?.fields }).sort(([one], [other]) =>
+    one < other ? -1 : 1,
+  );
   const remove = async () => {
     if (!(await ask(t.maps.confirmDelete(name), { yes: t.common.delete }))) return;
     await edit({ collection: "maps", key: name, op: "remove" }, map);
@@ -44,7 +51,7 @@ function MapView({ name }) {
     <${Failure} error=${error ?? failure} />
     ${map && map.conflicts > 0 && html`<${MapConflicts} map=${map} />`}
     <div class="entries">
-      ${map && Object.entries(map.fields).map(([field, value]) => html`<${Field} key=${field} ...${{ map, field, value }} />`)}
+      ${fields.map(([field, value]) => html`<${Field} key=${field} map=${map ?? { key: name }} ...${{ field, value, edited }} />`)}
     </div>
     ${mayWrite && html`<${NewField} name=${name} map=${map} />`}
     <p class="muted">${t.maps.help}</p>
@@ -59,13 +66,20 @@ function MapView({ name }) {
 
 /**
  * One field. The typed text stays until it is saved, also if somebody else changes the field.
- * @param {{ map: MapEntry, field: string, value: any }} properties
+ * @param {{ map: MapEntry, field: string, value: any, edited: Map<string, any> }} properties
  */
-function Field({ map, field, value }) {
+function Field({ map, field, value, edited }) {
   const text = write(value);
   const [draft, setDraft] = useState(/** @type {{ text: string, seen: MapEntry, isSaved?: boolean } | undefined} */ (undefined));
   const { run, isRunning, error } = useAction();
   useEffect(() => setDraft((old) => (old?.isSaved ? undefined : old)), [text]);
+  const isChanged = draft && !draft.isSaved && draft.text !== text;
+  useUnsaved(() => isChanged && editOf(draft.seen, field, parse(draft.text)));
+  useLayoutEffect(() => {
+    if (!isChanged) return;
+    edited.set(field, value);
+    return () => void edited.delete(field);
+  }, [isChanged]);
   const inputText = draft?.text ?? text;
   const type = (/** @type {any} */ event) =>
     setDraft({ text: event.target.value, seen: draft && !draft.isSaved ? draft.seen : map });
@@ -90,7 +104,7 @@ function Field({ map, field, value }) {
           <${IconButton} icon="plus" label=${t.counters.increment} disabled=${isRunning} onClick=${() => add(1)} />`
       }
       ${
-        draft && !draft.isSaved && draft.text !== text
+        isChanged
           ? html`<button class="main" disabled=${isRunning}>${t.common.save}</button>`
           : mayWrite &&
             html`<${IconButton} icon="close" label=${t.common.remove} onClick=${() => run(() => change(map, field, null))} />`
@@ -101,18 +115,23 @@ function Field({ map, field, value }) {
 
 /** @param {{ name: string, map?: MapEntry }} properties */
 function NewField({ name, map }) {
+  const element = useRef(/** @type {HTMLFormElement | null} */ (null));
+  useUnsaved(() => {
+    const [field, value] = [...new FormData(element.current ?? undefined).values()].map(String);
+    return Boolean(field || value) && editOf(map ?? { key: name }, field || t.maps.field, parse(value));
+  });
   const { run, isRunning, error } = useAction();
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    const element = /** @type {HTMLFormElement} */ (event.target);
-    const form = new FormData(element);
+    const target = /** @type {HTMLFormElement} */ (event.target);
+    const form = new FormData(target);
     run(async () => {
       await change(map ?? { key: name }, String(form.get("field")), parse(String(form.get("value"))));
-      element.reset();
-      /** @type {HTMLInputElement} */ (element.elements.namedItem("field")).focus();
+      target.reset();
+      /** @type {HTMLInputElement} */ (target.elements.namedItem("field")).focus();
     });
   };
-  return html`<form class="entry" onSubmit=${submit}>
+  return html`<form class="entry" ref=${element} onSubmit=${submit}>
       <input name="field" class="entry-name mono" required maxlength="1024" placeholder=${t.maps.field} aria-label=${t.maps.field} autocomplete="off" />
       <input name="value" class="mono" placeholder=${t.keys.value} aria-label=${t.keys.value} autocomplete="off" />
       <button disabled=${isRunning}>${t.common.add}</button>
@@ -149,16 +168,24 @@ function MapConflicts({ map: { key, fields } }) {
  * @param {MapEntry | { key: string }} seen @param {string} field @param {any} value
  */
 function change(seen, field, value) {
+  const unsaved = editOf(seen, field, value);
+  return edit(unsaved.edit, unsaved.read);
+}
+
+/** @param {MapEntry | { key: string }} seen @param {string} field @param {any} value */
+function editOf(seen, field, value) {
   const isMap = "fields" in seen;
   const patch = { [field]: difference(isMap ? seen.fields[field] : undefined, value) };
-  return edit({ collection: "maps", key: seen.key, op: "patch", patch }, isMap ? seen : undefined);
+  return { edit: { collection: "maps", key: seen.key, op: "patch", patch }, read: isMap ? seen : undefined };
 }
 
 /** Returns the merge patch that makes `after` of `before`. @param {any} before @param {any} after @returns {any} */
 function difference(before, after) {
   const isObject = (/** @type {any} */ it) => typeof it === "object" && it !== null && !Array.isArray(it);
   if (!isObject(before) || !isObject(after)) return after;
-  const names = [...new Set([...Object.keys(before), ...Object.keys(after)])];
+  const names = [...new Set([...Object.keys(before), ...Object.keys(after)])].filter(
+    (name) => JSON.stringify(before[name]) !== JSON.stringify(after[name]),
+  );
   return Object.fromEntries(names.map((name) => [name, name in after ? difference(before[name], after[name]) : null]));
 }
 

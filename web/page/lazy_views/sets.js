@@ -1,8 +1,9 @@
 // Sets: members that every node can add and remove.
-import { copy, grapevine, isUnreachable, list, mayWrite, now } from "../data.js";
+import { grapevine, list, mayWrite, now, read } from "../data.js";
 import { formatNumber, t } from "../texts.js";
 import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
-import { useState } from "../vendor/hooks.js";
+import { useUnsaved } from "../unsaved.js";
+import { useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "../views/browser.js";
 
 /** @typedef {import("../../client/client.js").SetMember} Member */
@@ -12,23 +13,24 @@ const STEP = 500;
 
 /** @param {{ route: string[] }} properties */
 export default function Sets({ route }) {
-  const read = (/** @type {string} */ prefix, /** @type {string | null} */ cursor) =>
+  const readPage = (/** @type {string} */ prefix, /** @type {string | null} */ cursor) =>
     list(
       () => grapevine.sets.list({ prefix, cursor, limit: 500 }),
       "sets",
       prefix,
       (key, { members }) => ({ key, size: members.length }),
+      cursor,
     );
   return html`<${Browser}
-    ...${{ name: "sets", route, read, Item: SetView }}
+    ...${{ name: "sets", route, read: readPage, Item: SetView }}
     idOf=${(/** @type {{ key: string }} */ set) => set.key}
     detail=${(/** @type {{ size: number }} */ set) => formatNumber(set.size)}
   />`;
 }
 
 /** @param {string} name @param {number} count @returns {Promise<{ members: Member[], size: number }>} */
-async function readSet(name, count) {
-  try {
+function readSet(name, count) {
+  const fromNode = async () => {
     const { size } = await grapevine.sets.get(name);
     const members = [];
     for (let cursor = null, isFirst = true; members.length < count && (cursor || isFirst); isFirst = false) {
@@ -37,11 +39,11 @@ async function readSet(name, count) {
       cursor = page.next;
     }
     return { size, members };
-  } catch (error) {
-    if (!copy || !isUnreachable(error)) throw error;
+  };
+  return read("sets", fromNode, async (copy) => {
     const { members = [] } = (await copy.get("sets", name)) ?? {};
     return { size: members.length, members: members.slice(0, count) };
-  }
+  });
 }
 
 /** @param {{ name: string }} properties */
@@ -49,6 +51,11 @@ function SetView({ name }) {
   const [count, setCount] = useState(STEP);
   const { data, error } = useData(() => readSet(name, count), [name, count]);
   const { run, isRunning, error: failure } = useAction();
+  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  useUnsaved(() => {
+    const member = input.current?.value;
+    return member ? { edit: { collection: "sets", key: name, op: "add", member } } : undefined;
+  });
   if (!data) return html`<${Failure} error=${error} />`;
   const add = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
@@ -71,7 +78,7 @@ function SetView({ name }) {
     ${
       mayWrite &&
       html`<form class="entry" onSubmit=${add}>
-        <input name="member" required placeholder=${t.sets.member} aria-label=${t.sets.member} autocomplete="off" />
+        <input ref=${input} name="member" required placeholder=${t.sets.member} aria-label=${t.sets.member} autocomplete="off" />
         <button class="main" disabled=${isRunning}>${t.common.add}</button>
       </form>`
     }

@@ -2,6 +2,7 @@
 import { grapevine, mayWrite } from "../data.js";
 import { t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, IconButton, useAction } from "../ui.js";
+import { useUnsaved } from "../unsaved.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "../views/browser.js";
 
@@ -98,6 +99,8 @@ function TopicView({ name: topic }) {
 /** @param {any} properties */
 function Post({ topic, run, added }) {
   const [author, setAuthor] = useState(localStorage.getItem("author") ?? "");
+  const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  useUnsaved(() => Boolean(area.current?.value.trim()) && {});
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     const field = /** @type {HTMLFormElement} */ (event.target).elements.namedItem("body");
@@ -125,6 +128,7 @@ function Post({ topic, run, added }) {
       onInput=${(/** @type {any} */ event) => setAuthor(event.target.value)}
     />
     <textarea
+      ref=${area}
       name="body"
       rows="1"
       required

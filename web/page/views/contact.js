@@ -11,7 +11,9 @@ import { initials } from "./contacts.js";
 
 /** @param {{ id: string, part: string }} properties */
 export function ContactView({ id, part }) {
-  const { data, error, isLoaded, reload } = useData(() => readContact(id), [id]);
+  // The form must stay if somebody deletes the contact meanwhile.
+  const isLive = part !== "edit";
+  const { data, error, isLoaded, reload } = useData(() => readContact(id), [id, isLive], { isLive });
   const { run, error: failure } = useAction();
   if (!isLoaded) return null;
   if (error && !data) return html`<${Failure} error=${error} />`;

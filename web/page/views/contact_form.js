@@ -1,264 +1,181 @@
-// The form for a new contact, and for an edit of one. An edit sends only what the person changed, so edits of others stay.
+// The form for a new contact, for an edit of one, and for the correction of an edit that was not applied.
+import { applyEdit } from "../../client/edits.js";
 import { uuid } from "../../client/util.js";
-import { edit } from "../data.js";
+import { contactOf, draftOf, ENTRY_PARTS, entryDraft, isBirthday, NAME_PARTS, patchOf } from "../contact_draft.js";
+import { copy, edit, RejectedEdit } from "../data.js";
 import { t } from "../texts.js";
 import { Failure, go, html, IconButton, link, useAction } from "../ui.js";
-import { useState } from "../vendor/hooks.js";
+import { useUnsaved } from "../unsaved.js";
+import { useRef, useState } from "../vendor/hooks.js";
 
 /** @typedef {import("../../client/client.js").Contact} Contact */
+/** @typedef {import("../../client/client.js").Outcome} Outcome */
+/** @typedef {import("../contact_draft.js").Draft} Draft */
 
-const TEXTS = /** @type {const} */ (["nickname", "organization", "title"]);
-const PARTS = /** @type {const} */ (["prefix", "given", "additional", "family", "suffix"]);
-const ADDRESS = /** @type {const} */ (["street", "postal_code", "locality", "region", "country"]);
-const LISTS = /** @type {const} */ ([
-  { list: "phones", value: "number", type: "tel", add: t.fields.addPhone },
-  { list: "emails", value: "address", type: "email", add: t.fields.addEmail },
-  { list: "urls", value: "url", type: "url", add: t.fields.addUrl },
-]);
+const LINES = ["nickname", "organization", "department", "title"];
+const LISTS = [
+  { list: "phones", type: "tel", add: t.fields.addPhone },
+  { list: "emails", type: "email", add: t.fields.addEmail },
+  { list: "urls", type: "url", add: t.fields.addUrl },
+  { list: "addresses", add: t.fields.addAddress },
+];
 
-/** @param {{ contact?: Contact }} properties */
-export function ContactForm({ contact: latest }) {
+/** @param {string} name */
+const labelOf = (name) => t.fields[/** @type {"name"} */ (name)];
+
+/** Returns what the form begins with. @param {Contact} [contact] @param {Outcome} [outcome] */
+function begin(contact, outcome) {
+  if (outcome) return draftOf(applyEdit(contact ?? { name: outcome.edit.name }, outcome.edit));
+  return draftOf(contact ?? { phones: [{}], emails: [{}] });
+}
+
+/** @param {{ contact?: Contact, outcome?: Outcome }} properties `outcome` has the edit to correct. */
+export function ContactForm({ contact: latest, outcome }) {
   // Somebody else may edit the contact meanwhile. What this person changed is derived from what the form began with.
   const [contact] = useState(latest);
-  const [draft, setDraft] = useState(() => begin(contact));
+  const [initial] = useState(() => begin(contact, outcome));
+  const [draft, setDraft] = useState(/** @type {Draft} */ ({ ...initial, newGroup: "" }));
+  // Later edits of a rejected contact name its key. The key of a deleted contact cannot be used again.
+  const hasKey = outcome?.edit.op === "create" && outcome.status !== "gone";
+  const [key] = useState(() => contact?.id ?? (hasKey ? outcome.edit.key : uuid()));
+  const status = useRef({ isSaved: false, rejected: outcome?.seq });
   const { run, isRunning, error } = useAction();
-  const set = (/** @type {Record<string, any>} */ changes) => setDraft((/** @type {any} */ old) => ({ ...old, ...changes }));
-  const field = (/** @type {string} */ name, /** @type {any} */ options = {}) => {
-    const label = t.fields[/** @type {keyof typeof t.fields} */ (name)];
-    const change = (/** @type {any} */ event) => set({ [name]: event.target.value });
-    return html`<label>${label}<input value=${draft[name]} onInput=${change} ...${options} /></label>`;
+  const set = (/** @type {Draft} */ changes) => setDraft((/** @type {Draft} */ old) => ({ ...old, ...changes }));
+  const change = () =>
+    contact
+      ? { collection: "contacts", key, op: "patch", patch: patchOf(contact, withNewGroup(draft)) }
+      : { collection: "contacts", key, op: "create", contact: contactOf(withNewGroup(draft)) };
+  useUnsaved(() => {
+    const { isSaved, rejected } = status.current;
+    const isChanged = JSON.stringify(patchOf(contact, withNewGroup(draft))) !== JSON.stringify(patchOf(contact, initial));
+    return !isSaved && isChanged && { edit: change(), read: contact, outcome: outcome ? undefined : rejected };
+  });
+  const save = async (/** @type {HTMLFormElement} */ form) => {
+    if (!isBirthday(draft.birthday)) {
+      /** @type {HTMLInputElement} */ (form.elements.namedItem("birthday")).focus();
+      throw new Error(t.fields.birthdayWrong);
+    }
+    const [saved, { rejected }] = [change(), status.current];
+    if (!saved.patch || Object.keys(saved.patch).length > 0)
+      await edit(saved, contact, rejected).catch((error) => {
+        if (error instanceof RejectedEdit) status.current.rejected = error.seq;
+        throw error;
+      });
+    else if (rejected) await copy?.forget(rejected);
+    status.current.isSaved = true;
+    go("contacts", "id", key);
   };
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    run(async () => {
-      const key = contact?.id ?? uuid();
-      if (contact) {
-        const patch = difference(contact, draft);
-        if (Object.keys(patch).length > 0) await edit({ collection: "contacts", key, op: "patch", patch }, contact);
-      } else await edit({ collection: "contacts", key, op: "create", contact: whole(draft) });
-      go("contacts", "id", key);
-    });
+    run(() => save(/** @type {HTMLFormElement} */ (event.target)));
   };
-  const back = contact ? link("contacts", "id", contact.id) : link("contacts");
+  const field = (/** @type {string} */ name, /** @type {any} */ options = { maxlength: 256 }) =>
+    html`<${Field} name=${name} values=${draft} set=${set} ...${options} />`;
+  // Phones show the parts, so a person who corrects the name needs to see them.
+  const showsParts = Boolean(contact?.name_parts) && draft.name !== contact?.name;
+  const back = outcome ? link("offline") : contact ? link("contacts", "id", contact.id) : link("contacts");
   return html`<form class="contact-form" onSubmit=${submit}>
     <h2>${contact?.name ?? t.contacts.add}</h2>
-    ${field("name", { required: true, maxlength: 256, autofocus: true, autocomplete: "off" })}
-    <div class="columns">${TEXTS.map((name) => field(name, { maxlength: 256 }))}</div>
-    ${LISTS.map(({ list, value, type, add }) => html`<${Entries} ...${{ list, value, type, add, entries: draft[list], set }} />`)}
-    <${Addresses} entries=${draft.addresses} set=${set} />
-    <${Groups} groups=${draft.groups} set=${set} />
-    <div class="columns">
-      ${field("birthday", { placeholder: t.fields.birthdayHelp, title: t.fields.birthdayHelp, pattern: "([0-9]{4}|-)-[0-9]{2}-[0-9]{2}" })}
-    </div>
-    <label>
-      ${t.fields.note}
-      <textarea
-        rows="4"
-        maxlength="65536"
-        value=${draft.note}
-        onInput=${(/** @type {any} */ event) => set({ note: event.target.value })}
-      ></textarea>
-    </label>
-    <details>
+    ${field("name", { required: true, pattern: ".*\\S.*", maxlength: 256, autofocus: true })}
+    <details open=${showsParts}>
       <summary>${t.fields.name_parts}</summary>
-      <div class="columns">${PARTS.map((name) => field(name, { maxlength: 256 }))}</div>
+      ${showsParts && html`<p class="muted">${t.fields.namePartsHelp}</p>`}
+      <div class="columns">${NAME_PARTS.map((name) => field(name))}</div>
     </details>
-    <${Failure} error=${error} />
-    <div class="actions sticky">
-      <button class="main" disabled=${isRunning}>${t.common.save}</button>
-      <a class="button" href=${back}>${t.common.cancel}</a>
+    <div class="columns">${LINES.map((name) => field(name))}</div>
+    ${LISTS.map((list) => html`<${Entries} ...${list} entries=${draft[list.list]} set=${set} />`)}
+    ${initial.address && field("address", { rows: 3, maxlength: 1_024 })}
+    <${Groups} draft=${draft} set=${set} />
+    <div class="columns">${field("birthday", { placeholder: t.fields.birthdayHelp, title: t.fields.birthdayHelp })}</div>
+    ${field("note", { rows: 4, maxlength: 65_536 })}
+    <div class="sticky stack">
+      <${Failure} error=${error} />
+      <div class="actions">
+        <button class="main" disabled=${isRunning}>${t.common.save}</button>
+        <a class="button" href=${back}>${t.common.cancel}</a>
+      </div>
     </div>
   </form>`;
 }
 
+/** A text with its label. It has several lines if `rows` is given. @param {any} properties */
+function Field({ name, values, set, ...options }) {
+  // An `input` would remove the line breaks.
+  const [rows] = useState(options.rows ?? (/[\r\n]/.test(values[name]) ? 2 : undefined));
+  const type = (/** @type {any} */ event) => set({ [name]: event.target.value });
+  return html`<label>
+    ${labelOf(name)}
+    <${rows ? "textarea" : "input"} ...${{ name, rows, value: values[name], onInput: type, autocomplete: "off", ...options }} />
+  </label>`;
+}
+
 /** @param {any} properties */
-function Entries({ list, value, type, add, entries, set }) {
-  const name = t.fields[/** @type {keyof typeof t.fields} */ (list)];
-  const change = (/** @type {number} */ index, /** @type {any} */ changes) =>
-    set({
-      [list]: entries.map((/** @type {any} */ entry, /** @type {number} */ at) =>
-        at === index ? { ...entry, ...changes } : entry,
-      ),
+function Entries({ list, type, add, entries, set }) {
+  const parts = ENTRY_PARTS[list];
+  const row = (/** @type {Draft} */ entry) => {
+    const change = (/** @type {Draft} */ changes) =>
+      set({ [list]: entries.map((/** @type {Draft} */ other) => (other === entry ? { ...entry, ...changes } : other)) });
+    const remove = () => set({ [list]: entries.filter((/** @type {Draft} */ other) => other !== entry) });
+    if (parts.length > 1)
+      return html`<div class="columns address" key=${entry.id}>
+        ${parts.map((part) => html`<${Field} name=${part} values=${entry} set=${change} maxlength="512" />`)}
+        <${Field} name="label" values=${entry} set=${change} maxlength="64" />
+        <button type="button" class="link" onClick=${remove}>${t.common.remove}</button>
+      </div>`;
+    const input = (/** @type {string} */ part) => ({
+      value: entry[part],
+      onInput: (/** @type {any} */ event) => change({ [part]: event.target.value }),
     });
+    return html`<div class="entry" key=${entry.id}>
+      <input class="entry-label" aria-label=${t.fields.label} placeholder=${t.fields.label} maxlength="64" ...${input("label")} />
+      <input aria-label=${labelOf(list)} inputmode=${type} autofocus=${entry.isNew} ...${input(parts[0])} />
+      <${IconButton} icon="close" label=${t.common.remove} onClick=${remove} />
+    </div>`;
+  };
   return html`<fieldset class="entries">
-    <legend>${name}</legend>
-    ${entries.map(
-      (/** @type {any} */ entry, /** @type {number} */ index) =>
-        html`<div class="entry" key=${entry.id}>
-          <input
-            class="entry-label"
-            aria-label=${t.fields.label}
-            placeholder=${t.fields.label}
-            maxlength="64"
-            value=${entry.label ?? ""}
-            onInput=${(/** @type {any} */ event) => change(index, { label: event.target.value })}
-          />
-          <input
-            aria-label=${name}
-            inputmode=${type}
-            value=${entry[value]}
-            autofocus=${entry.isNew}
-            onInput=${(/** @type {any} */ event) => change(index, { [value]: event.target.value })}
-          />
-          <${IconButton}
-            icon="close"
-            label=${t.common.remove}
-            onClick=${() => set({ [list]: entries.filter((/** @type {any} */ other) => other !== entry) })}
-          />
-        </div>`,
-    )}
-    <button
-      type="button"
-      class="link"
-      onClick=${() => set({ [list]: [...entries, { id: newId(), label: "", [value]: "", isNew: true }] })}
-    >
+    <legend>${labelOf(list)}</legend>
+    ${entries.map(row)}
+    <button type="button" class="link" onClick=${() => set({ [list]: [...entries, { ...entryDraft(list), isNew: true }] })}>
       ${add}
     </button>
   </fieldset>`;
 }
 
-/** @param {any} properties */
-function Addresses({ entries, set }) {
-  const change = (/** @type {any} */ changed, /** @type {any} */ changes) =>
-    set({ addresses: entries.map((/** @type {any} */ entry) => (entry === changed ? { ...entry, ...changes } : entry)) });
-  return html`<fieldset class="entries">
-    <legend>${t.fields.addresses}</legend>
-    ${entries.map(
-      (/** @type {any} */ entry) =>
-        html`<div class="columns address" key=${entry.id}>
-          ${ADDRESS.map(
-            (part) =>
-              html`<label>
-                ${t.fields[part]}
-                <input
-                  maxlength="512"
-                  value=${entry[part] ?? ""}
-                  onInput=${(/** @type {any} */ event) => change(entry, { [part]: event.target.value })}
-                />
-              </label>`,
-          )}
-          <button
-            type="button"
-            class="link"
-            onClick=${() => set({ addresses: entries.filter((/** @type {any} */ other) => other !== entry) })}
-          >
-            ${t.common.remove}
-          </button>
-        </div>`,
-    )}
-    <button type="button" class="link" onClick=${() => set({ addresses: [...entries, { id: newId() }] })}>
-      ${t.fields.addAddress}
-    </button>
-  </fieldset>`;
+/** Adds the group that the person is typing. @param {Draft} draft @returns {Draft} */
+function withNewGroup(draft) {
+  const name = draft.newGroup.trim();
+  return { ...draft, groups: name ? [...new Set([...draft.groups, name])] : draft.groups, newGroup: "" };
 }
 
-/** @param {{ groups: string[], set: (changes: any) => void }} properties */
-function Groups({ groups, set }) {
-  const add = (/** @type {any} */ event) => {
-    const name = event.target.value.trim();
-    event.target.value = "";
-    if (name) set({ groups: [...new Set([...groups, name])] });
-  };
+/** @param {{ draft: Draft, set: (changes: Draft) => void }} properties */
+function Groups({ draft, set }) {
+  const add = () => set({ groups: withNewGroup(draft).groups, newGroup: "" });
   const press = (/** @type {KeyboardEvent} */ event) => {
-    if (event.key !== "Enter" && event.key !== ",") return;
+    if (event.isComposing || (event.key !== "Enter" && event.key !== ",")) return;
     event.preventDefault();
-    add(event);
+    add();
   };
   return html`<fieldset class="entries">
     <legend>${t.fields.groups}</legend>
     <div class="chips">
-      ${groups.map(
-        (group) =>
+      ${draft.groups.map(
+        (/** @type {string} */ group) =>
           html`<span class="chip"
             >${group}<${IconButton}
               icon="close"
               label=${`${t.common.remove}: ${group}`}
-              onClick=${() => set({ groups: groups.filter((other) => other !== group) })}
+              onClick=${() => set({ groups: draft.groups.filter((/** @type {string} */ other) => other !== group) })}
           /></span>`,
       )}
-      <input aria-label=${t.fields.addGroup} placeholder=${t.fields.addGroup} maxlength="128" onKeyDown=${press} onBlur=${add} />
+      <input
+        aria-label=${t.fields.addGroup}
+        placeholder=${t.fields.addGroup}
+        maxlength="128"
+        value=${draft.newGroup}
+        onInput=${(/** @type {any} */ event) => set({ newGroup: event.target.value })}
+        onKeyDown=${press}
+        onBlur=${add}
+      />
     </div>
   </fieldset>`;
-}
-
-const newId = () => uuid().slice(-8);
-
-/** Returns what the form begins with. @param {Contact} [contact] @returns {Record<string, any>} */
-function begin(contact) {
-  const texts = ["name", "birthday", "note", ...TEXTS].map((name) => [name, contact?.[/** @type {"name"} */ (name)] ?? ""]);
-  const parts = PARTS.map((name) => [name, contact?.name_parts?.[name] ?? ""]);
-  const lists = Object.fromEntries(LISTS.map(({ list }) => [list, contact?.[list] ?? []]));
-  const first = contact
-    ? {}
-    : { phones: [{ id: newId(), label: "", number: "" }], emails: [{ id: newId(), label: "", address: "" }] };
-  return {
-    ...Object.fromEntries([...texts, ...parts]),
-    ...lists,
-    addresses: contact?.addresses ?? [],
-    groups: contact?.groups ?? [],
-    ...first,
-  };
-}
-
-/** Returns the parts of the name, or null if there are none. @param {Record<string, any>} draft */
-function nameParts(draft) {
-  const parts = PARTS.filter((name) => draft[name].trim()).map((name) => [name, draft[name].trim()]);
-  return parts.length ? Object.fromEntries(parts) : null;
-}
-
-/** Returns the entries that are not empty, by id, as a node takes them. @param {Record<string, any>} draft */
-function filled(draft) {
-  const texts = LISTS.map(({ list, value }) => {
-    const entries = draft[list].filter((/** @type {any} */ entry) => entry[value].trim());
-    return [
-      list,
-      entries.map((/** @type {any} */ { id, label, ...entry }) => ({ id, label: label || null, [value]: entry[value].trim() })),
-    ];
-  });
-  const isFilled = (/** @type {any} */ entry) =>
-    Object.entries(entry).some(([name, value]) => value && !["id", "label"].includes(name));
-  const addresses = draft.addresses.filter(isFilled).map((/** @type {any} */ entry) => {
-    return Object.fromEntries(Object.entries(entry).map(([name, value]) => [name, value || null]));
-  });
-  return { ...Object.fromEntries(texts), addresses };
-}
-
-/** Returns the new contact. @param {Record<string, any>} draft @returns {Partial<Contact>} */
-function whole(draft) {
-  const texts = ["birthday", "note", ...TEXTS].map((name) => [name, draft[name].trim() || null]);
-  return {
-    name: draft.name.trim(),
-    name_parts: nameParts(draft),
-    ...Object.fromEntries(texts),
-    groups: draft.groups,
-    ...filled(draft),
-  };
-}
-
-/** Returns what the person changed, as the patch of an edit. @param {Contact} contact @param {Record<string, any>} draft */
-function difference(contact, draft) {
-  /** @type {Record<string, any>} */
-  const patch = {};
-  const before = begin(contact);
-  for (const name of ["name", "birthday", "note", ...TEXTS]) {
-    if (draft[name] !== before[name]) patch[name] = draft[name].trim() || null;
-  }
-  if (PARTS.some((name) => draft[name] !== before[name])) patch.name_parts = nameParts(draft);
-  // The old parts do not belong to a new name.
-  else if (patch.name && contact.name_parts) patch.name_parts = null;
-  const [old, now] = [filled(before), filled(draft)];
-  for (const list of /** @type {const} */ (["phones", "emails", "urls", "addresses"])) {
-    const changes = Object.fromEntries(old[list].map((/** @type {any} */ { id }) => [id, null]));
-    for (const { id, ...entry } of now[list]) {
-      const same = old[list].find((/** @type {any} */ other) => other.id === id);
-      if (same && JSON.stringify(same) === JSON.stringify({ id, ...entry })) delete changes[id];
-      else changes[id] = entry;
-    }
-    if (Object.keys(changes).length > 0) patch[list] = changes;
-  }
-  const groups = [...new Set([...contact.groups, ...draft.groups])].filter(
-    (group) => contact.groups.includes(group) !== draft.groups.includes(group),
-  );
-  if (groups.length > 0) patch.groups = Object.fromEntries(groups.map((group) => [group, draft.groups.includes(group)]));
-  return patch;
 }

@@ -1,11 +1,21 @@
 // Asks for an access token, if the cluster needs one.
-import { signIn } from "../data.js";
+import { copy, signIn } from "../data.js";
 import { t } from "../texts.js";
-import { html, useAction } from "../ui.js";
+import { ask, Failure, html, useAction, useCopyState } from "../ui.js";
+import { useEffect } from "../vendor/hooks.js";
 
 /** @param {{ isWrong: boolean }} properties */
 export function SignIn({ isWrong }) {
   const { run, isRunning, error } = useAction();
+  const state = useCopyState();
+  const unsent = state ? state.waiting + state.failed : 0;
+  // A cluster without tokens may have this address now.
+  useEffect(() => void signIn("").catch(() => {}), []);
+  const discard = async () => {
+    if (await ask(t.offline.confirmDiscard(unsent), { help: t.offline.confirmDiscardHelp, yes: t.common.discard }))
+      await copy?.discardAll();
+  };
+  const isRefused = error ? /** @type {{ status?: number }} */ (error).status === 401 : isWrong;
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
@@ -16,8 +26,12 @@ export function SignIn({ isWrong }) {
       <h1>${t.signIn.title}</h1>
       <p>${t.signIn.help}</p>
       <label>${t.signIn.token}<input name="token" type="password" autocomplete="current-password" required autofocus /></label>
-      ${(error || isWrong) && html`<p class="failure" role="alert">${t.signIn.wrong}</p>`}
+      <${Failure} error=${isRefused ? t.signIn.wrong : error} />
       <button class="main" disabled=${isRunning}>${t.signIn.submit}</button>
+      ${
+        unsent > 0 &&
+        html`<p class="note">${t.signIn.unsent(unsent)} <button type="button" class="link" onClick=${discard}>${t.common.discard}</button></p>`
+      }
     </form>
   </main>`;
 }

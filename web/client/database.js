@@ -1,0 +1,85 @@
+// The IndexedDB database of a local copy.
+
+/** @import { SetMember } from "./types.js" */
+
+/** Stands between the key of a set and a member: a copy keeps each member by itself. */
+export const MEMBER_SEPARATOR = "\u0000";
+
+/** @param {string} name */
+export function openDatabase(name) {
+  const request = indexedDB.open(name, 1);
+  request.onupgradeneeded = () => {
+    const queue = { keyPath: "seq", autoIncrement: true };
+    request.result.createObjectStore("entities", { keyPath: ["collection", "key"] });
+    request.result.createObjectStore("edits", queue).createIndex("entity", ["collection", "key"]);
+    request.result.createObjectStore("outcomes", queue);
+    request.result.createObjectStore("meta");
+  };
+  return resultOf(request);
+}
+
+/**
+ * Begins a transaction, and returns its stores. A write is on the disk when the transaction ends.
+ * @param {IDBDatabase} database
+ * @param {IDBTransactionMode} mode
+ * @param {string[]} names
+ * @returns {Record<string, IDBObjectStore>}
+ */
+export function begin(database, mode, ...names) {
+  const transaction = database.transaction(names, mode, { durability: "strict" });
+  return Object.fromEntries(names.map((name) => [name, transaction.objectStore(name)]));
+}
+
+/**
+ * Waits until a write to a database is on the disk.
+ * @param {IDBObjectStore} store
+ * @returns {Promise<void>}
+ */
+export function committed({ transaction }) {
+  return new Promise((resolve, reject) => {
+    transaction.oncomplete = () => resolve();
+    transaction.onabort = () => reject(transaction.error);
+  });
+}
+
+/**
+ * Waits for a request to a database.
+ * @template T
+ * @param {IDBRequest<T>} request
+ * @returns {Promise<T>}
+ */
+export function resultOf(request) {
+  return new Promise((resolve, reject) => {
+    request.onsuccess = () => resolve(request.result);
+    request.onerror = () => reject(request.error);
+  });
+}
+
+/** The keys that begin with `prefix`. @param {string} collection @param {string} prefix */
+export function prefixRange(collection, prefix) {
+  return IDBKeyRange.bound([collection, prefix], [collection, `${prefix}\uffff`]);
+}
+
+/**
+ * Returns the key under which a copy keeps what a change or an edit is about.
+ * @param {any} change
+ */
+export function rowKey({ collection, key, member, value }) {
+  return collection === "sets"
+    ? key + MEMBER_SEPARATOR + JSON.stringify(member ?? value.member)
+    : key;
+}
+
+/** Puts the members of each set together. @param {{ key: string, value: any }[]} rows */
+export function withMembers(rows) {
+  /** @type {Map<string, SetMember[]>} */
+  const sets = new Map();
+  for (const { key: row, value } of rows) {
+    const [key] = row.split(MEMBER_SEPARATOR);
+    sets
+      .set(key, sets.get(key) ?? [])
+      .get(key)
+      ?.push(value.member);
+  }
+  return [...sets].map(([key, members]) => ({ key, value: { key, members } }));
+}
