@@ -167,6 +167,7 @@ async fn evolution_vcard_30_with_folding_and_a_uuid() {
     assert_eq!(card["id"], "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84");
     assert_eq!(card["name"], "Dr. Maren Ilse, Runa Tidewell PhD");
     assert_eq!(card["organization"], "Seamark");
+    assert_eq!(card["department"], "Surveys; Chart Room");
     assert_eq!(card["title"], "Tide Analyst");
     assert_eq!(card["birthday"], "1974-09-17");
     assert_eq!(
@@ -197,7 +198,6 @@ async fn evolution_vcard_30_with_folding_and_a_uuid() {
         json!({"family": "Tidewell", "given": "Maren", "additional": "Ilse, Runa", "prefix": "Dr.", "suffix": "PhD"})
     );
     for name in [
-        "ORG",
         "UID",
         "X-AIM",
         "URL",
