@@ -54,8 +54,8 @@ async fn writes_that_no_client_follows_cause_few_checkpoints() {
         node.write("PUT", &format!("/v1/kv/{number}"), "v").await;
         assert_eq!(round_after(&cluster, PERIOD).await, 0);
     }
-    assert_eq!(round_after(&cluster, 17 * HOUR).await, 1);
-    assert_eq!(round_after(&cluster, 17 * HOUR).await, 0, "at rest");
+    assert_eq!(round_after(&cluster, 73 * HOUR).await, 1);
+    assert_eq!(round_after(&cluster, 73 * HOUR).await, 0, "at rest");
     node.write("PUT", "/v1/kv/late", "v").await;
     assert_eq!(round_after(&cluster, PERIOD).await, 1);
 
