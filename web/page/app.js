@@ -1,5 +1,6 @@
 // The frame of the page: the parts to choose from, the state of the connection, and the chosen part.
 import { changes, copy, EDIT_WAIT_MS, isUnreachable, mayOpen, readStatus, signedOut } from "./data.js";
+import { lazy } from "./lazy.js";
 import { t } from "./texts.js";
 import { describe, Failure, go, html, Icon, link, notify, Overlay, useCopyState, useData, useLatest, useRoute } from "./ui.js";
 import "./unsaved.js";
@@ -9,8 +10,6 @@ import { Contacts } from "./views/contacts.js";
 import { DropTarget } from "./views/import.js";
 import { SignIn } from "./views/sign_in.js";
 
-/** The paths of the modules that the first paint does not wait for. @type {string[]} */
-export const lazyModules = [];
 const VIEWS = {
   contacts: Contacts,
   counters: lazy("counters"),
@@ -33,7 +32,7 @@ const PARTS = /** @type {const} */ ({
 
 export function App() {
   const reason = useLatest(changes, "access", () => signedOut);
-  return html`${reason ? html`<${SignIn} isWrong=${reason === "refused"} />` : html`<${Frame} />`}<${Overlay} />`;
+  return html`${reason ? html`<${SignIn} isWrong=${reason === "refused"} />` : html`<${Frame} />`}<${Overlay} key=${reason} />`;
 }
 
 function Frame() {
@@ -76,16 +75,6 @@ function Frame() {
   `;
 }
 
-/** Returns a view that loads its module when it is opened. @param {string} name */
-function lazy(name) {
-  const { pathname } = new URL(`lazy_views/${name}.js`, import.meta.url);
-  lazyModules.push(pathname);
-  return (/** @type {object} */ properties) => {
-    const { data, error } = useData(() => import(pathname), [], { isLive: false });
-    return data ? html`<${data.default} ...${properties} />` : html`<${Failure} error=${error} />`;
-  };
-}
-
 /** Says in words whether a node can be reached, and what waits. @param {{ node?: string, isLost: boolean }} properties */
 function Connection({ node, isLost }) {
   const state = useCopyState();
@@ -111,7 +100,7 @@ function useLateResults() {
     const closing = new AbortController();
     const isLate = (/** @type {{ at: string }} */ edit) => Date.now() - Date.parse(edit.at) > EDIT_WAIT_MS;
     const listen = (/** @type {string} */ name, /** @type {(count: number) => void} */ tell) => {
-      const count = (/** @type {any} */ { detail }) => detail.some(isLate) && tell(detail.filter(isLate).length);
+      const count = (/** @type {any} */ { detail }) => detail.some(isLate) && tell(detail.length);
       copy?.addEventListener(name, count, { signal: closing.signal });
     };
     listen("merged", (count) => notify(t.offline.merged(count)));

@@ -1,6 +1,7 @@
 // Starts the page.
-import { App, lazyModules } from "./app.js";
+import { App } from "./app.js";
 import { grapevine, open } from "./data.js";
+import { lazyModules } from "./lazy.js";
 import { LANGUAGES, language, t } from "./texts.js";
 import { html, notify } from "./ui.js";
 import { render } from "./vendor/preact.js";

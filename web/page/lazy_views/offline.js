@@ -4,7 +4,7 @@ import { copy, grapevine, mayWrite, readContact, signOut } from "../data.js";
 import { chooseLanguage, LANGUAGES, language, t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, link, nameOfCollection, useAction, useCopyState, useData } from "../ui.js";
 import { Value } from "../views/conflicts.js";
-import { ContactForm } from "../views/contact_form.js";
+import ContactForm from "./contact_form.js";
 
 /** @typedef {import("../../client/client.js").Outcome} Outcome */
 /** @typedef {import("../../client/client.js").PendingEdit} PendingEdit */

@@ -103,7 +103,7 @@ test("after a revocation, the book cannot be read offline, and the text of an op
   await assertSignedOut(page);
   await context.setOffline(false);
   await signIn(page, admin.token);
-  await page.getByRole("link", { name: /1 edit was not saved/ }).click();
+  await page.locator(".nav").getByText("1 edit was not saved").click();
   await page.getByText("half a sentence").waitFor();
   await page.getByRole("button", { name: "Send again" }).click();
   await until(async () => (await admin.contacts.get("ida")).note === "half a sentence", "the draft is sent");

@@ -8,7 +8,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Grapevine, LocalCopy } from "../../client/client.js";
-import { draftOf, ENTRY_PARTS, NAME_PARTS, patchOf, TEXTS } from "../../page/contact_draft.js";
+import { draftOf, ENTRY_PARTS, NAME_PARTS, patchOf, TEXTS } from "../../page/lazy_views/contact_draft.js";
 import { Cluster, Link } from "../cluster.js";
 
 const ROUNDS = 3;

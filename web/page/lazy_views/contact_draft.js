@@ -1,7 +1,7 @@
 // The content of the contact form, and the edit that it makes. An edit has only what the person changed, so edits of others stay.
-import { uuid } from "../client/util.js";
+import { uuid } from "../../client/util.js";
 
-/** @typedef {import("../client/client.js").Contact} Contact */
+/** @typedef {import("../../client/client.js").Contact} Contact */
 /** @typedef {Record<string, any>} Draft A contact with "" for each missing text, and with the parts of the name as fields. */
 
 export const TEXTS = ["name", "nickname", "organization", "department", "title", "birthday", "address", "note"];
