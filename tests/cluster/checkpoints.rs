@@ -139,7 +139,7 @@ async fn checkpoints_are_thinned_out_many_at_a_time() {
         }
         // Compared with their age, they are close together. The first and the last one stay.
         let commits = node.store.stats().commits;
-        let pause = if deleted == 0 { HOUR } else { 140 * HOUR };
+        let pause = if deleted == 0 { HOUR } else { 600 * HOUR };
         assert_eq!(round_after(&cluster, pause).await, deleted);
         assert!(node.store.stats().commits <= commits + 1);
     }

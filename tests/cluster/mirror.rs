@@ -107,7 +107,7 @@ async fn run_history(seed: u64) {
                 expire(&cluster, "0").await;
             }
             34 => cluster.pause(Duration::from_secs(600)).await,
-            35 if !is_calm => cluster.pause(DAY * rng.random_range(3..12)).await,
+            35 if !is_calm => cluster.pause(DAY * rng.random_range(13..50)).await,
             36 if !is_calm => cluster.restart(index).await,
             _ => {
                 for mirror in &mut mirrors {
@@ -142,12 +142,26 @@ async fn assert_restarts_after_a_collected_deletion(restarts_node: bool) {
         cluster.nodes[0]
             .write("DELETE", "/v1/contacts/ada", "")
             .await;
-        cluster.pause(8 * DAY).await;
+        cluster.pause(31 * DAY).await;
         if restarts_node {
             cluster.restart(0).await;
         }
         mirror.assert_converges(&cluster).await;
         assert_eq!(mirror.restarts, 1);
+    }
+}
+
+#[tokio::test]
+async fn a_position_is_valid_after_29_days() {
+    for protocol in PROTOCOLS {
+        let cluster = ManualCluster::start(1).await;
+        let (node, mut mirror) = (&cluster.nodes[0], Mirror::new(protocol));
+        node.write("PUT", "/v1/contacts/ada", ADA).await;
+        mirror.read_all(&cluster.nodes, 10).await;
+        node.write("DELETE", "/v1/contacts/ada", "").await;
+        cluster.pause(29 * DAY).await;
+        mirror.assert_converges(&cluster).await;
+        assert_eq!(mirror.restarts, 0);
     }
 }
 
@@ -173,7 +187,7 @@ async fn a_position_without_writes_in_a_partition_is_refused_after_a_collection_
     node.write("PUT", &late, ADA).await;
     mirror.read_all(&cluster.nodes, 10).await;
     node.write("DELETE", &late, "").await;
-    cluster.pause(8 * DAY).await;
+    cluster.pause(31 * DAY).await;
     mirror.assert_converges(&cluster).await;
 }
 
