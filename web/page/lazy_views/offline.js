@@ -97,24 +97,18 @@ function reasonOf(outcome) {
 
 /** @param {{ outcome: Outcome }} properties */
 function OutcomeCard({ outcome }) {
-  const { seq, edit, status, later } = outcome;
+  const { seq, edit, later } = outcome;
   const { run, isRunning, error } = useAction();
   const button = (/** @type {string} */ text, /** @type {() => Promise<unknown>} */ act) =>
     html`<button type="button" disabled=${isRunning} onClick=${() => run(act)}>${text}</button>`;
   const forget = async () => copy?.forget(seq);
   const isContact = edit.collection === "contacts";
-  const restore = async () => {
-    await grapevine.contacts.restore(edit.key);
-    await copy?.sync();
-    await resend([outcome]);
-  };
   const actions = isMerged(outcome)
     ? html`${isContact && html`<a class="button" href=${link("contacts", "id", edit.key)}>${t.contacts.details}</a>`}
         ${button(t.offline.understood, forget)}`
     : html`${
         mayWrite &&
         html`${button(t.offline.resend, () => resend([outcome]))}
-          ${isContact && status === "gone" && button(t.contacts.restore, restore)}
           ${isContact && edit.op !== "remove" && html`<a class="button" href=${link("offline", "edit", String(seq))}>${t.common.edit}</a>`}`
       }
       ${button(t.common.discard, () => discard(forget))}`;
