@@ -244,11 +244,20 @@ pub(super) fn fit_content(kind: Kind, text: &str) -> Option<String> {
 
 /// Returns `text` as a label, without the marks that Apple and Google put around their own labels.
 pub(super) fn fit_label(text: &str) -> Option<String> {
-    let text = text.trim().trim_start_matches("* ");
+    let text = without_star(text);
     let bare = text
         .strip_prefix("_$!<")
         .and_then(|rest| rest.strip_suffix(">!$_"));
     TextRule::line(MAX_LABEL_CHARS).fit(bare.unwrap_or(text))
+}
+
+/// Returns `text` without the asterisk with which Google marks its own groups and the first entry
+/// of a list.
+pub(super) fn without_star(text: &str) -> &str {
+    let text = text.trim();
+    let rest = text.strip_prefix('*');
+    let rest = rest.filter(|rest| rest.is_empty() || rest.starts_with(' '));
+    rest.map_or(text, str::trim)
 }
 
 /// Returns `text` as the name of a group.

@@ -5,6 +5,7 @@
 //! becomes a field is kept too, unless the field holds all of its information. So an export loses
 //! nothing.
 
+pub(crate) mod address_label;
 pub(crate) mod convert;
 pub(crate) mod decoder;
 pub mod edit;
@@ -142,7 +143,7 @@ impl<'a> CardReader<'a> {
 }
 
 impl Card {
-    fn read(raw_card: RawCard, groups: &Groups) -> Result<Self, RejectedCard> {
+    pub(crate) fn read(raw_card: RawCard, groups: &Groups) -> Result<Self, RejectedCard> {
         if let Some(problem) = raw_card.problem {
             return Err(RejectedCard {
                 problem,
@@ -164,6 +165,7 @@ impl Card {
         for (index, (line, property)) in raw_card.lines.iter().zip(&properties).enumerate() {
             parser.take(index, line, property.as_ref());
         }
+        parser.take_address_labels(&raw_card.lines, &properties);
         parser.keep_all(&raw_card.lines);
         if let Some(uid) = &parser.uid {
             let room = MAX_ELEMENTS.saturating_sub(parser.draft.groups.len());

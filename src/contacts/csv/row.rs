@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     address_parts::AddressParts,
-    draft::{ContactDraft, check_scalar, fit_content, fit_label},
+    draft::{ContactDraft, check_scalar, fit_content, fit_label, without_star},
     element::{ElementDraft, Kind},
     identity::CardText,
     name_parts::{NameParts, NamePartsExt as _},
@@ -154,8 +154,7 @@ impl Row {
             ";"
         };
         for group in text.split(separator) {
-            // Google marks its own groups with `* `.
-            let group = group.trim().trim_start_matches("* ").trim();
+            let group = without_star(group);
             let rule = TextRule::line(MAX_GROUP_CHARS);
             let Some(group) = self.fit(column, rule, group) else {
                 continue;

@@ -5,6 +5,7 @@
 //! data (`ENCODING=b`, `data:`). Law: a converted line has the same meaning as before.
 
 use super::{
+    address_label,
     fields::{OMIT_YEAR, day_line, read_day},
     lines::{Head, head},
     media_types::{MEDIA_TYPES, media_type_named},
@@ -25,7 +26,10 @@ const TIMES: [&str; 4] = ["BDAY", "ANNIVERSARY", "DEATHDATE", "REV"];
 
 /// Returns the unfolded line of `raw`, converted to `version`.
 pub(crate) fn line_in(raw: &RawProperty, version: CardVersion) -> String {
-    let line = text_in(raw, version);
+    let mut line = text_in(raw, version);
+    if address_label::is_source(raw) {
+        line = address_label::converted(&line, version).unwrap_or(line);
+    }
     if raw.version == version.name() {
         return line;
     }

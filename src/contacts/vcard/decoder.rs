@@ -6,9 +6,12 @@ use encoding_rs::{CoderResult, Decoder, Encoding};
 
 /// The size of the buffer for decoded text, in bytes.
 const PIECE_BYTES: usize = 32 * 1_024;
+/// How many characters at the beginning of a file show whether it is UTF-16.
+const SNIFFED_CHARS: usize = 32;
 
 /// Returns `reader` as UTF-8, and whether it decodes. The character set comes from the byte order
-/// mark, else from `declared`, and the text is decoded if `should_decode` returns true for it.
+/// mark, else from the zero bytes of UTF-16, else from `declared`. The text is decoded if
+/// `should_decode` returns true for it.
 /// Otherwise the bytes stay as they are, without the byte order mark of UTF-8.
 pub(crate) fn decoded<'a>(
     mut reader: impl BufRead + Send + 'a,
@@ -23,7 +26,11 @@ pub(crate) fn decoded<'a>(
             return (Box::new(reader), false);
         }
     }
-    let encoding = marked.map(|(encoding, _)| encoding).or(declared);
+    let unmarked = || reader.fill_buf().ok().and_then(utf16_without_mark);
+    let encoding = marked
+        .map(|(encoding, _)| encoding)
+        .or_else(unmarked)
+        .or(declared);
     let Some(encoding) = encoding.filter(|encoding| should_decode(encoding)) else {
         return (Box::new(reader), false);
     };
@@ -34,6 +41,19 @@ pub(crate) fn decoded<'a>(
     };
     let reader = BufReader::with_capacity(PIECE_BYTES, decoding);
     (Box::new(reader), true)
+}
+
+/// Recognizes UTF-16 by the zero byte in each ASCII character. Other text has no zero bytes.
+fn utf16_without_mark(start: &[u8]) -> Option<&'static Encoding> {
+    let (units, _) = start.as_chunks::<2>();
+    let units = &units[..units.len().min(SNIFFED_CHARS)];
+    let is_ascii = |high: usize| {
+        let ascii = units.iter().filter(|it| it[high] == 0 && it[1 - high] != 0);
+        ascii.count() > units.len() / 2
+    };
+    let found = [(0, encoding_rs::UTF_16BE), (1, encoding_rs::UTF_16LE)];
+    let found = found.into_iter().find(|(high, _)| is_ascii(*high));
+    found.map(|(_, encoding)| encoding)
 }
 
 struct DecodingReader<R> {

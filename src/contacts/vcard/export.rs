@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use grapevine_crdt::{Entity, LwwMap};
 
 use super::{
+    address_label,
     convert::{data, line_in},
     fields::{
         WHOLE_ADDRESS, WHOLE_NAME, address_text, day_line, label_of_types, organization_parts,
@@ -210,6 +211,10 @@ impl<'a> Export<'a> {
         };
         if field == "id" {
             return self.role_of_id(raw);
+        }
+        let is_shadowed = |it| address_label::is_shadowed(it, &self.contact.addresses);
+        if address_label::is_source(raw) && self.raw.iter().any(is_shadowed) {
+            return LineRole::Outdated;
         }
         let Some(draft) = reread(raw, labels) else {
             return LineRole::Outdated;

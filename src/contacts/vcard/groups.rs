@@ -13,6 +13,7 @@ use std::{
 use grapevine_api::RejectedProperty;
 
 use super::{
+    decoder::decoded,
     lines::{Line, RawCards, head},
     property::Property,
     rejected::RejectedCard,
@@ -48,7 +49,8 @@ impl Groups {
         charset: Option<&str>,
     ) -> io::Result<Self> {
         let mut groups = Self::default();
-        if !has_members(open()?)? {
+        let (text, _) = decoded(open()?, None, |_| true);
+        if !has_members(text)? {
             return Ok(groups);
         }
         let mut memberships = 0;
@@ -157,7 +159,7 @@ pub(crate) fn named(line: &Line) -> Option<(String, &str)> {
     Some((name, value.trim()))
 }
 
-fn is_group(lines: &[Line]) -> bool {
+pub(crate) fn is_group(lines: &[Line]) -> bool {
     let mut named = lines.iter().filter_map(named);
     named.any(|(name, value)| name == "KIND" && value.eq_ignore_ascii_case("group"))
 }

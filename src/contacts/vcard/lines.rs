@@ -16,7 +16,7 @@ use encoding_rs::Encoding;
 use super::decoder::decoded;
 
 /// Maximum number of bytes of one card.
-pub(crate) const MAX_CARD_BYTES: usize = 4 * 1_024 * 1_024;
+pub(crate) const MAX_CARD_BYTES: usize = 8 * 1_024 * 1_024;
 /// The colon after the name and the parameters must be within this many bytes.
 const MAX_HEAD_BYTES: usize = 8 * 1_024;
 
@@ -120,7 +120,15 @@ impl<'a> RawCards<'a> {
             }
             return None;
         };
-        if begins && (self.nested > 0 || card.awaits_agent()) {
+        if let Some(head) = agent_with_card(line) {
+            if self.nested == 0 {
+                card.push(head, self.declared);
+                card.extend_agent(b"BEGIN:VCARD");
+            } else {
+                card.extend_agent(line);
+            }
+            self.nested += 1;
+        } else if begins && (self.nested > 0 || card.awaits_agent()) {
             self.nested += 1;
             card.extend_agent(line);
         } else if begins {
@@ -248,6 +256,20 @@ fn is_boundary(line: &[u8]) -> bool {
     is_line(line, b"BEGIN:VCARD") || is_line(line, b"END:VCARD")
 }
 
+/// Returns the part up to the colon of an `AGENT` whose card begins on the same line.
+fn agent_with_card(line: &[u8]) -> Option<&[u8]> {
+    let name = line.split(|byte| b":;".contains(byte)).next()?;
+    if !name
+        .rsplit(|byte| *byte == b'.')
+        .next()?
+        .eq_ignore_ascii_case(b"AGENT")
+    {
+        return None;
+    }
+    let (head, value) = line.split_at(head(line)?.len() + 1);
+    is_line(value, b"BEGIN:VCARD").then_some(head)
+}
+
 fn is_line(line: &[u8], what: &[u8]) -> bool {
     line.trim_ascii().eq_ignore_ascii_case(what)
 }
@@ -328,6 +350,15 @@ impl RawCard {
 }
 
 impl Line {
+    /// A line that needs no decoding.
+    pub(crate) const fn new(text: String) -> Self {
+        Self {
+            text,
+            bytes: None,
+            problem: None,
+        }
+    }
+
     /// Decodes a line: as UTF-8 if it is valid, else from the charset that the line declares, else
     /// from that of the file. Other charsets are not guessed.
     fn decode(bytes: &[u8], declared: Option<&'static Encoding>) -> Self {
@@ -339,11 +370,7 @@ impl Line {
             // If the file declares another charset, a line with other characters than ASCII is
             // decoded from it, even if it is valid UTF-8.
             Ok(text) if text.is_ascii() || declared.is_none() => {
-                return Self {
-                    text: text.to_owned(),
-                    bytes: None,
-                    problem: None,
-                };
+                return Self::new(text.to_owned());
             }
             Ok(_) | Err(_) => own().or(declared),
         };

@@ -8,6 +8,7 @@ use calcard::vcard::VCardProperty;
 
 use super::{
     RejectedProperty,
+    address_label::{self, LABEL},
     fields::{
         UNIT_SEPARATOR, WHOLE_ADDRESS, WHOLE_NAME, basic_day, begins, day_of, fit_name, fit_parts,
         label, labels, name_parts, organization_parts,
@@ -94,6 +95,49 @@ impl CardParser {
             self.taken_names.push(name.clone());
         }
         self.read.push((index, name, mapped));
+    }
+
+    /// Reads the addresses that the card has only as text. All other lines must have been read.
+    pub(crate) fn take_address_labels(&mut self, lines: &[Line], properties: &[Option<Property>]) {
+        if self.draft.address.is_some() {
+            return;
+        }
+        let mut read = core::mem::take(&mut self.read);
+        for (index, name, mapped) in read.iter_mut().filter(|it| it.2.is_none()) {
+            let property = properties[*index].as_ref();
+            *mapped = property.and_then(|it| self.address_label(&lines[*index].text, it));
+            self.taken_names
+                .extend(mapped.as_ref().map(|_| name.clone()));
+        }
+        self.read = read;
+    }
+
+    /// Reads an address that the line has only as text. Several are joined.
+    fn address_label(&mut self, line: &str, property: &Property) -> Option<FieldMapping> {
+        let text = match property.name() {
+            VCardProperty::Adr if property.is_empty() => address_label::parameter_text(line)?,
+            name if name.as_str().eq_ignore_ascii_case(LABEL) => property.components().join(";"),
+            _ => return None,
+        };
+        let (label, _) = label(property, &[]);
+        if address_label::repeats(label.as_deref(), &self.draft.addresses) {
+            return None;
+        }
+        let rule = scalar_rule(address_label::FIELD);
+        let mut text = rule.fit(&text)?;
+        if let Some(before) = &self.draft.address {
+            text = format!("{before}\n\n{text}");
+            rule.check(&text).ok()?;
+            self.joined.insert(address_label::FIELD);
+        }
+        self.draft.address = Some(text);
+        Some(FieldMapping::new(address_label::FIELD, false))
+    }
+
+    /// Reads a raw line that became a field before.
+    fn map_again(&mut self, raw: &RawProperty, property: &Property) -> Option<FieldMapping> {
+        let mapped = self.map(&raw.line, property);
+        mapped.or_else(|| self.address_label(&raw.line, property))
     }
 
     /// Keeps the lines that have no field, or whose field does not hold all of their information.
@@ -348,7 +392,7 @@ impl CardParser {
 pub(crate) fn reread(raw: &RawProperty, labels: &[(String, String)]) -> Option<ContactDraft> {
     let property = Property::read(&raw.line, &raw.version)?;
     let mut parser = CardParser::new(raw.version.clone(), labels.to_vec());
-    parser.map(&raw.line, &property)?;
+    parser.map_again(raw, &property)?;
     Some(parser.draft)
 }
 
@@ -358,7 +402,7 @@ pub(crate) fn reread_all<'a>(raw: impl Iterator<Item = &'a RawProperty>) -> Cont
     for raw in raw {
         parser.version.clone_from(&raw.version);
         if let Some(property) = Property::read(&raw.line, &raw.version) {
-            parser.map(&raw.line, &property);
+            parser.map_again(raw, &property);
         }
     }
     parser.draft

@@ -48,7 +48,7 @@ async fn a_property_of_fifty_megabytes_is_rejected_and_the_next_card_is_imported
     let report = import(&server, [card("FN:A"), card(&huge), card("FN:B")].concat()).await;
     assert_eq!(report["created"], 2, "{report}");
     let problem = report["cards"][1]["problem"].as_str().expect("a problem");
-    assert_eq!(problem, "the card has more than 4194304 bytes");
+    assert_eq!(problem, "the card has more than 8388608 bytes");
     assert_eq!(report["cards"][2]["name"], "B");
 }
 

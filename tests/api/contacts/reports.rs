@@ -10,6 +10,7 @@ use crate::support::{
     server::TestServer,
 };
 
+mod forms;
 mod values;
 
 fn file(name: &str) -> Vec<u8> {
