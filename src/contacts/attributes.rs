@@ -34,13 +34,21 @@ pub(super) const CARD_UID: &str = "card_uid";
 /// The prefix of attributes that name the contacts that were merged into this one.
 pub(super) const MERGED_PREFIX: &str = "merged/";
 pub(super) const GROUP_PREFIX: &str = "groups/";
+/// The prefix of the attributes with the card that each address book program sent last.
+pub(super) const RECEIPT_PREFIX: &str = "receipt/";
+/// The prefix of the attributes of a group with the `UID`s of members that no contact has yet.
+pub(super) const AWAITED_PREFIX: &str = "member/";
+/// The prefix of the attributes of a group with its former names.
+pub(super) const FORMER_PREFIX: &str = "former/";
 
 /// Attributes for bookkeeping. A user does not write them, so they have no conflicts to show.
 const BOOKKEEPING: [&str; 6] = [CREATED, TOUCHED, SOURCE, REQUEST, CARD_NAME, CARD_UID];
 
 /// Whether an attribute is for bookkeeping, and not written by the user.
 pub(super) fn is_bookkeeping(attribute: &str) -> bool {
-    BOOKKEEPING.contains(&attribute) || attribute.starts_with(MERGED_PREFIX)
+    BOOKKEEPING.contains(&attribute)
+        || attribute.starts_with(MERGED_PREFIX)
+        || attribute.starts_with(RECEIPT_PREFIX)
 }
 
 /// Returns true if `entity` shows a contact.
@@ -49,4 +57,15 @@ pub(super) fn is_contact(entity: &Entity) -> bool {
         && entity
             .field(&FieldKey::Attribute(KIND.to_owned()))
             .is_none()
+}
+
+/// Returns the attributes that `entity` shows, or showed before it was deleted.
+pub(super) fn last_values(entity: &Entity) -> Attributes {
+    let values = entity.fields().filter_map(|(key, field)| {
+        Some((
+            key.attribute()?.to_owned(),
+            field.winner().bytes()?.to_vec(),
+        ))
+    });
+    values.collect()
 }

@@ -18,8 +18,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::{
-    attributes::{GROUP_PREFIX, TOUCHED, is_bookkeeping, is_contact},
+    attributes::{TOUCHED, is_bookkeeping, is_contact},
     element::{Element, Kind},
+    membership::Membership,
     name_parts::NameParts,
     photo::view::{self as photo, PHOTO},
     raw_property::{RAW_PREFIX, RawProperty},
@@ -81,11 +82,14 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
         if field.conflicts().is_empty() {
             continue;
         }
-        let (api_field, element) = split(name);
+        let (api_field, element) = split_named(name, field.cells().filter_map(Cell::bytes));
         let winner = Version::read(name, field.winner());
         for cell in field.conflicts() {
             let lost = Version::read(name, cell);
-            if lost.deleted || lost.value == winner.value {
+            // A membership loses only to a removal, and only if somebody had added it.
+            let membership = cell.bytes().and_then(|it| Membership::decode(name, it));
+            let is_copy = membership.is_some_and(|it| it.former.is_some() || !winner.deleted);
+            if lost.deleted || lost.value == winner.value || is_copy {
                 continue;
             }
             let position = ConflictPosition {
@@ -96,7 +100,7 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
                 id: position.id(),
                 position,
                 field: api_field.to_owned(),
-                element: element.map(str::to_owned),
+                element: element.clone(),
                 lost,
                 winner: winner.clone(),
             });
@@ -178,6 +182,16 @@ pub(super) fn split(attribute: &str) -> (&str, Option<&str>) {
         .map_or((attribute, None), |(field, element)| (field, Some(element)))
 }
 
+/// Like [`split`], but the element of a membership is the name of the group in its `values`.
+pub(super) fn split_named<'a, 'v>(
+    attribute: &'a str,
+    mut values: impl Iterator<Item = &'v [u8]>,
+) -> (&'a str, Option<String>) {
+    let (field, element) = split(attribute);
+    let group = values.find_map(|bytes| Membership::decode(attribute, bytes)?.name.text);
+    (field, group.or_else(|| element.map(str::to_owned)))
+}
+
 /// Returns the value of an attribute as the contact shows it. A value that cannot be decoded is
 /// shown as text, so that it is not overlooked.
 pub(super) fn json_value(attribute: &str, bytes: &[u8]) -> Json {
@@ -191,8 +205,8 @@ pub(super) fn decoded(attribute: &str, bytes: &[u8]) -> Option<Json> {
         Json::Object(kind.to_json(element.label.as_deref(), &element.content))
     } else if attribute == NameParts::FIELD {
         json!(NameParts::decode(bytes)?)
-    } else if let Some(group) = attribute.strip_prefix(GROUP_PREFIX) {
-        group.into()
+    } else if let Some(membership) = Membership::decode(attribute, bytes) {
+        membership.name.text.into()
     } else if attribute.starts_with(RAW_PREFIX) {
         let raw = RawProperty::decode(bytes)?;
         match attribute {

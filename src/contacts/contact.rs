@@ -3,7 +3,7 @@
 //!
 //! All fields are [`FieldKey::Attribute`]s. The scalars and the parts of the name have their own
 //! names. Each phone (`phones/<id>`), e-mail address (`emails/<id>`), web address (`urls/<id>`),
-//! postal address (`addresses/<id>`) and group (`groups/<name>`) is one attribute. So is each
+//! postal address (`addresses/<id>`) and [group](super::membership) is one attribute. So is each
 //! property of an imported card that has no field here (`vcard/<id>`), such as its photo
 //! (`vcard/photo` if a client set it). Attributes for bookkeeping are `created`, `touched` (the
 //! time of an edit that only deleted), `source` (the card that was imported last), `request` (the
@@ -19,9 +19,10 @@ use grapevine_model::{EntityVersion, rfc3339};
 
 use super::{
     address_parts::AddressParts,
-    attributes::{CREATED, GROUP_PREFIX, REQUEST, SCALARS, is_contact},
+    attributes::{CREATED, REQUEST, SCALARS, is_contact},
     conflicts::conflicts,
     element::{Element, ElementDraft, Kind},
+    membership::Membership,
     photo::view as photo,
     raw_property::RawProperty,
 };
@@ -68,7 +69,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
         birthday,
         address,
         note,
-        groups: groups(entity).into_iter().map(str::to_owned).collect(),
+        groups: groups(entity).into_iter().collect(),
         photo: photo::visible_photo(id, &raw),
         created_at: rfc3339(created),
         updated_at: rfc3339(updated),
@@ -197,11 +198,9 @@ impl From<Entry> for ElementDraft {
 }
 
 /// The names of the shown groups, sorted.
-pub(super) fn groups(entity: &Entity) -> BTreeSet<&str> {
-    LwwMap::new(entity)
-        .iter()
-        .filter_map(|(name, _)| name.strip_prefix(GROUP_PREFIX))
-        .collect()
+pub(super) fn groups(entity: &Entity) -> BTreeSet<String> {
+    let memberships = Membership::read_all(entity);
+    memberships.filter_map(|it| it.name.text).collect()
 }
 
 /// The hash of the request that created the contact. [`Creation`](super::Creation) depends on it.

@@ -7,12 +7,13 @@ use grapevine_model::{Difference, difference, merged};
 use super::{
     Region,
     attributes::{
-        Attributes, CARD_NAME, CARD_UID, CREATED, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SCALARS,
+        Attributes, CARD_NAME, CARD_UID, CREATED, MERGED_PREFIX, RECEIPT_PREFIX, REQUEST, SCALARS,
         SOURCE, TOUCHED,
     },
     contact::{Contact, encode_time, request},
     draft::ContactDraft,
     element::{Element, Kind, arrange},
+    membership::Membership,
     name_parts::NameParts,
     photo::view::photos,
     raw_property::RAW_PREFIX,
@@ -151,9 +152,16 @@ pub(super) fn draft_attributes(
         let arranged = arrange(&stored, draft.elements(kind), kind, region);
         target.extend(arranged.into_iter().map(|element| element.encode(kind)));
     }
-    for group in &draft.groups {
-        target.insert(format!("{GROUP_PREFIX}{group}"), Vec::new());
-    }
+    // The memberships in deleted groups stay, because a group can be restored.
+    let stays = |it: &Membership| {
+        it.name
+            .text
+            .as_ref()
+            .is_none_or(|it| draft.groups.contains(it))
+    };
+    let stored = Membership::read_all(entity).filter(stays);
+    let wanted = draft.groups.iter().map(|it| Membership::named(entity, it));
+    target.extend(stored.chain(wanted).map(|it| it.encode()));
     target
 }
 
@@ -177,7 +185,14 @@ pub(super) fn diff(
     let map = LwwMap::new(entity);
     let visible = entity.is_visible();
     if visible {
-        let own = [CREATED, TOUCHED, MERGED_PREFIX, CARD_NAME, CARD_UID];
+        let own = [
+            CREATED,
+            TOUCHED,
+            MERGED_PREFIX,
+            RECEIPT_PREFIX,
+            CARD_NAME,
+            CARD_UID,
+        ];
         keep(entity, &mut target, &own);
     } else {
         // A restored contact keeps the time of its creation.

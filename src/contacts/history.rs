@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::{
-    attributes::{Attributes, NAME, is_bookkeeping, visible},
-    conflicts::{json_value, split},
+    attributes::{Attributes, NAME, is_bookkeeping, last_values, visible},
+    conflicts::{json_value, split_named},
     edits::{WriteStamp, delete, diff},
     photo::view::{self as photo, PHOTO},
     trash::is_deleted_group,
@@ -93,10 +93,11 @@ impl ContactVersion {
                 Some(bytes) if name == PHOTO => photo::brief(json_value(name, bytes)),
                 Some(bytes) => json_value(name, bytes),
             };
-            let (field, element) = split(name);
+            let (field, element) =
+                split_named(name, before.iter().chain(&after).map(Vec::as_slice));
             fields.push(FieldChange {
                 field: field.to_owned(),
-                element: element.map(str::to_owned),
+                element,
                 before: value(before.as_ref()),
                 after: value(after.as_ref()),
             });
@@ -144,11 +145,7 @@ pub fn restore(
     stamp: WriteStamp<'_>,
 ) -> Option<Vec<FieldCell>> {
     let remembered = version.filter(|version| version.kind() == ChangeKind::Removed);
-    let stored = entity.fields().filter_map(|(key, field)| {
-        let bytes = field.winner().bytes()?;
-        Some((key.attribute()?.to_owned(), bytes.to_vec()))
-    });
-    let mut target: Attributes = stored.collect();
+    let mut target = last_values(entity);
     if let (false, Some(version)) = (target.contains_key(NAME), remembered) {
         let before = version.before.iter();
         target = before

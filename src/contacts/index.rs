@@ -14,10 +14,11 @@ use bytes::Bytes;
 use grapevine_crdt::{Entity, LwwMap};
 
 use super::{
-    attributes::{GROUP_PREFIX, MERGED_PREFIX, NAME, NICKNAME, ORGANIZATION, is_contact},
-    cards::{AWAITED, awaited_members, group_of_card},
+    attributes::{MERGED_PREFIX, NAME, NICKNAME, ORGANIZATION, is_contact},
+    cards::{awaited_members, former_names, group_of_card},
     element::{Element, Kind},
     fold::{cut, fold, inner_words, words},
+    membership::Membership,
     name_parts::NameParts,
     order::order_rows,
     phone_digits::{PhoneDigits, significant},
@@ -54,9 +55,16 @@ pub enum IndexList {
     Emails = 6,
     /// The id of a contact that was merged into this one, the id.
     Merged = 8,
-    /// A group, or a mark and the `UID` of a member that no contact has yet; the id of the card of
-    /// the group.
+    /// The name of a group, the id of its stored card.
     GroupCards = 12,
+    /// The id of a group, the copy of its name with its time, the id of the member.
+    Memberships = 13,
+    /// The `UID` of a member that no contact has yet, the id of the group.
+    AwaitedMembers = 14,
+    /// A former name of a group, the id of the group.
+    FormerGroupNames = 15,
+    /// The name of a group with its time, the id of its stored card.
+    GroupNames = 16,
     /// The time of a deletion as a [`sort_key`], the id of the deleted contact or group.
     Trash = 20,
 }
@@ -88,13 +96,16 @@ impl IndexList {
     /// The number of parts before the id.
     const fn parts(self) -> usize {
         match self {
-            Self::NameWords | Self::OtherWords | Self::Groups => 2,
+            Self::NameWords | Self::OtherWords | Self::Groups | Self::Memberships => 2,
             Self::Names
             | Self::Phones
             | Self::Emails
             | Self::Merged
             | Self::GroupCards
-            | Self::Trash => 1,
+| Self::Trash
+            | Self::AwaitedMembers
+            | Self::FormerGroupNames
+            | Self::GroupNames => 1,
         }
     }
 
@@ -108,6 +119,10 @@ impl IndexList {
             6 => Self::Emails,
             8 => Self::Merged,
             12 => Self::GroupCards,
+            13 => Self::Memberships,
+            14 => Self::AwaitedMembers,
+            15 => Self::FormerGroupNames,
+            16 => Self::GroupNames,
             20 => Self::Trash,
             _ => return None,
         })
@@ -191,8 +206,8 @@ impl ContactTerms {
                 nickname = fold(&String::from_utf8_lossy(bytes));
             } else if attribute == ORGANIZATION {
                 organization = fold(&String::from_utf8_lossy(bytes));
-            } else if let Some(group) = attribute.strip_prefix(GROUP_PREFIX) {
-                groups.push(group);
+            } else if let Some(membership) = Membership::decode(attribute, bytes) {
+                groups.extend(membership.name.text);
             } else if let Some(id) = attribute.strip_prefix(MERGED_PREFIX) {
                 merged.push(id);
             } else if let Some(phone) = element(attribute, bytes, Kind::Phone) {
@@ -205,14 +220,13 @@ impl ContactTerms {
         emails.truncate(MAX_INDEXED_ELEMENTS);
         groups.truncate(MAX_INDEXED_ELEMENTS);
         merged.truncate(MAX_INDEXED_ELEMENTS);
-        let is_part = |text: &&str| text.len() <= MAX_PART_BYTES && !text.contains('\0');
         let sorted = cut(&name, MAX_SORT_BYTES).trim_end();
         let mut terms = Self {
             name: sorted.to_owned(),
             name_words: words(sorted).map(|word| term(word).to_owned()).collect(),
             merged: merged
                 .into_iter()
-                .filter(is_part)
+                .filter(|id| is_part(id))
                 .map(str::to_owned)
                 .collect(),
             ..Self::default()
@@ -246,9 +260,9 @@ impl ContactTerms {
             }
         }
         for group in groups {
-            terms.add_words(&fold(group));
+            terms.add_words(&fold(&group));
             if is_part(&group) {
-                terms.groups.insert(group.to_owned());
+                terms.groups.insert(group);
             }
         }
         Some(terms)
@@ -351,17 +365,33 @@ pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     };
     let mut rows = terms.rows(id);
     rows.extend(order_rows(id, entity));
+    for membership in Membership::read_all(entity).take(MAX_INDEXED_ELEMENTS) {
+        let (group, name) = (membership.group(), membership.name);
+        if is_part(&group) && name.text.as_deref().is_none_or(is_part) {
+            rows.insert(IndexList::Memberships.row(&[&group, &name.to_index(), id]));
+        }
+    }
     rows
 }
 
 /// Returns the index rows of the card `id` of a group; none if it is not one.
 fn group_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
-    let awaited = awaited_members(entity).map(|uid| format!("{AWAITED}{uid}"));
-    let firsts = group_of_card(entity).into_iter().chain(awaited);
-    let firsts = firsts.filter(|first| first.len() <= MAX_PART_BYTES && !first.contains('\0'));
-    firsts
-        .map(|first| IndexList::GroupCards.row(&[&first, id]))
-        .collect()
+    let name = group_of_card(entity);
+    let Some((name, text)) = name.as_ref().and_then(|it| Some((it, it.text.as_deref()?))) else {
+        return BTreeSet::new();
+    };
+    let awaited = awaited_members(entity).map(|uid| (IndexList::AwaitedMembers, uid));
+    let former = former_names(entity).map(|(name, _)| (IndexList::FormerGroupNames, name));
+    let parts = awaited.chain(former).chain([(IndexList::GroupCards, text)]);
+    let parts = parts.filter(|(_, first)| is_part(first));
+    let timed = is_part(text).then(|| IndexList::GroupNames.row(&[&name.to_index(), id]));
+    let rows = parts.map(|(list, first)| list.row(&[first, id]));
+    rows.chain(timed).collect()
+}
+
+/// Returns true if `text` can be a part of a row.
+fn is_part(text: &str) -> bool {
+    text.len() <= MAX_PART_BYTES && !text.contains('\0')
 }
 
 #[cfg(test)]
@@ -396,6 +426,7 @@ mod tests {
         );
         let found = rows.iter().filter_map(|row| IndexRow::read(row));
         found
+            .filter(|row| row.list != IndexList::Memberships)
             .map(|row| format!("{} {}|{}|{}", row.list.tag(), row.first, row.name, row.id))
             .collect()
     }

@@ -22,6 +22,7 @@ pub mod identity;
 pub mod index;
 #[cfg(test)]
 mod laws;
+pub mod membership;
 mod merge;
 mod name_parts;
 mod offline;

@@ -13,6 +13,7 @@ use super::{
     conflicts,
     draft::{check_element_id, check_group, check_scalar, element, read_json},
     element::{Element, ElementDraft, Kind},
+    membership::Membership,
     name_parts::NameParts,
     partial_edit::PartialEdit,
     raw_property::RAW_PREFIX,
@@ -27,6 +28,8 @@ enum Change {
     EditElement(Kind, String, PartialEdit),
     EditNameParts(PartialEdit),
     Delete,
+    /// Enters or leaves the group with this name. The contact decides which attribute that is.
+    Group(String, bool),
 }
 
 impl Change {
@@ -39,7 +42,7 @@ impl Change {
     ) -> Result<(CellValue, CausalContext), InvalidField> {
         let (bytes, seen) = match self {
             Self::Set(bytes) => (Some(bytes.clone()), outside.seen.clone()),
-            Self::Delete => (None, outside.seen.clone()),
+            Self::Delete | Self::Group(..) => (None, outside.seen.clone()),
             Self::EditElement(kind, id, edit) => {
                 let (json, seen) = edit.apply(attribute, outside);
                 let draft = ElementDraft {
@@ -114,6 +117,29 @@ impl ContactPatch {
         Ok(Self(changes))
     }
 
+    /// Returns the changes, with the attributes of `entity` in place of the names of groups.
+    fn changes(&self, entity: &Entity) -> Vec<(String, Change)> {
+        let mut changes: Vec<(String, Change)> = Vec::new();
+        for (name, change) in &self.0 {
+            let Change::Group(group, is_member) = change else {
+                changes.push((name.clone(), change.clone()));
+                continue;
+            };
+            if *is_member {
+                let (attribute, bytes) = Membership::named(entity, group).encode();
+                changes.retain(|(other, _)| *other != attribute);
+                changes.push((attribute, Change::Set(bytes)));
+                continue;
+            }
+            for attribute in Membership::to_leave(entity, group) {
+                if changes.iter().all(|(other, _)| *other != attribute) {
+                    changes.push((attribute, Change::Delete));
+                }
+            }
+        }
+        changes
+    }
+
     /// Applies the patch as the write `dot`, and returns the cells and the result. Phone numbers
     /// are read as in `region`. New elements get the position `position`.
     pub(crate) fn decide(
@@ -129,7 +155,7 @@ impl ContactPatch {
             return (Vec::new(), EditOutcome::Gone);
         }
         let (mut cells, mut later, mut any_set) = (Vec::new(), Vec::new(), false);
-        for (index, (name, change)) in self.0.iter().enumerate() {
+        for (index, (name, change)) in self.changes(entity).iter().enumerate() {
             let position = position.saturating_add_unsigned(index as u64);
             let (value, seen) = match change.apply(name, outside, (position, region)) {
                 Ok(applied) => applied,
@@ -178,7 +204,7 @@ impl ContactPatch {
 /// Describes the value that is shown instead of the one in the edit.
 pub(super) fn later_value(attribute: &str, winner: &Cell) -> WinningEdit {
     // The name is as in a patch: `phones.3b1f…`.
-    let field = match conflicts::split(attribute) {
+    let field = match conflicts::split_named(attribute, winner.bytes().into_iter()) {
         (field, Some(element)) => format!("{field}.{element}"),
         (field, None) => field.to_owned(),
     };
@@ -241,8 +267,8 @@ fn groups(json: &Value, changes: &mut Vec<(String, Change)>) -> Result<(), Inval
         let at = || format!("groups.{group}");
         check_group(group).map_err(|detail| InvalidField::new(at(), detail))?;
         let change = match value {
-            Value::Bool(true) => Change::Set(Vec::new()),
-            Value::Bool(false) | Value::Null => Change::Delete,
+            Value::Bool(is_member) => Change::Group(group.clone(), *is_member),
+            Value::Null => Change::Group(group.clone(), false),
             Value::Number(_) | Value::String(_) | Value::Array(_) | Value::Object(_) => {
                 return Err(InvalidField::new(at(), "must be true, false or null"));
             }

@@ -13,10 +13,10 @@ const FORMAT: u8 = 1;
 pub(super) const RAW_PREFIX: &str = "vcard/";
 
 /// Maximum number of bytes of one raw property. A photo is one too.
-pub const MAX_RAW_PROPERTY_BYTES: usize = 512 * 1_024;
+pub const MAX_RAW_PROPERTY_BYTES: usize = 4 * 1_024 * 1_024;
 /// Maximum number of bytes of all raw properties of one card. There is a limit because entities are
 /// replicated as a whole.
-pub(crate) const MAX_RAW_BYTES: usize = 2 * 1_024 * 1_024;
+pub(crate) const MAX_RAW_BYTES: usize = 5 * 1_024 * 1_024;
 /// Maximum number of raw properties of one card.
 pub(crate) const MAX_RAW_PROPERTIES: usize = 500;
 
@@ -48,6 +48,11 @@ impl RawProperty {
             .collect();
         raw.sort_by(|a, b| (a.1.order, &a.0).cmp(&(b.1.order, &b.0)));
         raw
+    }
+
+    /// Reads an attribute; `None` if it is not a raw property.
+    pub(super) fn from_attribute(name: &str, bytes: &[u8]) -> Option<Self> {
+        name.starts_with(RAW_PREFIX).then(|| Self::decode(bytes))?
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {

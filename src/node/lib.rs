@@ -25,6 +25,7 @@ mod checkpoints;
 mod embedded;
 mod error;
 mod expiry;
+mod group_names;
 mod handle;
 mod leases;
 mod leaving;

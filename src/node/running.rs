@@ -37,6 +37,7 @@ use super::{
     census::{Census, LastCount},
     checkpoints::CheckpointWorker,
     expiry::Expiry,
+    group_names::GroupNameWorker,
     leases,
     leaving::LeaveState,
     membership::{KnownMembers, Membership, read_member_list},
@@ -64,8 +65,8 @@ pub struct NodeCore {
     secrets: JoinHandle<()>,
     checkpoints: Arc<Checkpoints>,
     /// The background loops: they trim conflicts, apply the limits of topics, delete expired
-    /// key-values, count entities and write checkpoints.
-    loops: [WorkerHandle; 5],
+    /// key-values, count entities, write checkpoints and update the names of groups.
+    loops: [WorkerHandle; 6],
 }
 
 impl NodeCore {
@@ -298,7 +299,8 @@ fn start_loops(
     count: LastCount,
     checkpoints: CheckpointWorker,
     expiry: Expiry,
-) -> [WorkerHandle; 5] {
+) -> [WorkerHandle; 6] {
+    let group_names = GroupNameWorker::new(store.clone());
     let trimming = TrimWorker {
         store: store.clone(),
         cluster: cluster.clone(),
@@ -318,6 +320,7 @@ fn start_loops(
     };
     [
         WorkerHandle::start(trimming),
+        WorkerHandle::start(group_names),
         WorkerHandle::start(keeping),
         WorkerHandle::start(expiry),
         WorkerHandle::start(census),

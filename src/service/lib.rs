@@ -40,7 +40,7 @@ use sets::first_members;
 
 pub use activity::Activity;
 pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard, ServedCard};
-pub use address_book::cards::AddressBook;
+pub use address_book::cards::{AddressBook, CardWritten};
 pub use address_book::export::Export;
 pub use address_book::import::{Import, ImportError, ImportFormat, ImportPermit};
 pub use address_book::lists::ContactsRequest;
@@ -49,10 +49,10 @@ pub use bundles::BundleImport;
 pub use caller::{AccessEnded, Caller};
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
-    Command, ContactCommand, CounterCommand, ExpiryCondition, KEY_COLLECTIONS, KeyOperation,
-    KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand, OfflineCommand,
-    PutCard, PutGroupCard, RecoverCommand, Replies, Reply, SetCommand, TopicCommand, Write,
-    message_tag, photo_tag, value_tag,
+    CardCommand, Command, ContactCommand, CounterCommand, ExpiryCondition, KEY_COLLECTIONS,
+    KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand,
+    OfflineCommand, RecoverCommand, Replies, Reply, SetCommand, TopicCommand, Write, message_tag, photo_tag,
+    value_tag,
 };
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};

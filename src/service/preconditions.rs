@@ -97,6 +97,15 @@ pub struct Preconditions {
 }
 
 impl Preconditions {
+    /// The precondition that the entity has `tag`.
+    pub(crate) fn matching(tag: &Tag) -> Self {
+        let (is_weak, text) = (false, tag.0.clone());
+        Self {
+            if_match: Some(Tags::Listed(vec![ListedTag { is_weak, text }])),
+            ..Self::default()
+        }
+    }
+
     /// Returns true if there are none.
     #[must_use]
     pub const fn is_empty(&self) -> bool {

@@ -12,7 +12,11 @@ use crate::{
     },
 };
 
+mod device;
 mod edits;
+mod groups;
+mod refusals;
+mod stale;
 
 const BOOK: &str = "/dav/contacts/";
 const UID: &str = "0F3E7C1A-2B4D-4E6F-8A9B-0C1D2E3F4A5B";
@@ -283,7 +287,8 @@ async fn harmful_and_wrong_requests_get_a_clear_refusal() {
         ),
         ("MKCOL", "0", "", 405, ""),
     ] {
-        let request = server.request(method, BOOK).header("Depth", depth);
+        let path = if depth == "infinity" { "/dav/" } else { BOOK };
+        let request = server.request(method, path).header("Depth", depth);
         let response = send(request.body(xml.to_owned())).await;
         let status = response.status().as_u16();
         let text = response.text().await.expect("the response is text");
@@ -296,15 +301,10 @@ async fn harmful_and_wrong_requests_get_a_clear_refusal() {
     let none = ("If-None-Match", "*");
     for (name, text, expected) in [
         ("a.vcf", "no card", 403),
-        (
-            "a.vcf",
-            &card("a", "A", "PHOTO;ENCODING=b:")
-                .replace("b:", &format!("b:{}\r\n", "AAAA".repeat(200_000))),
-            403,
-        ),
+        ("a.vcf", &card("a", "A", "").repeat(2), 403),
+        ("a.vcf", "BEGIN:VCARD\r\nFN:A\r\n", 403),
         ("a%0A.vcf", &card("a", "A", ""), 400),
         ("a.vcf", &card("a", "A", ""), 201),
-        ("b.vcf", &card("a", "A", ""), 409),
     ] {
         assert_eq!(program.put(name, none, text).await, expected, "{name}");
     }

@@ -1,27 +1,34 @@
 //! Cards that are groups, as Apple and RFC 6350 (sections 6.1.4 and 6.6.5) write them.
 //!
-//! The members of a group are the contacts that name it among their groups. So the card of a group
-//! stores its name and its other properties, and of its members only those that no contact has yet.
-//! It is in the collection of contacts, but it is not shown as one.
+//! The contacts store their [memberships](crate::membership). So the card of a group stores its
+//! name and its other properties, and of its members only those that no contact has yet. It is in
+//! the collection of contacts, but it is not shown as one. A group has a stored card only after a
+//! program has written it. Until then, its card follows from its members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use grapevine_crdt::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::{Entity, FieldCell, FieldKey, LwwMap, Timestamp};
 
 use super::{
     TAG_PROPERTY,
+    changes::CardChanges,
     name::own_name,
-    tag::{CardTag, Fact, hash},
+    program::{CardRead, CardSender},
+    sent::{NO_NAME, SentCard, only_card, repaired},
+    tag::{CardTag, facts, member_fact},
 };
 use crate::{
-    attributes::{Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, KIND, NAME},
+    attributes::{
+        AWAITED_PREFIX, Attributes, CARD_NAME, CARD_UID, FORMER_PREFIX, KIND, NAME, last_values,
+    },
+    draft::fit_group,
     edits::{Change, WriteStamp, diff},
     identity::{id_of_uid, parse_uuid},
-    raw_property::RawProperty,
+    membership::GroupName,
+    raw_property::{MAX_RAW_PROPERTIES, RawProperty},
     vcard::{
         convert::line_in,
-        groups::{group_name, named},
-        lines::RawCards,
+        groups::{group_name, is_group, named},
         parser::uid_and_id,
         text::{escaped, push_line},
         version::CardVersion,
@@ -30,13 +37,9 @@ use crate::{
 
 /// The kind of a stored card that is a group.
 const GROUP: &[u8] = b"group";
-/// The prefix of the attributes with the `UID`s of members that no contact has yet.
-const AWAITED_PREFIX: &str = "member/";
-/// The mark before such a `UID` in the index. No group has it in its name.
-pub const AWAITED: char = '\u{1}';
 const URN: &str = "urn:uuid:";
-/// The tag of a larger group has one hash for all members, because a header has little room.
-const MAX_TAGGED_MEMBERS: usize = 1_000;
+/// The maximum number of former names that a group remembers. The oldest is forgotten.
+const MAX_FORMER_NAMES: usize = 8;
 /// The properties that are written anew.
 const OWN_PROPERTIES: [&str; 6] = ["VERSION", "KIND", "MEMBER", "FN", "N", TAG_PROPERTY];
 
@@ -45,24 +48,20 @@ const OWN_PROPERTIES: [&str; 6] = ["VERSION", "KIND", "MEMBER", "FN", "N", TAG_P
 pub struct SentGroup {
     /// The name of the group.
     pub name: String,
-    /// The `UID`s of its members.
-    pub members: BTreeSet<String>,
+    /// The `UID`s of its members; `None` if the program does not know groups.
+    pub members: Option<BTreeSet<String>>,
     /// What the program had read, if the card says it.
     pub tag: Option<CardTag>,
     raw: Vec<RawProperty>,
 }
 
 impl SentGroup {
-    /// Reads a card; `None` if it is not that of a group with a name.
+    /// Reads a card; `None` if it is not that of a group.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<Self> {
-        let lines = RawCards::new(bytes, None).ok()?.next().ok()??.lines;
-        let mut group = Self {
-            name: group_name(&lines)?,
-            members: BTreeSet::new(),
-            tag: None,
-            raw: Vec::new(),
-        };
+        let card = only_card(bytes).ok().filter(|it| is_group(&it.lines))?;
+        let lines = repaired(card).lines;
+        let (mut members, mut tag, mut raw) = (BTreeSet::new(), None, Vec::new());
         let mut named_lines = lines.iter().filter_map(named);
         let version = named_lines.find(|(name, _)| name == "VERSION");
         let version = version.map_or("3.0", |(_, version)| version);
@@ -71,12 +70,12 @@ impl SentGroup {
                 continue;
             };
             if property == "MEMBER" {
-                let uid = value.strip_prefix(URN).unwrap_or(value);
-                group.members.insert(uid.to_owned());
+                members.insert(value.strip_prefix(URN).unwrap_or(value).to_owned());
             } else if property == TAG_PROPERTY {
-                group.tag = CardTag::from_text(value);
-            } else if !OWN_PROPERTIES.contains(&property.as_str()) {
-                group.raw.push(RawProperty {
+                tag = CardTag::from_text(value);
+            } else if !OWN_PROPERTIES.contains(&property.as_str()) && raw.len() < MAX_RAW_PROPERTIES
+            {
+                raw.push(RawProperty {
                     order,
                     property,
                     version: version.to_owned(),
@@ -85,44 +84,194 @@ impl SentGroup {
                 });
             }
         }
-        Some(group)
+        Some(Self {
+            name: group_name(&lines).unwrap_or_else(|| NO_NAME.to_owned()),
+            members: Some(members),
+            tag,
+            raw,
+        })
+    }
+
+    /// A card that only has a name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Self {
+        Self {
+            name: fit_group(name).unwrap_or_else(|| NO_NAME.to_owned()),
+            members: None,
+            tag: None,
+            raw: Vec::new(),
+        }
+    }
+
+    /// The card of a group from a program that took it for a person.
+    #[must_use]
+    pub fn from_person(card: &SentCard) -> Self {
+        Self {
+            tag: card.tag().cloned(),
+            raw: card.card.raw.clone(),
+            ..Self::from_name(card.name())
+        }
+    }
+
+    /// Removes the `UID`, because a contact has it.
+    pub fn omit_uid(&mut self) {
+        self.raw.retain(|raw| raw.property != "UID");
+    }
+
+    /// Returns the tag that this card has without a version. `members` are ids of contacts.
+    #[must_use]
+    pub fn content<'a>(&self, members: impl Iterator<Item = &'a String>) -> CardTag {
+        CardTag {
+            facts: facts(&self.attributes()),
+            members: members.map(|id| member_fact(id)).collect(),
+            ..CardTag::default()
+        }
+    }
+
+    fn attributes(&self) -> Attributes {
+        let mut attributes: Attributes = self.raw.iter().map(|raw| raw.encode(0)).collect();
+        attributes.insert(NAME.to_owned(), self.name.clone().into_bytes());
+        attributes
     }
 }
 
-/// Returns those of the members `stored` that a program removed, which sent the members `sent`.
-/// `read` is the tag of the group that it had read, and `now` the present one.
-#[must_use]
-pub fn removed_members(
-    stored: &BTreeSet<String>,
-    sent: &BTreeSet<String>,
-    read: Option<&CardTag>,
-    now: &CardTag,
-) -> BTreeSet<String> {
-    let had = |id: &&String| {
-        read.is_none_or(|read| read.facts.contains(&member(id)) || read.facts == now.facts)
-    };
-    stored.difference(sent).filter(had).cloned().collect()
+/// The write of the card of a group, without its members.
+#[derive(Clone, Debug)]
+pub struct GroupWrite {
+    /// The name of the card; `None` if the card was sent under the name of a contact.
+    pub name: Option<String>,
+    /// The card.
+    pub sent: SentGroup,
+    /// The result of [`SentGroup::content`].
+    pub content: CardTag,
+    /// The program, and what it says about the version that it edited.
+    pub sender: CardSender,
+    /// The name of the group before the write; `None` if it does not exist.
+    pub current_name: Option<String>,
+    /// The `UID`s of members that no contact has yet.
+    pub awaited: BTreeSet<String>,
 }
 
-/// Returns the name of the group whose card `entity` is; `None` for a contact.
-#[must_use]
-pub fn group_of_card(entity: &Entity) -> Option<String> {
-    let map = LwwMap::new(entity);
-    let name = map.get(NAME).filter(|_| map.get(KIND) == Some(GROUP));
-    name.map(|name| String::from_utf8_lossy(name).into_owned())
+impl GroupWrite {
+    /// Returns the cells that merge the card into the group `id`.
+    #[must_use]
+    pub fn cells(
+        &self,
+        id: &str,
+        entity: &Entity,
+        stamp: WriteStamp<'_>,
+    ) -> (Vec<FieldCell>, Change) {
+        let read = self.sender.read(entity);
+        let (new, mut stored) = (self.sent.attributes(), last_values(entity));
+        if let Some(name) = self.current_name.as_ref().filter(|_| !entity.is_visible()) {
+            stored.insert(NAME.to_owned(), name.clone().into_bytes());
+        }
+        let mut target = if stored.contains_key(NAME) {
+            let is_line = |name: &str, _: &[u8]| name != NAME && self.sent.members.is_some();
+            CardChanges::new(&read, &new).single_values((entity, &stored), new, is_line)
+        } else {
+            new
+        };
+        target.insert(KIND.to_owned(), GROUP.to_vec());
+        target.retain(|name, _| !name.starts_with(AWAITED_PREFIX));
+        let awaited = self.awaited.iter();
+        target.extend(awaited.map(|uid| (format!("{AWAITED_PREFIX}{uid}"), Vec::new())));
+        if let Some(name) = self.name.as_ref().filter(|name| own_name(id) != **name)
+            && self.current_name.is_none()
+        {
+            target.insert(CARD_NAME.to_owned(), name.as_bytes().to_vec());
+        }
+        if let Some(former) = stored.get(NAME).filter(|it| target.get(NAME) != Some(it)) {
+            remember_name(entity, &mut target, &String::from_utf8_lossy(former));
+        }
+        let (mut cells, change) = diff(entity, target, stamp);
+        let sent = (&read, self.content.clone());
+        self.sender.add_receipt(entity, sent, &mut cells, stamp);
+        (cells, change)
+    }
 }
 
-/// Returns the groups that a change of the contact may have changed: those that it is in, and those
-/// that it has left.
-pub fn touched_groups(entity: &Entity) -> impl Iterator<Item = &str> {
-    let names = entity.fields().filter_map(|(key, _)| key.attribute());
-    names.filter_map(|name| name.strip_prefix(GROUP_PREFIX))
+/// Adds `former` to the former names in `target`.
+fn remember_name(entity: &Entity, target: &mut Attributes, former: &str) {
+    let stored = entity.attributes(FORMER_PREFIX);
+    let stored: BTreeSet<_> = stored.map(|(name, it)| (it.winner().rank, name)).collect();
+    for (_, oldest) in stored.iter().rev().skip(MAX_FORMER_NAMES - 1) {
+        target.remove(*oldest);
+    }
+    let current = target.get(NAME).cloned().unwrap_or_default();
+    target.remove(&format!(
+        "{FORMER_PREFIX}{}",
+        String::from_utf8_lossy(&current)
+    ));
+    target.insert(format!("{FORMER_PREFIX}{former}"), Vec::new());
+}
+
+/// The members of a group, as a program had read them.
+#[derive(Debug)]
+pub struct SeenMembers<'a>(Option<&'a CardTag>);
+
+impl<'a> SeenMembers<'a> {
+    /// Takes them from `read`. `now` is the present tag of the group.
+    #[must_use]
+    pub fn new(read: &'a CardRead, now: &'a CardTag) -> Self {
+        Self(match read {
+            CardRead::Version(tag) if tag.member_sum.is_none() => Some(tag),
+            CardRead::Version(tag) if tag.member_sum == now.compact().member_sum => Some(now),
+            CardRead::Version(_) | CardRead::Nothing => None,
+            CardRead::Unknown => Some(now),
+        })
+    }
+
+    /// Returns true if the program had read that the contact `id` is a member.
+    #[must_use]
+    pub fn contains(&self, id: &str) -> bool {
+        self.0
+            .is_some_and(|it| it.members.contains(&member_fact(id)))
+    }
+}
+
+/// Returns the name of the group whose stored card `entity` is; `None` for a contact.
+#[must_use]
+pub fn group_of_card(entity: &Entity) -> Option<GroupName> {
+    let name = LwwMap::new(entity)
+        .get(NAME)
+        .filter(|_| is_group_card(entity))?;
+    let field = entity.field(&FieldKey::Attribute(NAME.to_owned()))?;
+    Some(GroupName {
+        text: Some(String::from_utf8_lossy(name).into_owned()),
+        since: field.winner().rank.time(),
+    })
+}
+
+/// Returns true if `entity` is the stored card of a group, also a deleted one.
+#[must_use]
+pub fn is_group_card(entity: &Entity) -> bool {
+    let kind = entity.field(&FieldKey::Attribute(KIND.to_owned()));
+    kind.is_some_and(|kind| kind.winner().bytes() == Some(GROUP))
+}
+
+/// Returns the former names of a group, each with the time when the group lost it.
+pub fn former_names(entity: &Entity) -> impl Iterator<Item = (&str, Timestamp)> {
+    let fields = entity.attributes(FORMER_PREFIX);
+    fields
+        .filter(|(_, field)| field.winner().bytes().is_some())
+        .map(|(name, field)| (&name[FORMER_PREFIX.len()..], field.winner().rank.time()))
 }
 
 /// Returns the `UID`s of members that the card of a group still waits for.
-pub(crate) fn awaited_members(entity: &Entity) -> impl Iterator<Item = &str> {
+pub fn awaited_members(entity: &Entity) -> impl Iterator<Item = &str> {
     let names = LwwMap::new(entity).iter().map(|(name, _)| name);
     names.filter_map(|name| name.strip_prefix(AWAITED_PREFIX))
+}
+
+/// Returns the cells of the write `stamp` after which a group no longer waits for `uid`.
+#[must_use]
+pub fn stop_awaiting(entity: &Entity, uid: &str, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
+    let (map, name) = (LwwMap::new(entity), format!("{AWAITED_PREFIX}{uid}"));
+    let cells = map
+        .get(&name)
+        .map(|_| map.unset(&name, stamp.dot, stamp.time));
+    cells.unwrap_or_default()
 }
 
 /// Returns the `UID` on the card of the contact `id`.
@@ -138,115 +287,65 @@ pub fn uid_of_card(id: &str, entity: &Entity) -> String {
         .map_or_else(|| id.to_owned(), |(uid, _)| uid)
 }
 
-/// Writes the card `name` of a group under the id `id`. `awaited` are the `UID`s of members that no
-/// contact has yet.
-#[must_use]
-pub fn put_group_card(
-    (id, name): (&str, &str),
-    entity: &Entity,
-    sent: &SentGroup,
-    awaited: &[String],
-    stamp: WriteStamp<'_>,
-) -> (Vec<FieldCell>, Change) {
-    let mut target = Attributes::new();
-    target.insert(KIND.to_owned(), GROUP.to_vec());
-    target.insert(NAME.to_owned(), sent.name.clone().into_bytes());
-    target.extend(sent.raw.iter().map(|raw| raw.encode(0)));
-    let awaited = awaited.iter();
-    target.extend(awaited.map(|uid| (format!("{AWAITED_PREFIX}{uid}"), Vec::new())));
-    if !entity.is_visible() && own_name(id) != name {
-        target.insert(CARD_NAME.to_owned(), name.as_bytes().to_vec());
-    }
-    diff(entity, target, stamp)
+/// A group that exists.
+#[derive(Clone, Debug)]
+pub struct Group {
+    /// The name.
+    pub name: String,
+    /// The ids of the contacts in it.
+    pub members: BTreeSet<String>,
 }
 
-/// Returns the tag of the card of a group. `members` are the ids of its members.
-#[must_use]
-pub fn group_tag(entity: &Entity, members: &BTreeSet<String>) -> CardTag {
-    let mut tag = CardTag::from_entity(entity);
-    if members.len() <= MAX_TAGGED_MEMBERS {
-        tag.facts.extend(members.iter().map(|id| member(id)));
-    } else {
-        let all: Vec<&str> = members.iter().map(String::as_str).collect();
-        tag.facts.insert(hash(&all));
+impl Group {
+    /// Returns the tag of its card. `entity` has the id of the group, and may be empty or deleted.
+    #[must_use]
+    pub fn tag(&self, entity: &Entity) -> CardTag {
+        let mut tag = CardTag::from_entity(entity);
+        let name = [(NAME.to_owned(), self.name.clone().into_bytes())];
+        tag.facts.extend(facts(&name.into()));
+        let awaited = awaited_members(entity).map(id_of_uid);
+        let members = self.members.iter().cloned().chain(awaited);
+        tag.members = members.map(|id| member_fact(&id)).collect();
+        tag
     }
-    tag
-}
 
-fn member(id: &str) -> Fact {
-    hash(&["member", id])
-}
-
-/// Returns the card of a group. `members` are the `UID`s of its members, by their ids.
-#[must_use]
-pub fn served_group(
-    id: &str,
-    entity: &Entity,
-    members: &BTreeMap<String, String>,
-    tag: &CardTag,
-    version: CardVersion,
-) -> Option<String> {
-    let name = escaped(&group_of_card(entity)?);
-    let apple = match version {
-        CardVersion::V3 => "X-ADDRESSBOOKSERVER-",
-        CardVersion::V4 => "",
-    };
-    let raw = RawProperty::read_all(entity);
-    let mut lines = vec![
-        "BEGIN:VCARD".to_owned(),
-        format!("VERSION:{}", version.name()),
-        format!("FN:{name}"),
-        format!("N:{name};;;;"),
-        format!("{apple}KIND:group"),
-    ];
-    if raw.iter().all(|(_, raw)| raw.property != "UID") {
-        lines.push(format!("UID:{}", escaped(id)));
-    }
-    lines.extend(raw.iter().map(|(_, raw)| line_in(raw, version)));
-    let awaited = awaited_members(entity).filter(|uid| !members.contains_key(&id_of_uid(uid)));
-    for uid in members.values().map(String::as_str).chain(awaited) {
-        let uid = parse_uuid(uid).map_or(uid, |_| uid.trim_start_matches(URN));
-        lines.push(format!("{apple}MEMBER:{URN}{uid}"));
-    }
-    lines.push(format!("{TAG_PROPERTY}:{}", tag.to_text()));
-    lines.push("END:VCARD".to_owned());
-    let mut text = String::new();
-    for line in &lines {
-        push_line(&mut text, line);
-    }
-    Some(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_members_that_the_program_had_seen_are_removed() {
-        let ids = |ids: &[&str]| {
-            ids.iter()
-                .map(|id| (*id).to_owned())
-                .collect::<BTreeSet<_>>()
+    /// Returns the card of the group `id`. `uids` are those of its members.
+    #[must_use]
+    pub fn card(
+        &self,
+        (id, entity): (&str, &Entity),
+        uids: &[String],
+        tag: &CardTag,
+        version: CardVersion,
+    ) -> String {
+        let name = escaped(&self.name);
+        let apple = match version {
+            CardVersion::V3 => "X-ADDRESSBOOKSERVER-",
+            CardVersion::V4 => "",
         };
-        let entity = Entity::default();
-        let read = group_tag(&entity, &ids(&["a", "b"]));
-        let stored = ids(&["a", "b", "c"]);
-        let now = group_tag(&entity, &stored);
-        let removed = removed_members(&stored, &ids(&["a"]), Some(&read), &now);
-        assert_eq!(removed, ids(&["b"]));
-        assert_eq!(
-            removed_members(&stored, &ids(&["a"]), None, &now),
-            ids(&["b", "c"])
-        );
-        // The tag of a large group does not name its members, but it still tells whether it is the
-        // present one.
-        let many: BTreeSet<String> = (0..2_000).map(|number| number.to_string()).collect();
-        let now = group_tag(&entity, &many);
-        assert!(now.to_text().len() < 100);
-        assert_eq!(
-            removed_members(&many, &ids(&["7"]), Some(&now), &now).len(),
-            1_999
-        );
-        assert!(removed_members(&many, &ids(&["7"]), Some(&read), &now).is_empty());
+        let raw = RawProperty::read_all(entity);
+        let mut lines = vec![
+            "BEGIN:VCARD".to_owned(),
+            format!("VERSION:{}", version.name()),
+            format!("FN:{name}"),
+            format!("N:{name};;;;"),
+            format!("{apple}KIND:group"),
+        ];
+        if raw.iter().all(|(_, raw)| raw.property != "UID") {
+            lines.push(format!("UID:{}", escaped(id)));
+        }
+        lines.extend(raw.iter().map(|(_, raw)| line_in(raw, version)));
+        let awaited = awaited_members(entity).filter(|uid| !self.members.contains(&id_of_uid(uid)));
+        for uid in uids.iter().map(String::as_str).chain(awaited) {
+            let uid = parse_uuid(uid).map_or(uid, |_| uid.trim_start_matches(URN));
+            lines.push(format!("{apple}MEMBER:{URN}{uid}"));
+        }
+        lines.push(format!("{TAG_PROPERTY}:{}", tag.to_text()));
+        lines.push("END:VCARD".to_owned());
+        let mut text = String::new();
+        for line in &lines {
+            push_line(&mut text, line);
+        }
+        text
     }
 }

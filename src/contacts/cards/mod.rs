@@ -7,10 +7,13 @@
 //! This module must not know by which protocol cards are exchanged.
 
 mod book;
+mod changes;
 mod filter;
 mod group;
 mod name;
+mod program;
 mod put;
+mod sent;
 mod tag;
 
 use grapevine_crdt::Entity;
@@ -19,13 +22,14 @@ use super::vcard::{export::export_card, text::push_line, version::CardVersion};
 
 pub use book::{BOOK_KEY, book_name, name_book};
 pub use filter::{CardFilter, MatchKind, ParameterFilter, PropertyFilter, TextMatch};
-pub(super) use group::awaited_members;
 pub use group::{
-    AWAITED, SentGroup, group_of_card, group_tag, put_group_card, removed_members, served_group,
-    touched_groups, uid_of_card,
+    Group, GroupWrite, SeenMembers, SentGroup, awaited_members, former_names, group_of_card,
+    is_group_card, stop_awaiting, uid_of_card,
 };
 pub use name::{MAX_CARD_NAME_BYTES, card_name, contact_of_card};
-pub use put::{CardRead, SentCard, has_uid, put_card};
+pub use program::{CardCondition, CardRead, CardSender, Program};
+pub use put::{CardWrite, has_uid};
+pub use sent::SentCard;
 pub use tag::CardTag;
 
 /// The property with the tag of a card. A program that keeps unknown properties returns it with its

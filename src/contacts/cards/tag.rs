@@ -8,7 +8,7 @@
 //!
 //! Law: nodes that hold the same cells give a card the same tag.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_crdt::{Entity, LwwMap};
@@ -16,38 +16,97 @@ use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
+use super::program::CardRead;
 use crate::{
-    attributes::{Attributes, is_bookkeeping},
+    attributes::{AWAITED_PREFIX, Attributes, FORMER_PREFIX, GROUP_PREFIX, KIND, is_bookkeeping},
     element::{Element, Kind},
+    membership::Membership,
     photo::{parser::PhotoSource, view::is_photo},
     raw_property::{RAW_PREFIX, RawProperty},
     vcard::{convert::line_in, version::CardVersion},
 };
 
-const FORMAT: u8 = 1;
-/// Longer texts are not tags. A contact with all that it may hold has one of 6,000 characters.
-const MAX_TAG_CHARS: usize = 24 * 1_024;
+const FORMAT: u8 = 2;
+/// Longer texts are not tags. A group of 100,000 members has one of half this length on its card.
+const MAX_TAG_CHARS: usize = 1_024 * 1_024;
+/// The `ETag` of a larger group has one hash for all members, because a header has little room.
+const MAX_TAGGED_MEMBERS: usize = 1_000;
 
 /// A hash of one fact. Of 4 billion changes of a card with one field, one would not be noticed.
 pub(super) type Fact = [u8; 4];
+
+/// A hash of the name of an attribute. It finds a fact after somebody else has changed it.
+pub(super) type Slot = [u8; 2];
+/// The facts of a card, each with its attribute.
+pub(super) type Facts = BTreeMap<Fact, Slot>;
 
 /// What a program had read of a card.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CardTag {
     pub(super) version: EntityVersion,
-    pub(super) facts: BTreeSet<Fact>,
+    pub(super) facts: Facts,
+    /// The members, if the card is a group.
+    pub(super) members: BTreeSet<Fact>,
+    /// A hash of all members, if they are not listed.
+    pub(super) member_sum: Option<Fact>,
 }
 
 impl CardTag {
     /// The tag of the card that `entity` shows now.
     #[must_use]
     pub fn from_entity(entity: &Entity) -> Self {
-        let visible = LwwMap::new(entity).iter();
         Self {
             version: EntityVersion::from_entity(entity),
-            facts: visible
-                .filter_map(|(name, bytes)| fact(name, bytes))
-                .collect(),
+            facts: LwwMap::new(entity).iter().filter_map(entry).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the tag in the form that fits into a header.
+    #[must_use]
+    pub fn compact(&self) -> Self {
+        let mut tag = self.clone();
+        if tag.members.len() > MAX_TAGGED_MEMBERS {
+            let members: Vec<Fact> = core::mem::take(&mut tag.members).into_iter().collect();
+            tag.member_sum = Some(hash_bytes(&[members.as_flattened()]));
+        }
+        tag
+    }
+
+    /// Returns true if both cards say the same.
+    #[must_use]
+    pub fn has_same_content(&self, other: &Self) -> bool {
+        self.facts.keys().eq(other.facts.keys()) && self.members == other.members
+    }
+
+    /// Returns true if this card had all that the card `now` of `entity` says. The groups of a
+    /// contact do not count, because a program changes them with other cards.
+    #[must_use]
+    pub fn includes(&self, now: &Self, entity: &Entity) -> bool {
+        let groups = LwwMap::new(entity).iter();
+        let groups = groups.filter(|(name, _)| name.starts_with(GROUP_PREFIX));
+        let groups: Facts = groups.filter_map(entry).collect();
+        let is_seen = |fact| self.facts.contains_key(fact) || groups.contains_key(fact);
+        let has_members = now.members.is_subset(&self.members)
+            || (self.member_sum.is_some() && self.member_sum == now.compact().member_sum);
+        has_members && now.facts.keys().all(is_seen)
+    }
+
+    /// Returns true if the card had this value of an attribute.
+    pub(super) fn has(&self, attribute: &str, bytes: &[u8]) -> bool {
+        !self.facts.is_empty()
+            && fact(attribute, bytes).is_some_and(|it| self.facts.contains_key(&it))
+    }
+
+    /// Gives each fact the attribute that it has in `stored`, else the one that it had in `read`.
+    pub(super) fn update_slots(&mut self, read: &CardRead, stored: &Attributes) {
+        let mut known = match read {
+            CardRead::Version(tag) => tag.facts.clone(),
+            CardRead::Nothing | CardRead::Unknown => Facts::new(),
+        };
+        known.extend(facts(stored));
+        for (fact, slot) in &mut self.facts {
+            *slot = *known.get(fact).unwrap_or(slot);
         }
     }
 
@@ -76,29 +135,53 @@ impl CardTag {
     }
 }
 
-/// Returns the facts of `attributes`, by the names of the attributes.
-pub(super) fn facts(attributes: &Attributes) -> BTreeSet<Fact> {
+/// Returns the facts of `attributes`.
+pub(super) fn facts(attributes: &Attributes) -> Facts {
     let facts = attributes.iter();
     facts
-        .filter_map(|(name, bytes)| fact(name, bytes))
+        .filter_map(|(name, bytes)| entry((name, bytes)))
         .collect()
 }
 
-/// Returns the hash of what an attribute says on a card; `None` if it is not on the card. The
-/// version of the card, the order of its lines, and how a photo is written do not matter.
+fn entry((attribute, bytes): (&str, &[u8])) -> Option<(Fact, Slot)> {
+    Some((fact(attribute, bytes)?, slot(attribute)))
+}
+
+pub(super) fn slot(attribute: &str) -> Slot {
+    let [first, second, ..] = hash(&[attribute]);
+    [first, second]
+}
+
+pub(super) fn element_fact(kind: Kind, label: Option<&str>, content: &str) -> Fact {
+    hash(&[kind.prefix(), label.unwrap_or_default(), content])
+}
+
+pub(super) fn member_fact(id: &str) -> Fact {
+    hash(&["member", id])
+}
+
+/// Returns the hash of what an attribute says on a card; `None` if a program cannot edit it there.
+/// The version of the card, the order of its lines, and how a photo is written do not matter.
 pub(super) fn fact(attribute: &str, bytes: &[u8]) -> Option<Fact> {
-    if is_bookkeeping(attribute) {
+    let of_groups = [KIND, AWAITED_PREFIX, FORMER_PREFIX];
+    if is_bookkeeping(attribute) || of_groups.iter().any(|it| attribute.starts_with(it)) {
         return None;
     }
     if let Some((kind, id)) = Kind::from_attribute(attribute) {
         let element = Element::decode(id, bytes)?;
-        let label = element.label.unwrap_or_default();
-        return Some(hash(&[kind.prefix(), &label, &element.content]));
+        return Some(element_fact(
+            kind,
+            element.label.as_deref(),
+            &element.content,
+        ));
+    }
+    if let Some(membership) = Membership::decode(attribute, bytes) {
+        return Some(hash(&[GROUP_PREFIX, &membership.name.text?]));
     }
     if !attribute.starts_with(RAW_PREFIX) {
         return Some(hash_bytes(&[attribute.as_bytes(), bytes]));
     }
-    let raw = RawProperty::decode(bytes)?;
+    let raw = RawProperty::decode(bytes).filter(|raw| raw.property != "UID")?;
     if is_photo(&raw) {
         match PhotoSource::parse(&raw) {
             PhotoSource::Inline { base64, .. } => {

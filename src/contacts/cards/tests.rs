@@ -19,6 +19,24 @@ const CARD: &str = "BEGIN:VCARD\r\nVERSION:3.0\r\nPRODID:-//Apple Inc.//iPhone O
                     CATEGORIES:friends\r\nREV:2025-05-01T08:00:00Z\r\nUID:9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84\r\n\
                     END:VCARD\r\n";
 
+fn write(name: &str, sent: SentCard, read: &CardRead) -> CardWrite {
+    let condition = match read {
+        CardRead::Version(tag) => CardCondition::Replaces(tag.clone()),
+        CardRead::Nothing => CardCondition::Adds,
+        CardRead::Unknown => CardCondition::Missing,
+    };
+    CardWrite {
+        name: Some(name.to_owned()),
+        sender: CardSender {
+            program: Program::default(),
+            condition,
+            returned: sent.tag().cloned(),
+        },
+        sent,
+        foreign_read: None,
+    }
+}
+
 /// A contact on one node.
 #[derive(Clone, Default)]
 struct Fixture {
@@ -46,7 +64,7 @@ impl Fixture {
     fn put(&mut self, card: &str, read: &CardRead) -> Change {
         let sent = SentCard::read(card.as_bytes()).expect("the card is valid");
         let stamp = self.stamp();
-        let (cells, change) = put_card((ID, NAME), &self.entity, &sent, read, stamp);
+        let (cells, change) = write(NAME, sent, read).cells(ID, &self.entity, stamp);
         for cell in cells {
             self.entity.merge_cell(cell);
         }
@@ -271,7 +289,7 @@ fn a_program_deletes_only_what_it_keeps() {
 }
 
 #[test]
-fn what_a_card_of_an_unknown_version_replaces_becomes_a_conflict() {
+fn a_card_of_an_unknown_version_deletes_nothing_and_what_it_replaces_becomes_a_conflict() {
     let mut fixture = Fixture::from_card(CARD);
     let card = CARD
         .replace("Ada Lovelace", "Ada B")
@@ -279,17 +297,14 @@ fn what_a_card_of_an_unknown_version_replaces_becomes_a_conflict() {
     fixture.put(&card, &CardRead::Unknown);
     let contact = fixture.contact();
     assert_eq!(
-        (contact.name.as_str(), contact.organization),
-        ("Ada B", None)
+        (contact.name.as_str(), contact.organization.as_deref()),
+        ("Ada B", Some("Engines"))
     );
     let lost: Vec<_> = conflicts(&fixture.entity)
         .into_iter()
         .map(|it| it.lost.value)
         .collect();
-    assert!(
-        lost.contains(&"Ada Lovelace".into()) && lost.contains(&"Engines".into()),
-        "{lost:?}"
-    );
+    assert_eq!(lost, ["Ada Lovelace"]);
 }
 
 #[test]
@@ -314,15 +329,8 @@ fn a_card_keeps_a_name_and_a_uid_that_do_not_belong_together() {
     let sent = SentCard::read(card.as_bytes()).expect("the card is valid");
     let mut fixture = Fixture::default();
     let stamp = fixture.stamp();
-    for cell in put_card(
-        (&id, name),
-        &fixture.entity,
-        &sent,
-        &CardRead::Nothing,
-        stamp,
-    )
-    .0
-    {
+    let write = write(name, sent, &CardRead::Nothing);
+    for cell in write.cells(&id, &fixture.entity, stamp).0 {
         fixture.entity.merge_cell(cell);
     }
     assert_eq!(card_name(&id, &fixture.entity), name);

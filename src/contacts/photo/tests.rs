@@ -405,7 +405,7 @@ fn a_replaced_photo_can_be_restored() {
 
 #[test]
 fn a_photo_has_a_type_and_a_size_limit() {
-    assert_eq!(MAX_PHOTO_BYTES, 393_024);
+    assert_eq!(MAX_PHOTO_BYTES, 3_145_536);
     let largest = vec![7; MAX_PHOTO_BYTES + 1];
     let long = format!("image/{}", "x".repeat(127));
     let photo = NewPhoto::new(&long, &largest[1..]).expect("the photo is within the limit");

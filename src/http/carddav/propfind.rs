@@ -27,7 +27,9 @@ pub(super) async fn propfind(
     let has_members = match depth {
         Some(b"0") => false,
         Some(b"1") => true,
-        // Without the header, the depth is infinite (RFC 4918, section 9.1).
+        // Without the header, the depth is infinite (RFC 4918, section 9.1). Only the root has more
+        // than one level below it.
+        _ if *resource != Resource::Root => true,
         _ => {
             let detail = "send the header `Depth: 0` or `Depth: 1`; no other depth is supported";
             return Err(Refusal::forbidden("propfind-finite-depth", detail));
@@ -61,7 +63,8 @@ pub(super) async fn propfind(
     let Some(cards) = cards else {
         return Ok(DavResponse::multistatus(Content::Xml(text + END)));
     };
-    let cards = service.cards(caller, cards, all(text, selection)).await?;
+    let (program, render) = (request.program(caller), all(text, selection));
+    let cards = service.cards(caller, &program, cards, render).await?;
     Ok(DavResponse::multistatus(Content::Pieces(Box::new(cards))))
 }
 

@@ -46,7 +46,8 @@ pub(super) async fn report(
             return Err(Refusal::forbidden("supported-report", detail));
         }
     };
-    let cards = service.cards(caller, cards, render).await;
+    let program = request.program(caller);
+    let cards = service.cards(caller, &program, cards, render).await;
     let cards = cards.map_err(|error| match error {
         ServiceError::Gone(detail) => Refusal::invalid_sync_token(detail),
         error => Refusal::Service(error),

@@ -1,7 +1,8 @@
 //! A request, and which part of the protocol answers it.
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use grapevine_contacts::CardVersion;
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use grapevine_contacts::{CardVersion, cards::Program};
 use grapevine_service::{Caller, Preconditions, Service, ServiceError};
 
 use super::{
@@ -29,6 +30,19 @@ pub(crate) struct Request<'a> {
     pub(crate) preconditions: Preconditions,
     /// The body.
     pub(crate) body: &'a [u8],
+}
+
+impl Request<'_> {
+    /// Returns the program that sent the request.
+    pub(super) fn program(&self, caller: &Caller) -> Program {
+        let text = |name| self.headers.get(name).and_then(|it| it.to_str().ok());
+        let login = text(header::AUTHORIZATION).and_then(|it| it.split_once(' '));
+        let login = login.and_then(|(_, encoded)| BASE64_STANDARD.decode(encoded).ok());
+        let login = String::from_utf8_lossy(login.as_deref().unwrap_or_default()).into_owned();
+        let user = login.split_once(':').map_or("", |(user, _password)| user);
+        let agent = text(header::USER_AGENT).unwrap_or_default();
+        Program::new(agent, user, caller.writer())
+    }
 }
 
 /// Returns true if a request with this method only reads.
@@ -100,13 +114,18 @@ async fn put(
     name: &str,
     request: Request<'_>,
 ) -> Result<DavResponse, Refusal> {
-    let put = service.put_card(caller, name, request.body, request.preconditions);
-    let is_new = put.await.map_err(Refusal::from_card_error)?;
-    // The response has no tag, because the stored card can have more than the one that was sent. So
-    // programs fetch it (RFC 9110, section 9.3.4).
-    Ok(DavResponse::new(if is_new {
+    let (card, program) = ((name, request.body), request.program(caller));
+    let put = service.put_card(caller, card, program, request.preconditions);
+    let written = put.await.map_err(Refusal::from_card_error)?;
+    let mut response = DavResponse::new(if written.is_new {
         StatusCode::CREATED
     } else {
         StatusCode::NO_CONTENT
-    }))
+    });
+    // Without a tag, the program fetches the stored card (RFC 9110, section 9.3.4).
+    if let Some(tag) = written.tag {
+        let tag = HeaderValue::try_from(tag.to_string()).map_err(ServiceError::internal)?;
+        response.headers.insert(header::ETAG, tag);
+    }
+    Ok(response)
 }

@@ -1,20 +1,14 @@
 //! Reads the cards of the address book, chunk by chunk. No snapshot is held between two chunks, so
 //! neither a large address book nor a slow client takes much memory.
 
-use std::{
-    cell::OnceCell,
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-    sync::Arc,
-    vec,
-};
+use std::{cell::OnceCell, collections::BTreeSet, ops::ControlFlow, sync::Arc, vec};
 
 use grapevine_contacts::{
     CardVersion,
     cards::{
-        BOOK_KEY, CardTag, card_name, group_of_card, group_tag, served_card, served_group,
-        touched_groups, uid_of_card,
+        BOOK_KEY, CardTag, Group, Program, card_name, is_group_card, served_card, uid_of_card,
     },
+    membership::touched_groups,
 };
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, Position, Since};
@@ -23,8 +17,9 @@ use grapevine_store::{DeltaBudget, Listing, Snapshot, Store};
 use crate::{
     Caller, Positions, Service, ServiceError, Session, Tag,
     address_book::{cards::card_id, group_cards::contact_id},
+    commands::header_tag,
     long_read,
-    search::{group_cards, group_members},
+    search::{load_group, next_group},
 };
 
 /// A chunk ends after the card with which it reaches this size.
@@ -39,36 +34,37 @@ pub struct ServedCard<'a> {
     snapshot: &'a Snapshot,
     id: &'a str,
     entity: &'a Entity,
-    /// The ids of the members, if it is the card of a group.
-    members: Option<BTreeSet<String>>,
+    /// The group, if it is the card of one.
+    group: Option<Group>,
     tag: OnceCell<CardTag>,
 }
 
 impl<'a> ServedCard<'a> {
+    /// Reads the card `id`; `None` if there is none.
     pub(crate) fn read(
         snapshot: &'a Snapshot,
         caller: &Caller,
         id: &'a str,
         entity: &'a Entity,
-    ) -> Result<Self, ServiceError> {
-        let group = group_of_card(entity);
-        let members = group.map(|group| group_members(snapshot, &group));
-        let mut members = members.transpose()?;
-        if let Some(members) = members.as_mut().filter(|_| caller.limit().is_some()) {
-            members.retain(|member| contact_id(member.clone()).is_ok_and(|id| caller.may_see(&id)));
+    ) -> Result<Option<Self>, ServiceError> {
+        let mut group = load_group(snapshot, id, entity)?;
+        if let Some(group) = group.as_mut().filter(|_| caller.limit().is_some()) {
+            let may_see = |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.may_see(&id));
+            group.members.retain(may_see);
         }
-        Ok(Self {
+        let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
+        Ok((has_members || entity.is_visible()).then(|| Self {
             snapshot,
             id,
             entity,
-            members,
+            group,
             tag: OnceCell::new(),
-        })
+        }))
     }
 
     fn card_tag(&self) -> &CardTag {
-        self.tag.get_or_init(|| match &self.members {
-            Some(members) => group_tag(self.entity, members),
+        self.tag.get_or_init(|| match &self.group {
+            Some(group) => group.tag(self.entity),
             None => CardTag::from_entity(self.entity),
         })
     }
@@ -76,26 +72,24 @@ impl<'a> ServedCard<'a> {
     /// Returns the tag, which names this version of the card on every node.
     #[must_use]
     pub fn tag(&self) -> Tag {
-        Tag::new(self.card_tag().to_text())
+        header_tag(self.card_tag())
     }
 
     /// Returns the card as text.
     #[must_use]
     pub fn text(&self, version: CardVersion) -> String {
         let (id, entity, tag) = (self.id, self.entity, self.card_tag());
-        let text = match &self.members {
-            Some(members) => served_group(id, entity, &self.uids(members), tag, version),
-            None => served_card(id, entity, tag, version),
-        };
-        text.unwrap_or_default()
+        match &self.group {
+            Some(group) => group.card((id, entity), &self.uids(&group.members), tag, version),
+            None => served_card(id, entity, tag, version).unwrap_or_default(),
+        }
     }
 
-    /// Returns the `UID`s of members, by their ids. A member that cannot be read is left out.
-    fn uids(&self, members: &BTreeSet<String>) -> BTreeMap<String, String> {
+    /// Returns the `UID`s of members. A member that cannot be read is left out.
+    fn uids(&self, members: &BTreeSet<String>) -> Vec<String> {
         let uids = members.iter().filter_map(|member| {
             let entity = self.snapshot.entity(&contact_id(member.clone()).ok()?);
-            let uid = uid_of_card(member, &entity.ok()??);
-            Some((member.clone(), uid))
+            Some(uid_of_card(member, &entity.ok()??))
         });
         uids.collect()
     }
@@ -140,12 +134,12 @@ struct Changes {
     positions: Arc<Positions>,
     position: Position,
     since: Option<Since>,
+    /// Whether the program has no cards yet.
+    is_first: bool,
     /// How many more the response may have.
     remaining: usize,
-    /// The groups that may have changed, because contacts in them have.
+    /// The ids of the groups that may have changed, also because contacts in them have.
     groups: BTreeSet<String>,
-    /// The ids of the cards of groups that are in the response already.
-    reported: BTreeSet<String>,
 }
 
 enum Source {
@@ -153,6 +147,8 @@ enum Source {
         prefix: String,
         after: Option<String>,
     },
+    /// The groups without a stored card, after the one with this id.
+    Groups(String),
     ByName(vec::IntoIter<String>),
     Changed(Changes),
 }
@@ -168,6 +164,8 @@ pub struct Cards {
 /// The text that is not returned yet.
 struct Output {
     caller: Caller,
+    /// Whether lists have the groups without a stored card.
+    lists_all_groups: bool,
     render: RenderCard,
     chunk: Vec<u8>,
     has_ended: bool,
@@ -202,11 +200,9 @@ impl Output {
         if id == BOOK_KEY {
             return ControlFlow::Continue(());
         }
-        if !entity.is_visible() {
-            return self.add(CardEvent::Missing(name));
-        }
         match ServedCard::read(snapshot, &self.caller, id, entity) {
-            Ok(card) => self.add(CardEvent::Card(name, &card)),
+            Ok(Some(card)) => self.add(CardEvent::Card(name, &card)),
+            Ok(None) => self.add(CardEvent::Missing(name)),
             Err(error) => {
                 self.failure = Some(error);
                 ControlFlow::Break(())
@@ -225,7 +221,13 @@ impl Cards {
         let snapshot = self.store.snapshot();
         let output = &mut self.output;
         match &mut self.source {
-            Source::All { prefix, after } => output.add_all(&snapshot, prefix, after)?,
+            Source::All { prefix, after } => {
+                output.add_all(&snapshot, prefix, after)?;
+                if after.is_none() {
+                    self.source = Source::Groups(String::new());
+                }
+            }
+            Source::Groups(after) => output.add_next_group(&snapshot, after)?,
             Source::ByName(names) => output.add_by_name(&snapshot, &self.caller, names)?,
             Source::Changed(changes) => output.add_changed(&snapshot, &self.caller, changes)?,
         }
@@ -260,8 +262,45 @@ impl Output {
             *after = Some(id.key().to_owned());
             ControlFlow::Break(())
         })?;
-        if after.is_none() {
+        Ok(())
+    }
+
+    fn add_next_group(
+        &mut self,
+        snapshot: &Snapshot,
+        after: &mut String,
+    ) -> Result<(), ServiceError> {
+        let Some(group) = next_group(snapshot, after)?.filter(|_| self.lists_all_groups) else {
             self.end(None, false);
+            return Ok(());
+        };
+        after.clone_from(&group);
+        self.add_group(snapshot, group, |entity, exists| {
+            exists && !entity.is_visible()
+        })
+    }
+
+    /// Adds the card of a group if `is_listed` returns true for its entity and whether it exists.
+    fn add_group(
+        &mut self,
+        snapshot: &Snapshot,
+        group: String,
+        is_listed: impl Fn(&Entity, bool) -> bool,
+    ) -> Result<(), ServiceError> {
+        let Some(id) = contact_id(group).ok().filter(|id| self.caller.may_see(id)) else {
+            return Ok(());
+        };
+        let entity = snapshot.entity(&id)?.unwrap_or_default();
+        if entity.is_empty() && !self.lists_all_groups {
+            return Ok(());
+        }
+        let name = card_name(id.key(), &entity);
+        let card = ServedCard::read(snapshot, &self.caller, id.key(), &entity)?;
+        let card = card.filter(|_| self.lists_all_groups || entity.is_visible());
+        if is_listed(&entity, card.is_some()) {
+            let card = card.as_ref();
+            let _flow =
+                self.add(card.map_or(CardEvent::Missing(&name), |it| CardEvent::Card(&name, it)));
         }
         Ok(())
     }
@@ -304,26 +343,17 @@ impl Output {
         changes.remaining -= page.entities.len().min(changes.remaining);
         // A page is limited already, so all of it goes into one chunk.
         for (id, entity) in &page.entities {
-            let _flow = self.add_card(snapshot, &card_name(id.key(), entity), id.key(), entity);
-            let groups = touched_groups(entity).map(str::to_owned);
-            changes.groups.extend(groups);
-            if group_of_card(entity).is_some() {
-                changes.reported.insert(id.key().to_owned());
+            if is_group_card(entity) {
+                changes.groups.insert(id.key().to_owned());
+                continue;
             }
+            let _flow = self.add_card(snapshot, &card_name(id.key(), entity), id.key(), entity);
+            changes.groups.extend(touched_groups(entity));
         }
         let has_more = page.has_more();
         if !has_more || changes.remaining == 0 {
             for group in std::mem::take(&mut changes.groups) {
-                for card in group_cards(snapshot, &group)? {
-                    let id = contact_id(card)?;
-                    let entity = snapshot.entity(&id)?.filter(|_| caller.may_see(&id));
-                    if let Some(entity) = entity
-                        && changes.reported.insert(id.key().to_owned())
-                    {
-                        let name = card_name(id.key(), &entity);
-                        let _flow = self.add_card(snapshot, &name, id.key(), &entity);
-                    }
-                }
+                self.add_group(snapshot, group, |_, exists| exists || !changes.is_first)?;
             }
             self.end(Some(page.since.to_text()), has_more);
         }
@@ -352,6 +382,7 @@ impl Service {
     pub async fn cards(
         &self,
         caller: &Caller,
+        program: &Program,
         request: CardsRequest,
         render: RenderCard,
     ) -> Result<Cards, ServiceError> {
@@ -377,7 +408,7 @@ impl Service {
                     since,
                     remaining: limit.unwrap_or(usize::MAX),
                     groups: BTreeSet::new(),
-                    reported: BTreeSet::new(),
+                    is_first: since.is_none(),
                 })
             }
         };
@@ -387,6 +418,7 @@ impl Service {
             source,
             output: Output {
                 caller: caller.clone(),
+                lists_all_groups: program.wants_group_cards(),
                 render,
                 chunk: Vec::new(),
                 has_ended: false,

@@ -3,18 +3,33 @@
 use grapevine_contacts::{
     CardVersion,
     cards::{
-        BOOK_KEY, MAX_CARD_NAME_BYTES, SentCard, SentGroup, book_name, contact_of_card,
-        group_of_card, has_uid,
+        BOOK_KEY, CardCondition, CardSender, CardTag, CardWrite, MAX_CARD_NAME_BYTES, Program,
+        SentCard, SentGroup, book_name, contact_of_card, has_uid, is_group_card,
     },
+    identity::id_of_uid,
+    read_contact,
 };
+use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, Role, Since};
 use grapevine_store::Snapshot;
 
 use crate::{
-    Caller, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError, Session, Tag,
-    Write, access::Principal, address_book::group_cards::contact_id, commands::PutCard,
-    search::contact_with_uid,
+    Caller, CardCommand, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError,
+    Session, Tag, Write,
+    access::Principal,
+    address_book::group_cards::contact_id,
+    commands::{CardOperation, header_tag, sent_tag},
+    search::{contact_with_id, contact_with_uid, load_group},
 };
+
+/// The result of the write of a card.
+#[derive(Clone, Debug)]
+pub struct CardWritten {
+    /// Whether the card did not exist before.
+    pub is_new: bool,
+    /// The tag of the stored card, if it says the same as the one that was sent.
+    pub tag: Option<Tag>,
+}
 
 /// What a program sees of the address book as a whole.
 #[derive(Clone, Debug)]
@@ -64,12 +79,8 @@ impl Service {
         let reader = self.read(caller, &Session::default()).await?;
         let id = card_id(name)?;
         let entity = reader.entity(&id)?;
-        if !entity.is_visible() {
-            return Err(ServiceError::NotFound(
-                "there is no card with this name".to_owned(),
-            ));
-        }
         let card = ServedCard::read(&reader.snapshot, caller, id.key(), &entity)?;
+        let card = card.ok_or_else(no_card)?;
         Ok((card.tag(), card.text(version)))
     }
 
@@ -89,81 +100,177 @@ impl Service {
         Ok(())
     }
 
-    /// Adds or replaces the card `name`. Returns true if it is new.
+    /// Adds or replaces the card `name`.
     ///
     /// If the program had read an earlier version, what it changed since is merged, on any node.
     pub async fn put_card(
         &self,
         caller: &Caller,
-        name: &str,
-        card: &[u8],
+        (name, card): (&str, &[u8]),
+        program: Program,
         preconditions: Preconditions,
-    ) -> Result<bool, ServiceError> {
+    ) -> Result<CardWritten, ServiceError> {
         let id = card_id(name)?;
         caller.check(&id)?;
-        if let Some(group) = SentGroup::read(card) {
-            let put = self.put_group_card(caller, (id, name), group, preconditions);
-            return put.await;
-        }
-        let put = PutCard {
-            name: name.to_owned(),
-            sent: SentCard::read(card)?,
-            merges: self.merges_cards,
+        let sender = |returned: Option<&CardTag>| CardSender {
+            program: program.clone(),
+            condition: condition(&preconditions),
+            returned: returned.cloned(),
         };
-        if let Some(uid) = put.sent.uid()
-            && caller.limit().is_some()
-            && !has_uid(
-                id.key(),
-                &self.store.snapshot().entity(&id)?.unwrap_or_default(),
-                uid,
-            )
+        let group = if let Some(group) = SentGroup::read(card) {
+            group
+        } else {
+            let sent = SentCard::read(card)?;
+            if !self.is_group(&id)? {
+                let write = CardWrite {
+                    name: Some(name.to_owned()),
+                    sender: sender(sent.tag()),
+                    sent,
+                    foreign_read: None,
+                };
+                return self
+                    .put_contact_card(caller, id, write, preconditions)
+                    .await;
+            }
+            SentGroup::from_person(&sent)
+        };
+        let sender = sender(group.tag.as_ref());
+        self.wait_for_read(caller, &id, &sender).await;
+        self.put_group_card(caller, (id, name), (group, sender), &preconditions)
+            .await
+    }
+
+    fn is_group(&self, id: &EntityId) -> Result<bool, ServiceError> {
+        let snapshot = self.store.snapshot();
+        let entity = snapshot.entity(id)?.unwrap_or_default();
+        Ok(is_group_card(&entity) || load_group(&*snapshot, id.key(), &entity)?.is_some())
+    }
+
+    /// Waits for the version that the program had read, which may still be on its way to this node.
+    /// If it does not arrive, the program's own edit may be shown as a conflict.
+    async fn wait_for_read(&self, caller: &Caller, id: &EntityId, sender: &CardSender) {
+        let lacking = |snapshot: &Snapshot| {
+            let vector = &snapshot.state().partition(id.partition()).vector;
+            sender.tags().map(|tag| tag.version().lacking(vector)).sum()
+        };
+        let _not_here = self.wait_until(caller, lacking).await;
+    }
+
+    async fn put_contact_card(
+        &self,
+        caller: &Caller,
+        named: EntityId,
+        mut write: CardWrite,
+        preconditions: Preconditions,
+    ) -> Result<CardWritten, ServiceError> {
+        self.wait_for_read(caller, &named, &write.sender).await;
+        let id = self.card_target(caller, &named, &mut write)?;
+        let put = async |write: &CardWrite| {
+            let operation = CardOperation::Put(Box::new(write.clone()), self.merges_cards);
+            let write = Write {
+                preconditions: preconditions.clone(),
+                ..card_write(id.clone(), operation)
+            };
+            self.write(caller, Session::default(), write).await
+        };
+        let (reply, _session) = match put(&write).await {
+            Err(ServiceError::TooLarge { .. }) if write.sent.omit_photo() => put(&write).await?,
+            written => written?,
+        };
+        let is_new = reply == Reply::Card { is_new: true };
+        if let (true, Some(uid)) = (is_new, write.sent.uid()) {
+            self.join_groups(caller, id.key(), uid).await?;
+        }
+        let stored = self.store.snapshot().entity(&id)?.filter(|_| id == named);
+        let tag = stored.and_then(|stored| write.sent.tag_if_stored(id.key(), &stored));
+        let tag = tag.as_ref().map(header_tag);
+        Ok(CardWritten { is_new, tag })
+    }
+
+    /// Returns the contact that a card is written to, and prepares `write` for it. It is the one
+    /// that the name of the card stands for, `named`, unless the card belongs to another one.
+    fn card_target(
+        &self,
+        caller: &Caller,
+        named: &EntityId,
+        write: &mut CardWrite,
+    ) -> Result<EntityId, ServiceError> {
+        let snapshot = self.store.snapshot();
+        let entity = snapshot.entity(named)?.unwrap_or_default();
+        let uid = write.sent.uid();
+        let new_uid = uid.filter(|uid| !has_uid(named.key(), &entity, uid));
+        let was_read = write.sender.tags().next().is_some() || !entity.is_empty();
+        let merged_into = contact_with_id(&*snapshot, named.key())?.map(contact_id);
+        let merged_into = merged_into.transpose()?.filter(|id| id != named);
+        if let Some(id) =
+            merged_into.filter(|id| self.merges_cards && was_read && caller.may_see(id))
         {
+            write.redirect(named.key(), &entity);
+            return Ok(id);
+        }
+        if new_uid.is_some() {
             // A new `UID` is a second name of the contact, which no prefix limits.
             caller.check_all(Collection::Contacts, "")?;
         }
-        if let Some(uid) = put.sent.uid()
-            && let Some(other) = contact_with_uid(&*self.store.snapshot(), uid)?
-            && other != id.key()
-        {
+        let owner = uid.map(|uid| contact_with_uid(&*snapshot, uid));
+        let owner = owner.transpose()?.flatten().filter(|id| id != named.key());
+        if !self.merges_cards && owner.is_some() {
             let detail = "another card of the address book has this UID";
             return Err(ServiceError::conflict(Some("UID"), detail));
         }
-        // The version that the program had read may still be on its way to this node. If it does
-        // not arrive, the program's own edit may be shown as a conflict.
-        let read = put.tag(&preconditions).unwrap_or_default();
-        let lacking = |snapshot: &Snapshot| {
-            let partition = snapshot.state().partition(id.partition());
-            read.version().lacking(&partition.vector)
+        let is_described = |id: &str, entity: &Entity| {
+            read_contact(id, entity).is_some_and(|contact| write.sent.describes(&contact))
         };
-        let _not_here = self.wait_until(caller, lacking).await;
-        let (contact, uid) = (id.key().to_owned(), put.sent.uid().map(str::to_owned));
-        let write = Write {
-            id,
-            command: ContactCommand::PutCard(Box::new(put)).into(),
-            preconditions,
+        let other = if entity.is_visible() {
+            // Some programs change the `UID` of a card that they edit.
+            let is_edit =
+                write.sender.tags().next().is_some() || is_described(named.key(), &entity);
+            let uid = new_uid.filter(|_| self.merges_cards && !is_edit);
+            uid.map(|uid| owner.unwrap_or_else(|| id_of_uid(uid)))
+        } else {
+            owner
         };
-        let (reply, _session) = self.write(caller, Session::default(), write).await?;
-        let is_new = reply == Reply::Card { is_new: true };
-        if let (true, Some(uid)) = (is_new, uid) {
-            self.join_groups(caller, &contact, &uid).await?;
+        let Some(other) = other.map(contact_id).transpose()? else {
+            return Ok(named.clone());
+        };
+        let stored = snapshot.entity(&other)?.unwrap_or_default();
+        if entity.is_visible() || (caller.may_see(&other) && is_described(other.key(), &stored)) {
+            write.redirect(named.key(), &entity);
+            return Ok(other);
         }
-        Ok(is_new)
+        // The card was copied to make one for another person.
+        write.sent.omit_uid();
+        Ok(named.clone())
     }
 
-    /// Deletes the contact of the card `name`.
+    /// Deletes the contact or the group of the card `name`.
     pub async fn delete_card(
         &self,
         caller: &Caller,
         name: &str,
-        preconditions: Preconditions,
+        mut preconditions: Preconditions,
     ) -> Result<(), ServiceError> {
         let id = card_id(name)?;
         caller.check(&id)?;
-        let entity = self.store.snapshot().entity(&id)?;
-        if let Some(entity) = entity.filter(|entity| group_of_card(entity).is_some()) {
-            return self
-                .delete_group_card(caller, id, &entity, preconditions)
-                .await;
+        caller.require(Role::Write)?;
+        let snapshot = self.store.snapshot();
+        let entity = snapshot.entity(&id)?.unwrap_or_default();
+        let group = load_group(&*snapshot, id.key(), &entity)?;
+        drop(snapshot);
+        let now = group.as_ref().map(|group| group.tag(&entity));
+        let now = now.or_else(|| entity.is_visible().then(|| CardTag::from_entity(&entity)));
+        if let Some(read) = sent_tag(&preconditions).filter(|_| self.merges_cards) {
+            // The card may have changed only because the program wrote or deleted other cards.
+            let Some(now) = &now else {
+                return Ok(());
+            };
+            if read.includes(now, &entity) {
+                preconditions = Preconditions::matching(&header_tag(now));
+            }
+        }
+        if let Some(group) = group {
+            preconditions.check_write(|| Ok(now.as_ref().map(header_tag)))?;
+            return self.delete_group_card(caller, (id, &entity), group).await;
         }
         let write = Write {
             id,
@@ -173,6 +280,26 @@ impl Service {
         self.write(caller, Session::default(), write).await?;
         Ok(())
     }
+}
+
+/// Returns the write of `operation` without preconditions.
+pub(super) fn card_write(id: EntityId, operation: CardOperation) -> Write {
+    Write {
+        id,
+        command: ContactCommand::Card(CardCommand(operation)).into(),
+        preconditions: Preconditions::default(),
+    }
+}
+
+fn condition(preconditions: &Preconditions) -> CardCondition {
+    if preconditions.if_none_match.is_some() {
+        return CardCondition::Adds;
+    }
+    sent_tag(preconditions).map_or(CardCondition::Missing, CardCondition::Replaces)
+}
+
+fn no_card() -> ServiceError {
+    ServiceError::NotFound("there is no card with this name".to_owned())
 }
 
 /// Returns the entity with the settings of the address book.

@@ -1,111 +1,169 @@
 //! The cards of groups, as address book programs write them. Their members are the contacts in the
 //! group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_contacts::cards::{AWAITED, SentGroup, group_of_card, group_tag, removed_members};
-use grapevine_crdt::Entity;
+use grapevine_contacts::{
+    cards::{
+        CardSender, Group, GroupWrite, SeenMembers, SentGroup, awaited_members, group_of_card,
+    },
+    identity::id_of_uid,
+    membership::{GroupName, MembershipChange},
+};
+use grapevine_crdt::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, Role};
+use grapevine_store::Snapshot;
 
+use super::cards::{CardWritten, card_write};
 use crate::{
-    Caller, ContactCommand, Preconditions, PutGroupCard, Service, ServiceError, Session, Tag,
-    Write,
-    commands::sent_tag,
-    search::{contact_with_uid, group_cards, group_members},
+    Caller, ContactCommand, Preconditions, Service, ServiceError, Session, Write, Writes,
+    commands::{CardOperation, header_tag},
+    search::{awaiting_groups, contact_with_uid, derived_group, load_group, outdated_members},
 };
 
 /// How many contacts enter or leave a group in one commit.
 const CONTACTS_AT_ONCE: usize = 500;
 
-/// The id of a contact, a group, and whether the contact enters it or leaves it.
-type Membership = (String, String, bool);
+/// The changes of a program to the members of a group.
+#[derive(Default)]
+struct MemberChanges {
+    /// The ids of all members on the card.
+    sent: BTreeSet<String>,
+    entering: Vec<String>,
+    leaving: Vec<String>,
+    /// The `UID`s of members that no contact has yet.
+    awaited: BTreeSet<String>,
+}
+
+impl MemberChanges {
+    /// Compares the members on the card `sent` with those that the program had read.
+    fn new(
+        snapshot: &Snapshot,
+        (entity, group): (&Entity, Option<&Group>),
+        sent: &SentGroup,
+        sender: &CardSender,
+    ) -> Result<Self, ServiceError> {
+        let awaited = awaited_members(entity).map(|uid| (id_of_uid(uid), uid.to_owned()));
+        let mut awaited: BTreeMap<String, String> = awaited.collect();
+        let mut changes = Self::default();
+        let Some(uids) = &sent.members else {
+            changes.awaited = awaited.into_values().collect();
+            return Ok(changes);
+        };
+        let read = sender.read(entity);
+        let now = group.map(|group| group.tag(entity)).unwrap_or_default();
+        let seen = SeenMembers::new(&read, &now);
+        for uid in uids {
+            let (own_id, contact) = (id_of_uid(uid), contact_with_uid(snapshot, uid)?);
+            let is_awaited = awaited.remove(&own_id).is_some();
+            let id = contact.as_ref().unwrap_or(&own_id).clone();
+            // If the program had read it and it is gone now, somebody else has removed it.
+            if is_awaited || !(seen.contains(&id) || seen.contains(&own_id)) {
+                match contact {
+                    Some(id) => changes.entering.push(id),
+                    None => changes.awaited.extend([uid.clone()]),
+                }
+            }
+            changes.sent.insert(id);
+        }
+        awaited.retain(|id, _| !seen.contains(id));
+        changes.awaited.extend(awaited.into_values());
+        let members = group.into_iter().flat_map(|group| &group.members);
+        let leaving = members.filter(|id| seen.contains(id) && !changes.sent.contains(*id));
+        changes.leaving = leaving.cloned().collect();
+        Ok(changes)
+    }
+}
 
 impl Service {
-    /// Adds or replaces the card `name` of a group, and changes its members. Returns true if the
-    /// card is new.
-    pub(crate) async fn put_group_card(
+    /// Adds or replaces the card `name` of a group, and changes its members.
+    pub(super) async fn put_group_card(
         &self,
         caller: &Caller,
-        (id, name): (EntityId, &str),
-        group: SentGroup,
-        preconditions: Preconditions,
-    ) -> Result<bool, ServiceError> {
+        (mut id, name): (EntityId, &str),
+        (mut sent, sender): (SentGroup, CardSender),
+        preconditions: &Preconditions,
+    ) -> Result<CardWritten, ServiceError> {
         caller.require(Role::Write)?;
         caller.check_all(Collection::Contacts, "")?;
         let snapshot = self.store.snapshot();
-        let entity = snapshot.entity(&id)?.unwrap_or_default();
-        let before = group_of_card(&entity);
-        if before.is_none() && entity.is_visible() {
+        let mut entity = snapshot.entity(&id)?.unwrap_or_default();
+        let is_taken = entity.is_visible() && group_of_card(&entity).is_none();
+        if is_taken && !self.merges_cards {
             let detail = "a contact has this card; it cannot become a group";
             return Err(ServiceError::conflict(Some("UID"), detail));
+        } else if is_taken {
+            // The contact stays, and the group gets a card of its own.
+            id = contact_id(id_of_uid(&format!("\0\0group\0{name}")))?;
+            entity = snapshot.entity(&id)?.unwrap_or_default();
+            sent.omit_uid();
         }
-        let current_name = before.clone().unwrap_or_else(|| group.name.clone());
-        let stored_members = group_members(&*snapshot, &current_name)?;
-        let now = group_tag(&entity, &stored_members);
+        let group = load_group(&*snapshot, id.key(), &entity)?;
         if !self.merges_cards {
-            let current = before.is_some().then(|| Tag::new(now.to_text()));
-            preconditions.check_write(|| Ok(current))?;
+            let tag = group.as_ref().map(|group| header_tag(&group.tag(&entity)));
+            preconditions.check_write(|| Ok(tag))?;
         }
-        let (mut sent, mut awaited) = (BTreeSet::new(), Vec::new());
-        for uid in &group.members {
-            match contact_with_uid(&*snapshot, uid)? {
-                Some(id) => sent.extend([id]),
-                None => awaited.push(uid.clone()),
-            }
-        }
-        let is_added = before.is_none() || preconditions.if_none_match.is_some();
-        let removed = if is_added {
-            BTreeSet::new()
-        } else {
-            let read = group.tag.clone().or_else(|| sent_tag(&preconditions));
-            removed_members(&stored_members, &sent, read.as_ref(), &now)
-        };
-        let there = group_members(&*snapshot, &group.name)?;
+        let mut members = MemberChanges::new(&snapshot, (&entity, group.as_ref()), &sent, &sender)?;
+        // A new card takes over the group that contacts have under its name.
+        let (namesake, _) = derived_group(&*snapshot, &sent.name)?;
+        let adopted = load_group(&*snapshot, &namesake, &Entity::default())?;
+        let adopted = adopted.filter(|_| group.is_none() && entity.is_empty());
+        let adopted: Vec<String> = adopted.into_iter().flat_map(|it| it.members).collect();
+        members.entering.extend(adopted.iter().cloned());
         drop(snapshot);
-        let leaving = if current_name == group.name {
-            &removed
-        } else {
-            &stored_members
+        let (is_new, content) = (group.is_none(), sent.content(members.sent.iter()));
+        let write = GroupWrite {
+            name: (!is_taken).then(|| name.to_owned()),
+            sent,
+            content: content.clone(),
+            sender,
+            current_name: group.map(|group| group.name),
+            awaited: members.awaited,
         };
-        let leaving = leaving
-            .iter()
-            .map(|id| (id.clone(), current_name.clone(), false));
-        let entering = stored_members.union(&sent);
-        let entering = entering.filter(|id| !removed.contains(*id) && !there.contains(*id));
-        let entering = entering.map(|id| (id.clone(), group.name.clone(), true));
-        let changes = leaving.chain(entering).collect();
-        let put = PutGroupCard {
-            name: name.to_owned(),
-            group,
-            awaited,
-        };
-        let write = Write {
-            id,
-            command: ContactCommand::PutGroupCard(Box::new(put)).into(),
-            preconditions: Preconditions::default(),
-        };
-        self.write(caller, Session::default(), write).await?;
-        self.change_members(caller, changes).await?;
-        Ok(before.is_none())
+        // Members leave first, so that they never get the new name.
+        self.change_members(caller, id.key(), members.leaving, &MembershipChange::Leave)
+            .await?;
+        let name = self.write_group(caller, &id, write).await?;
+        self.rename_members(caller, id.key(), name.clone()).await?;
+        let enter = MembershipChange::Enter(name);
+        self.change_members(caller, id.key(), members.entering, &enter)
+            .await?;
+        self.change_members(caller, &namesake, adopted, &MembershipChange::Leave)
+            .await?;
+        let snapshot = self.store.snapshot();
+        let entity = snapshot.entity(&id)?.unwrap_or_default();
+        let tag = load_group(&*snapshot, id.key(), &entity)?.map(|group| group.tag(&entity));
+        let tag = tag.filter(|tag| !is_taken && tag.has_same_content(&content));
+        let tag = tag.as_ref().map(header_tag);
+        Ok(CardWritten { is_new, tag })
     }
 
-    /// Deletes the card of a group. Its members leave the group.
-    pub(crate) async fn delete_group_card(
+    /// Deletes the card of a group. Its members no longer show the group, until it is restored.
+    pub(super) async fn delete_group_card(
         &self,
         caller: &Caller,
-        id: EntityId,
-        entity: &Entity,
-        preconditions: Preconditions,
+        (id, entity): (EntityId, &Entity),
+        group: Group,
     ) -> Result<(), ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
-        let group = group_of_card(entity).unwrap_or_default();
-        let stored_members = group_members(&*self.store.snapshot(), &group)?;
-        let tag = Tag::new(group_tag(entity, &stored_members).to_text());
-        preconditions.check_write(|| Ok(Some(tag)))?;
-        let leaving = stored_members
-            .into_iter()
-            .map(|id| (id, group.clone(), false));
-        self.change_members(caller, leaving.collect()).await?;
+        if !entity.is_visible() {
+            // Only a stored card can be restored.
+            let sent = SentGroup::from_name(&group.name);
+            let write = GroupWrite {
+                name: None,
+                content: sent.content([].iter()),
+                sent,
+                sender: CardSender::default(),
+                current_name: Some(group.name),
+                awaited: BTreeSet::new(),
+            };
+            self.write_group(caller, &id, write).await?;
+        }
+        let deleted = GroupName {
+            text: None,
+            since: Timestamp::from_u64(self.store.snapshot().state().clock().as_u64() + 1),
+        };
+        self.rename_members(caller, id.key(), deleted).await?;
         let write = Write {
             id,
             command: ContactCommand::DeleteCard.into(),
@@ -116,44 +174,76 @@ impl Service {
     }
 
     /// Adds a new contact to the groups whose cards wait for its `UID`.
-    pub(crate) async fn join_groups(
+    pub(super) async fn join_groups(
         &self,
         caller: &Caller,
         contact: &str,
         uid: &str,
     ) -> Result<(), ServiceError> {
-        let snapshot = self.store.snapshot();
-        let mut entering = Vec::new();
-        for card in group_cards(&*snapshot, &format!("{AWAITED}{uid}"))? {
-            let card = snapshot.entity(&contact_id(card)?)?;
-            let group = card.as_ref().and_then(group_of_card);
-            entering.extend(group.map(|group| (contact.to_owned(), group, true)));
+        let groups = awaiting_groups(&*self.store.snapshot(), uid)?;
+        for group in groups {
+            let id = contact_id(group)?;
+            let entity = self.store.snapshot().entity(&id)?;
+            let Some(name) = entity.as_ref().and_then(group_of_card) else {
+                continue;
+            };
+            let enter = MembershipChange::Enter(name);
+            self.change_members(caller, id.key(), vec![contact.to_owned()], &enter)
+                .await?;
+            if caller.may_see(&id) {
+                let write = card_write(id, CardOperation::StopAwaiting(uid.to_owned()));
+                self.write(caller, Session::default(), write).await?;
+            }
         }
-        drop(snapshot);
-        self.change_members(caller, entering).await
+        Ok(())
+    }
+
+    /// Writes the card of a group, and returns its name afterwards.
+    async fn write_group(
+        &self,
+        caller: &Caller,
+        id: &EntityId,
+        write: GroupWrite,
+    ) -> Result<GroupName, ServiceError> {
+        let write = card_write(id.clone(), CardOperation::PutGroup(Box::new(write)));
+        self.write(caller, Session::default(), write).await?;
+        let entity = self.store.snapshot().entity(id)?;
+        entity.as_ref().and_then(group_of_card).ok_or_else(|| {
+            let detail = "somebody has just deleted the group; send the card again";
+            ServiceError::Unavailable(detail.to_owned())
+        })
+    }
+
+    async fn rename_members(
+        &self,
+        caller: &Caller,
+        group: &str,
+        name: GroupName,
+    ) -> Result<(), ServiceError> {
+        let members = outdated_members(&*self.store.snapshot(), group, &name)?;
+        self.change_members(caller, group, members, &MembershipChange::Rename(name))
+            .await
     }
 
     async fn change_members(
         &self,
         caller: &Caller,
-        changes: Vec<Membership>,
+        group: &str,
+        contacts: Vec<String>,
+        change: &MembershipChange,
     ) -> Result<(), ServiceError> {
-        for changes in changes.chunks(CONTACTS_AT_ONCE) {
-            let writes = changes.iter().map(|(id, group, is_member)| {
-                Ok(Write {
-                    id: contact_id(id.clone())?,
-                    command: ContactCommand::SetGroup(group.clone(), *is_member).into(),
-                    preconditions: Preconditions::default(),
-                })
+        for contacts in contacts.chunks(CONTACTS_AT_ONCE) {
+            let writes = contacts.iter().map(|id| {
+                let operation = CardOperation::Membership(group.to_owned(), change.clone());
+                Ok(card_write(contact_id(id.clone())?, operation))
             });
-            let written = self.write_all(caller, Session::default(), writes.collect());
-            for written in written.await?.0 {
-                match written {
-                    // Somebody has deleted the contact meanwhile.
-                    Ok(_) | Err(ServiceError::NotFound(_)) => {}
-                    Err(error) => return Err(error),
-                }
-            }
+            let writes = writes.collect::<Result<_, ServiceError>>()?;
+            let (session, written) = (&Session::default(), &mut Writes::default());
+            let replies = self.write_in_commits(caller, session, writes, written);
+            replies
+                .await?
+                .into_iter()
+                .try_for_each(|reply| reply.map(drop))?;
         }
         Ok(())
     }

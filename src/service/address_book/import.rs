@@ -27,7 +27,7 @@ use tokio::{
 
 use crate::{
     Caller, Service, ServiceError, Session, WriteReceipt, Writes, audit::AuditEntry,
-    search::find_card_owner,
+    commands::assign_current_groups, search::find_card_owner,
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
@@ -433,7 +433,7 @@ impl ResolvedCard {
         region: Option<Region>,
     ) -> Result<(Change, WriteReceipt), WriteError<InvalidField>> {
         batch.check_space()?;
-        batch.write(&self.id, |context| {
+        let written = batch.write(&self.id, |context| {
             let stamp = WriteStamp {
                 dot: context.dot,
                 time: context.time,
@@ -441,10 +441,14 @@ impl ResolvedCard {
                 region,
             };
             let to = (&self.holder, &self.source);
-            let (cells, change) = edit::import(context.entity, &self.card, to, stamp)?;
+            let (mut cells, change) = edit::import(context.entity, &self.card, to, stamp)?;
+            if let Err(error) = assign_current_groups(&context, &mut cells) {
+                return Ok((Vec::new(), Err(error)));
+            }
             let written = WriteReceipt::new(&self.id, &context, &cells);
-            Ok((cells, (change, written)))
-        })
+            Ok((cells, Ok((change, written))))
+        });
+        Ok(written??)
     }
 
     fn report(self, change: Result<Change, InvalidField>) -> CardReport {

@@ -1,28 +1,49 @@
-//! Changes of contacts by address book programs, which send whole cards.
+//! Changes of contacts and groups by address book programs, which send whole cards.
 
 use grapevine_contacts::{
     Change, Region,
-    cards::{CardRead, CardTag, SentCard, SentGroup, has_uid, put_card, put_group_card},
+    cards::{CardTag, CardWrite, GroupWrite, group_of_card, has_uid, stop_awaiting},
+    membership::{MembershipChange, assign_groups},
 };
-use grapevine_crdt::{Entity, FieldCell};
+use grapevine_crdt::{Entity, FieldCell, Timestamp};
 use grapevine_model::EntityId;
-use grapevine_store::Edit;
+use grapevine_store::{Edit, StoreError};
 
 use super::{Reply, contacts::stamp};
-use crate::{Preconditions, ServiceError, Tag, Tags};
+use crate::{Preconditions, ServiceError, Tag, Tags, search::find_group};
 
-/// Adds or replaces a card.
+/// How long a former name of a group still stands for it, in the edits of a client that may not
+/// know of the rename (milliseconds; 30 days).
+const FORMER_NAME_LIFETIME_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+
+/// A change by an address book program.
 #[derive(Debug)]
-pub struct PutCard {
-    /// The name of the card.
-    pub(crate) name: String,
-    /// The card.
-    pub(crate) sent: SentCard,
-    /// Whether an edit of an earlier version is merged. Otherwise it is refused, as RFC 9110 says.
-    pub(crate) merges: bool,
+pub struct CardCommand(pub(crate) CardOperation);
+
+#[derive(Debug)]
+pub(crate) enum CardOperation {
+    /// Adds or replaces the card of a contact. If the flag is false, an edit of an earlier version
+    /// is refused, as RFC 9110 says.
+    Put(Box<CardWrite>, bool),
+    /// Adds or replaces the card of a group, without its members.
+    PutGroup(Box<GroupWrite>),
+    /// Changes the membership of the contact in the group with this id.
+    Membership(String, MembershipChange),
+    /// Lets the group no longer wait for the member with this `UID`.
+    StopAwaiting(String),
 }
 
-impl PutCard {
+impl CardCommand {
+    pub(super) const fn name(&self) -> &'static str {
+        match self.0 {
+            CardOperation::Put(..) => "contacts put card",
+            CardOperation::PutGroup(_) | CardOperation::StopAwaiting(_) => {
+                "contacts put group card"
+            }
+            CardOperation::Membership(..) => "contacts set group",
+        }
+    }
+
     pub(super) fn run(
         &self,
         id: &EntityId,
@@ -30,70 +51,72 @@ impl PutCard {
         preconditions: &Preconditions,
         region: Option<Region>,
     ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
-        let read = self.read(id, edit.entity, preconditions)?;
-        let card = (id.key(), self.name.as_str());
-        let (cells, change) = put_card(card, edit.entity, &self.sent, &read, stamp(edit, region));
+        let (key, entity, stamp) = (id.key(), edit.entity, stamp(edit, region));
+        let (cells, change) = match &self.0 {
+            CardOperation::Put(write, merges) => {
+                if !merges {
+                    check_strictly(key, entity, write, preconditions)?;
+                }
+                let (mut cells, change) = write.cells(key, entity, stamp);
+                assign_stale_groups(edit, &mut cells)?;
+                (cells, change)
+            }
+            CardOperation::PutGroup(write) => write.cells(key, entity, stamp),
+            CardOperation::Membership(group, change) => {
+                let cells = change.cells(entity, group, edit.dot, edit.time);
+                (cells, Change::Updated)
+            }
+            CardOperation::StopAwaiting(uid) => {
+                let cells = group_of_card(entity).map(|_| stop_awaiting(entity, uid, stamp));
+                (cells.unwrap_or_default(), Change::Updated)
+            }
+        };
         let is_new = change == Change::Created;
         Ok((cells, Reply::Card { is_new }))
     }
-
-    /// Returns what the program had read of the card, or the reason why it must not write it.
-    fn read(
-        &self,
-        id: &EntityId,
-        entity: &Entity,
-        preconditions: &Preconditions,
-    ) -> Result<CardRead, ServiceError> {
-        let is_other = |uid| entity.is_visible() && !has_uid(id.key(), entity, uid);
-        let is_other = self.sent.uid().is_some_and(is_other);
-        if !self.merges || is_other {
-            preconditions.check_write(|| Ok(card_tag(entity)))?;
-        }
-        if is_other {
-            let detail = "another contact has this card; its UID must not change";
-            return Err(ServiceError::conflict(Some("UID"), detail));
-        }
-        if preconditions.if_none_match.is_some() {
-            return Ok(CardRead::Nothing);
-        }
-        let tag = self.tag(preconditions);
-        let tag = tag.filter(|tag| tag.version().is_of(entity));
-        Ok(tag.map_or(CardRead::Unknown, CardRead::Version))
-    }
-
-    /// Returns the tag that the program sent. The one in the card comes first, because it belongs
-    /// to the text from which the program made the card. A program that resolves conflicts itself
-    /// sends the newest one as the precondition.
-    pub(crate) fn tag(&self, preconditions: &Preconditions) -> Option<CardTag> {
-        let own = self.sent.tag().cloned();
-        own.or_else(|| sent_tag(preconditions))
-    }
 }
 
-/// The card of a group, without its members.
-#[derive(Debug)]
-pub struct PutGroupCard {
-    /// The name of the card.
-    pub(crate) name: String,
-    /// The group.
-    pub(crate) group: SentGroup,
-    /// The `UID`s of members that no contact has yet.
-    pub(crate) awaited: Vec<String>,
+/// Refuses a card as the RFCs say.
+fn check_strictly(
+    id: &str,
+    entity: &Entity,
+    write: &CardWrite,
+    preconditions: &Preconditions,
+) -> Result<(), ServiceError> {
+    preconditions.check_write(|| Ok(card_tag(entity)))?;
+    let is_other = |uid| entity.is_visible() && !has_uid(id, entity, uid);
+    if write.sent.uid().is_some_and(is_other) {
+        let detail = "another contact has this card; its UID must not change";
+        return Err(ServiceError::conflict(Some("UID"), detail));
+    }
+    Ok(())
 }
 
-impl PutGroupCard {
-    pub(super) fn run(
-        &self,
-        id: &EntityId,
-        edit: &Edit<'_>,
-        region: Option<Region>,
-    ) -> (Vec<FieldCell>, Reply) {
-        let card = (id.key(), self.name.as_str());
-        let stamp = stamp(edit, region);
-        let (cells, change) = put_group_card(card, edit.entity, &self.group, &self.awaited, stamp);
-        let is_new = change == Change::Created;
-        (cells, Reply::Card { is_new })
-    }
+/// Puts the memberships that `cells` add into the groups that have these names now.
+pub(crate) fn assign_current_groups(
+    edit: &Edit<'_>,
+    cells: &mut Vec<FieldCell>,
+) -> Result<(), StoreError> {
+    assign_groups_at(edit, cells, Timestamp::MAX)
+}
+
+/// Like [`assign_current_groups`], for a writer that may not know of recent renames.
+pub(super) fn assign_stale_groups(
+    edit: &Edit<'_>,
+    cells: &mut Vec<FieldCell>,
+) -> Result<(), StoreError> {
+    let since = edit.time.unix_ms().saturating_sub(FORMER_NAME_LIFETIME_MS);
+    assign_groups_at(edit, cells, Timestamp::from_unix_ms(since))
+}
+
+/// Like [`assign_current_groups`], for a writer that knows of the renames before `time`.
+pub(super) fn assign_groups_at(
+    edit: &Edit<'_>,
+    cells: &mut Vec<FieldCell>,
+    time: Timestamp,
+) -> Result<(), StoreError> {
+    let find = |name: &str| find_group(edit.rows, name, time);
+    assign_groups(edit.entity, cells, find)
 }
 
 /// Returns the tag of a card in a precondition.
@@ -106,8 +129,13 @@ pub(crate) fn sent_tag(preconditions: &Preconditions) -> Option<CardTag> {
     tags.find_map(|tag| CardTag::from_text(&tag.text))
 }
 
+/// Returns `tag` as it is sent in a header.
+pub(crate) fn header_tag(tag: &CardTag) -> Tag {
+    Tag::new(tag.compact().to_text())
+}
+
 /// Returns the tag of the card that `entity` shows, if it shows one.
 pub(super) fn card_tag(entity: &Entity) -> Option<Tag> {
-    let tag = || Tag::new(CardTag::from_entity(entity).to_text());
+    let tag = || header_tag(&CardTag::from_entity(entity));
     entity.is_visible().then(tag)
 }

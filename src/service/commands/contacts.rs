@@ -10,7 +10,7 @@ use grapevine_model::{EntityId, Role, merged};
 use grapevine_store::Edit;
 use serde_json::Value;
 
-use super::{Command, PutCard, PutGroupCard, Reply, Write, Writer, cards::card_tag, trash};
+use super::{CardCommand, Command, Reply, Write, Writer, cards::card_tag, trash};
 use crate::{
     Caller, IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Session, Tag,
     address_book::contacts::{no_contact, no_photo},
@@ -46,14 +46,10 @@ pub enum ContactCommand {
     SetPhoto(NewPhoto),
     /// Deletes all photos.
     DeletePhoto,
-    /// Adds or replaces the card of the contact, as an address book program sent it.
-    PutCard(Box<PutCard>),
+    /// A change by an address book program.
+    Card(CardCommand),
     /// Deletes the contact of a card.
     DeleteCard,
-    /// Adds or replaces the card of a group. The members are written by themselves.
-    PutGroupCard(Box<PutGroupCard>),
-    /// Adds the contact to a group, or removes it.
-    SetGroup(String, bool),
     /// Gives the address book a name, or takes it away.
     NameBook(Option<String>),
     /// Merges another contact into this one, and deletes the other. Both happen in one commit, so a
@@ -109,10 +105,8 @@ impl ContactCommand {
             Self::Settle(..) => "contacts settle",
             Self::SetPhoto(_) => "contacts put photo",
             Self::DeletePhoto => "contacts delete photo",
-            Self::PutCard(_) => "contacts put card",
+            Self::Card(command) => command.name(),
             Self::DeleteCard => "contacts delete card",
-            Self::PutGroupCard(_) => "contacts put group card",
-            Self::SetGroup(..) => "contacts set group",
             Self::NameBook(_) => "contacts name book",
             Self::Merge(_) => "contacts merge",
         }
@@ -182,21 +176,12 @@ impl ContactCommand {
                 let cells = photo::remove(edit.entity, stamp(edit, region)).ok_or_else(no_photo)?;
                 Ok((cells, Reply::Deleted))
             }),
-            Self::PutCard(put) => writer.write(id, |edit| put.run(id, edit, preconditions, region)),
+            Self::Card(command) => {
+                writer.write(id, |edit| command.run(id, edit, preconditions, region))
+            }
             Self::DeleteCard => writer.write(id, |edit| {
                 preconditions.check_write(|| Ok(card_tag(edit.entity)))?;
                 deleted(edit)
-            }),
-            Self::PutGroupCard(put) => writer.write(id, |edit| Ok(put.run(id, edit, region))),
-            Self::SetGroup(group, is_member) => writer.write(id, |edit| {
-                let mut draft = ContactDraft::from(&visible_contact(id, edit)?);
-                if is_member {
-                    draft.groups.insert(group);
-                } else {
-                    draft.groups.remove(&group);
-                }
-                let (cells, _) = edits::put(edit.entity, &draft, stamp(edit, region));
-                Ok((cells, Reply::Card { is_new: false }))
             }),
             Self::NameBook(name) => writer.write(id, |edit| {
                 let cells = name_book(edit.entity, name.as_deref(), stamp(edit, region))?;

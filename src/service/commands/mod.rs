@@ -26,9 +26,8 @@ mod trash;
 mod writer;
 
 use self::writer::Writer;
-pub(super) use self::{cards::sent_tag, topics::no_message};
 pub use self::{
-    cards::{PutCard, PutGroupCard},
+    cards::CardCommand,
     command::{Command, Write},
     commit::Replies,
     contacts::{ContactCommand, photo_tag},
@@ -42,6 +41,10 @@ pub use self::{
     reply::Reply,
     sets::SetCommand,
     topics::{TopicCommand, message_tag},
+};
+pub(super) use self::{
+    cards::{CardOperation, assign_current_groups, header_tag, sent_tag},
+    topics::no_message,
 };
 pub use offline::OfflineCommand;
 pub(super) use shared_commits::SharedCommits;

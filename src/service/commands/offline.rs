@@ -6,10 +6,17 @@ use std::{
 };
 
 use grapevine_crdt::{Dot, Rank, Timestamp};
-use grapevine_model::{EntityId, MergeContext, OfflineEdit};
+use grapevine_model::{Collection, EntityId, MergeContext, OfflineEdit};
 
-use super::{Reply, Writer};
+use super::{
+    Reply, Writer,
+    cards::{assign_groups_at, assign_stale_groups},
+};
 use crate::ServiceError;
+
+/// The client of an edit that arrives within this time was online, and knew of earlier renames of
+/// groups (milliseconds).
+const MAX_ONLINE_DELAY_MS: u64 = 10_000;
 
 /// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`]
 /// explains the times.
@@ -36,7 +43,7 @@ impl OfflineCommand {
             .expect("the store catches a panic of an edit");
         let context = writer.context;
         let (reply, written) = writer.write(id, |edit| {
-            let (cells, outcome) = self.edit.bring(MergeContext {
+            let (mut cells, outcome) = self.edit.bring(MergeContext {
                 entity: edit.entity,
                 frontier: edit.frontier,
                 vector: edit.vector,
@@ -49,6 +56,14 @@ impl OfflineCommand {
                 writer: context.writer,
                 until: self.until,
             });
+            let age_ms = context.now_ms.saturating_sub(self.requested_time.unix_ms());
+            if id.collection() == Collection::Contacts {
+                if age_ms > MAX_ONLINE_DELAY_MS {
+                    assign_stale_groups(edit, &mut cells)?;
+                } else {
+                    assign_groups_at(edit, &mut cells, self.requested_time)?;
+                }
+            }
             let mut after = edit.entity.clone();
             after.merge_under(None, cells.iter().cloned());
             let written = (!cells.is_empty()).then_some(edit.dot);

@@ -5,7 +5,7 @@ use grapevine_crdt::{Entity, Fence, FieldCell, FieldKey, Value};
 use grapevine_model::{Collection, EntityId, register_cell};
 use grapevine_store::{BatchWriter, Edit};
 
-use super::maps::write_of;
+use super::{assign_current_groups, maps::write_of};
 use crate::{ServiceError, WriteReceipt, fencing};
 
 /// The approximate size limit for all entities that one request reads to change them. All other
@@ -77,6 +77,9 @@ impl Writer<'_, '_, '_, '_> {
             let (mut cells, value) = edit(&context)?;
             if fence > context.entity.fence() && id.collection() == Collection::Maps {
                 cells = write_of(&context, now_ms).whole(&cells);
+            }
+            if id.collection() == Collection::Contacts {
+                assign_current_groups(&context, &mut cells)?;
             }
             let written = WriteReceipt::new(id, &context, &cells);
             Ok::<_, ServiceError>((cells, (value, written)))

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use grapevine_contacts::{
     Card, IndexList,
+    cards::is_group_card,
     identity::{id_of_uid, is_same_person},
     read_contact,
     vcard::edit::CardOwner,
@@ -54,7 +55,13 @@ pub(crate) fn find_card_owner(
 
 /// Returns the id of the contact that a card with this `UID` belongs to, if there is one.
 pub(crate) fn contact_with_uid(rows: &dyn Rows, uid: &str) -> Result<Option<String>, StoreError> {
-    Ok(find(rows, &id_of_uid(uid))?.map(|(owner, _)| owner.id))
+    contact_with_id(rows, &id_of_uid(uid))
+}
+
+/// Returns `id` if that contact exists, else the id of the contact that it was merged into.
+pub(crate) fn contact_with_id(rows: &dyn Rows, id: &str) -> Result<Option<String>, StoreError> {
+    let found = find(rows, id)?.filter(|(_, entity)| !is_group_card(entity));
+    Ok(found.map(|(owner, _)| owner.id))
 }
 
 /// Returns the contact `id`, or the contact that it was merged into.

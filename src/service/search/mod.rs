@@ -17,9 +17,12 @@ mod trash;
 mod walk;
 mod words;
 
-pub(crate) use card_owner::{contact_with_uid, find_card_owner, merged_into};
+pub(crate) use card_owner::{contact_with_id, contact_with_uid, find_card_owner, merged_into};
 pub use duplicates::{DuplicateCursor, list_duplicates};
-pub(crate) use groups::{group_cards, group_members};
+pub use groups::{RenamedGroup, renamed_groups};
+pub(crate) use groups::{
+    awaiting_groups, derived_group, find_group, load_group, next_group, outdated_members,
+};
 pub use listing::list_contacts;
 pub(crate) use trash::list_trash;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use grapevine_crdt::{Dot, Entity, Timestamp, VersionVector};
 use grapevine_model::{Collection, Frontier, Op};
 use serde::{Deserialize, Serialize};
 
-use crate::{RowChange, State, Table, layout};
+use crate::{RowChange, Rows, State, Table, layout};
 
 /// The content of one row in the write-ahead log: everything that a group commit applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,4 +51,12 @@ pub struct Edit<'a> {
     pub frontier: &'a Frontier,
     /// The version vector of the partition before the write.
     pub vector: &'a VersionVector,
+    /// All rows before the write.
+    pub rows: &'a dyn Rows,
+}
+
+impl core::fmt::Debug for dyn Rows + '_ {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("Rows")
+    }
 }

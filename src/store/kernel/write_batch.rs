@@ -212,6 +212,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
             time,
             frontier: &state.frontier,
             vector: &state.vector,
+            rows: &*self,
         };
         let cells = match decide(edit) {
             Ok(cells) => cells,

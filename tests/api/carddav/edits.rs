@@ -40,11 +40,13 @@ async fn an_edit_of_an_older_card_is_merged_or_refused_as_the_setting_says() {
         assert_eq!(status(send(delete)).await, 412);
         let again = program.put("m1.vcf", ("If-None-Match", "*"), &sent).await;
         assert_eq!(again, if merges { 204 } else { 412 });
+        let renamed = program.put("m2.vcf", ("If-None-Match", "*"), &sent).await;
+        assert_eq!(renamed, if merges { 204 } else { 409 });
         server.stop().await;
     }
 }
 
-fn group(name: &str, members: &[&str]) -> String {
+pub(super) fn group(name: &str, members: &[&str]) -> String {
     let members = members
         .iter()
         .map(|uid| format!("X-ADDRESSBOOKSERVER-MEMBER:urn:uuid:{uid}\r\n"));

@@ -1,0 +1,237 @@
+//! Compares a card that a program sent with the version that it had read.
+//!
+//! - A fact that is new on the card was added. If a similar fact is gone from the card, the new one
+//!   replaces it in the same attribute. So two edits of one phone number are a conflict.
+//! - A fact that is no longer on the card was deleted. But a program that drops what it does not
+//!   know has not deleted it, and a program that names no version deletes nothing.
+//! - All other facts stay as they are now, also if somebody has changed them since.
+
+use std::collections::BTreeSet;
+
+use grapevine_crdt::Entity;
+
+use super::{
+    program::CardRead,
+    tag::{Fact, Facts, element_fact, fact, facts, slot},
+};
+use crate::{
+    Region,
+    attributes::Attributes,
+    draft::ContactDraft,
+    element::{Element, ElementDraft, Kind, arrange},
+    membership::Membership,
+    merge::SINGLE,
+    photo::view::is_photo,
+    raw_property::RawProperty,
+    vcard::lines::head,
+};
+
+/// Lines that a program writes anew with each edit. Nobody typed them, so they have no conflicts.
+const GENERATED: [&str; 4] = ["REV", "PRODID", "X-ABLABEL", "X-ABADR"];
+
+/// Says whether an element on a card is an edit of a stored one.
+type IsEdit<'a> = &'a dyn Fn(&Element, &ElementDraft) -> bool;
+
+/// The changes of a program to one card.
+pub(super) struct CardChanges<'a> {
+    read: &'a CardRead,
+    /// The facts that the program had read.
+    seen: Facts,
+    /// The facts on the card that it sent.
+    sent: Facts,
+}
+
+impl<'a> CardChanges<'a> {
+    /// Compares the attributes `sent` with `read`.
+    pub(super) fn new(read: &'a CardRead, sent: &Attributes) -> Self {
+        let seen = match read {
+            CardRead::Version(tag) => tag.facts.clone(),
+            CardRead::Nothing | CardRead::Unknown => Facts::new(),
+        };
+        let sent = facts(sent);
+        Self { read, seen, sent }
+    }
+
+    /// Returns true if the program had read this fact, and did not send it.
+    fn is_deleted(&self, fact: Fact) -> bool {
+        self.seen.contains_key(&fact) && !self.sent.contains_key(&fact)
+    }
+
+    /// Returns the deleted facts that `attribute` had when the program read the card.
+    fn deleted_from(&self, attribute: &str) -> impl Iterator<Item = Fact> {
+        let slot = slot(attribute);
+        let seen = self.seen.iter().filter(move |(_, it)| **it == slot);
+        seen.map(|(fact, _)| *fact)
+            .filter(|it| self.is_deleted(*it))
+    }
+
+    /// Returns true if the program may have edited `attribute`, which now has the fact `stored`.
+    fn may_replace(&self, attribute: &str, stored: Fact) -> bool {
+        !self.sent.contains_key(&stored)
+            && (matches!(self.read, CardRead::Unknown)
+                || self.is_deleted(stored)
+                || self.deleted_from(attribute).next().is_some())
+    }
+
+    /// Returns the attributes `stored` of `entity` after the changes, without elements.
+    /// `would_return` says whether the program returns an attribute that nobody deleted.
+    pub(super) fn single_values(
+        &self,
+        (entity, stored): (&Entity, &Attributes),
+        mut new: Attributes,
+        would_return: impl Fn(&str, &[u8]) -> bool,
+    ) -> Attributes {
+        let is_element = |name: &str| Kind::from_attribute(name).is_some();
+        let stored_facts = facts(stored);
+        new.retain(|name, bytes| {
+            let is_new = |it| !self.seen.contains_key(&it) && !stored_facts.contains_key(&it);
+            !is_element(name) && fact(name, bytes).is_some_and(is_new)
+        });
+        let mut target = stored.clone();
+        target.retain(|name, bytes| {
+            let is_deleted = |fact| {
+                // The group may have another name by now.
+                let is_left = Membership::decode(name, bytes).is_some()
+                    && !self.sent.contains_key(&fact)
+                    && self.deleted_from(name).next().is_some();
+                (self.is_deleted(fact) || is_left) && would_return(name, bytes)
+            };
+            !is_element(name) && !fact(name, bytes).is_some_and(is_deleted)
+        });
+        leave_out_replaced(&mut target, &new);
+        let mut replaceable = self.replaceable_lines(stored);
+        for (mut name, mut bytes) in new {
+            if let Some(group) = Membership::decode(&name, &bytes).and_then(|it| it.name.text) {
+                (name, bytes) = Membership::named(entity, &group).encode();
+            } else if let Some(raw) = typed_line(&name, &bytes) {
+                let is_same = |(_, old): &(&String, RawProperty)| {
+                    head(old.line.as_bytes()) == head(raw.line.as_bytes())
+                };
+                if let Some(index) = replaceable.iter().position(is_same) {
+                    name.clone_from(replaceable.remove(index).0);
+                } else if stored.contains_key(&name) {
+                    // An edit has put another line under this name.
+                    let mut names = (1..u64::MAX).map(|repetition| raw.encode(repetition).0);
+                    let is_free =
+                        |it: &String| !stored.contains_key(it) && !target.contains_key(it);
+                    name = names.find(is_free).unwrap_or(name);
+                }
+            }
+            target.insert(name, bytes);
+        }
+        target
+    }
+
+    fn replaceable_lines<'s>(&self, stored: &'s Attributes) -> Vec<(&'s String, RawProperty)> {
+        let lines = stored.iter().filter_map(|(name, bytes)| {
+            let raw = typed_line(name, bytes)?;
+            self.may_replace(name, fact(name, bytes)?)
+                .then_some((name, raw))
+        });
+        lines.collect()
+    }
+
+    /// Returns the elements after the changes, in the order of the card `sent`. Elements that the
+    /// program had not read come last.
+    pub(super) fn elements(
+        &self,
+        stored: &Attributes,
+        sent: &ContactDraft,
+        region: Option<Region>,
+    ) -> Attributes {
+        let mut target = Attributes::new();
+        for kind in Kind::ALL {
+            let elements = stored.iter().filter_map(|(name, bytes)| {
+                Element::decode(name.strip_prefix(kind.prefix())?, bytes)
+            });
+            let mut elements: Vec<Element> = elements.collect();
+            elements.sort_by(|a, b| (a.order, &a.id).cmp(&(b.order, &b.id)));
+            let list = self.list(kind, &elements, sent.elements(kind));
+            let arranged = arrange(&elements, &list, kind, region);
+            target.extend(arranged.into_iter().map(|element| element.encode(kind)));
+        }
+        target
+    }
+
+    fn list(&self, kind: Kind, stored: &[Element], sent: &[ElementDraft]) -> Vec<ElementDraft> {
+        let fact_of = |it: &Element| element_fact(kind, it.label.as_deref(), &it.content);
+        let attribute = |it: &Element| format!("{}{}", kind.prefix(), it.id);
+        let stored_facts: BTreeSet<Fact> = stored.iter().map(fact_of).collect();
+        // The stored elements that are not on the card.
+        let mut others: Vec<&Element> = stored.iter().collect();
+        others.retain(|it| !self.sent.contains_key(&fact_of(it)));
+        let (mut list, mut added) = (Vec::new(), Vec::new());
+        for draft in sent {
+            let fact = element_fact(kind, draft.label.as_deref(), &draft.content);
+            match self.seen.get(&fact) {
+                _ if stored_facts.contains(&fact) => list.push(draft.clone()),
+                // Somebody else has edited or deleted it.
+                Some(seen) => {
+                    let edited = others.iter().position(|it| slot(&attribute(it)) == *seen);
+                    list.extend(edited.map(|index| unchanged(others.remove(index))));
+                }
+                None => {
+                    added.push(list.len());
+                    list.push(draft.clone());
+                }
+            }
+        }
+        // An edit keeps the content or the label, as it is now or as the program had read it.
+        let rules: [IsEdit<'_>; 3] = [
+            &|old, new| old.content == new.content,
+            &|old, new| {
+                let relabeled = element_fact(kind, old.label.as_deref(), &new.content);
+                let changed = element_fact(kind, new.label.as_deref(), &old.content);
+                let attribute = attribute(old);
+                let mut deleted = self.deleted_from(&attribute);
+                deleted.any(|fact| fact == relabeled || fact == changed)
+            },
+            &|old, new| old.label == new.label,
+        ];
+        for is_edit in rules {
+            added.retain(|index| {
+                let edited = others.iter().position(|old| {
+                    self.may_replace(&attribute(old), fact_of(old)) && is_edit(old, &list[*index])
+                });
+                list[*index].id = edited.map(|edited| others.remove(edited).id.clone());
+                edited.is_none()
+            });
+        }
+        others.retain(|it| !self.is_deleted(fact_of(it)));
+        list.extend(others.into_iter().map(unchanged));
+        list
+    }
+}
+
+fn unchanged(element: &Element) -> ElementDraft {
+    ElementDraft {
+        id: Some(element.id.clone()),
+        label: element.label.clone(),
+        content: element.content.clone(),
+        e164: element.e164.clone(),
+    }
+}
+
+/// Returns true if the line has no conflicts of its own: it is generated, or a field has its value.
+pub(super) fn is_derived(raw: &RawProperty) -> bool {
+    raw.field.is_some() || GENERATED.contains(&raw.property.as_str())
+}
+
+/// Returns the line of an attribute if a person typed it and no field has its value.
+fn typed_line(attribute: &str, bytes: &[u8]) -> Option<RawProperty> {
+    RawProperty::from_attribute(attribute, bytes).filter(|raw| !is_derived(raw) && !is_photo(raw))
+}
+
+/// Removes the properties that a card can have only once, if `new` has another one.
+fn leave_out_replaced(target: &mut Attributes, new: &Attributes) {
+    let once = |(name, bytes): (&String, &Vec<u8>)| {
+        let raw = RawProperty::from_attribute(name, bytes)?;
+        // A photo of somebody else stays, so that it is not lost.
+        let is_single = SINGLE.contains(&raw.property.as_str()) && !is_photo(&raw);
+        is_single.then_some(raw.property)
+    };
+    let replaced: BTreeSet<String> = new.iter().filter_map(once).collect();
+    if !replaced.is_empty() {
+        target.retain(|name, bytes| !once((name, bytes)).is_some_and(|it| replaced.contains(&it)));
+    }
+}

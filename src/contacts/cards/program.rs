@@ -1,0 +1,209 @@
+//! The program that sends a card, and the version of the card that it had.
+//!
+//! A program that gets a tag in the response to its write does not fetch the card. Its copy then
+//! keeps the old `X-GRAPEVINE-VERSION`, or has none. So the contact stores a *receipt* for each
+//! program: the facts that it sent last. The next edit of the same copy is compared with them.
+
+use std::collections::BTreeSet;
+
+use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, LwwMap};
+use grapevine_util::codec;
+use serde::{Deserialize, Serialize};
+
+use super::tag::{CardTag, Fact, hash};
+use crate::{attributes::RECEIPT_PREFIX, edits::WriteStamp};
+
+const FORMAT: u8 = 1;
+/// The maximum number of receipts of one card. The oldest is deleted.
+const MAX_RECEIPTS: usize = 8;
+/// Programs that copy cards without reading them.
+const COPYING: [&str; 2] = ["vdirsyncer", "pimsync"];
+/// Programs that use `CATEGORIES`, and would show the card of a group as a person.
+const WITHOUT_GROUP_CARDS: [&str; 2] = ["thunderbird", "evolution"];
+
+/// An address book program on one device, as far as its requests tell it apart from others.
+#[derive(Clone, Debug, Default)]
+pub struct Program {
+    /// The `User-Agent` in lower case and without digits, so that it survives an update.
+    agent: String,
+    /// The user name of its login.
+    user: String,
+    /// A digest of its access token; zero if it has none.
+    token: [u8; 2],
+}
+
+impl Program {
+    /// The program with this `User-Agent`, user name and digest of an access token.
+    #[must_use]
+    pub fn new(agent: &str, user: &str, token: [u8; 2]) -> Self {
+        let agent = agent.chars().filter(|c| !c.is_ascii_digit());
+        Self {
+            agent: agent.collect::<String>().to_lowercase(),
+            user: user.to_owned(),
+            token,
+        }
+    }
+
+    /// Returns true if the program gets a card for each group. Otherwise it gets only the cards
+    /// that a program has written.
+    #[must_use]
+    pub fn wants_group_cards(&self) -> bool {
+        !self.is_among(&WITHOUT_GROUP_CARDS) && !self.copies_cards()
+    }
+
+    /// Returns true if the program returns every line that the person did not delete.
+    pub(super) fn copies_cards(&self) -> bool {
+        self.is_among(&COPYING)
+    }
+
+    /// Returns true if nothing tells the program apart from another one.
+    pub(super) fn is_anonymous(&self) -> bool {
+        self.agent.is_empty() && self.user.is_empty() && self.token == [0; 2]
+    }
+
+    fn is_among(&self, names: &[&str]) -> bool {
+        names.iter().any(|name| self.agent.contains(name))
+    }
+
+    fn receipt_attribute(&self) -> String {
+        let token = u16::from_be_bytes(self.token).to_string();
+        let id = u32::from_be_bytes(hash(&[&self.agent, &self.user, &token]));
+        format!("{RECEIPT_PREFIX}{id:08x}")
+    }
+}
+
+/// The precondition of a write.
+#[derive(Clone, Debug, Default)]
+pub enum CardCondition {
+    /// The program replaces the card with this tag.
+    Replaces(CardTag),
+    /// The program adds the card.
+    Adds,
+    /// There is none, or its tag is not from this cluster.
+    #[default]
+    Missing,
+}
+
+/// What a program had read of the card that it sends.
+#[derive(Clone, Debug)]
+pub enum CardRead {
+    /// The card with this tag.
+    Version(CardTag),
+    /// Nothing: it adds the card.
+    Nothing,
+    /// It does not say.
+    Unknown,
+}
+
+/// The writer of a card, and all that it says about the version that it edited.
+#[derive(Clone, Debug, Default)]
+pub struct CardSender {
+    /// The program.
+    pub program: Program,
+    /// The precondition.
+    pub condition: CardCondition,
+    /// The tag in the text of the card.
+    pub returned: Option<CardTag>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Receipt {
+    /// A hash of the tag in the text of the card.
+    returned: Option<Fact>,
+    sent: CardTag,
+}
+
+impl CardSender {
+    /// Returns what the program had read of the card `entity`.
+    ///
+    /// The tag in the text comes before the precondition, because a program that resolves conflicts
+    /// itself sends the newest tag as the precondition of an older text.
+    #[must_use]
+    pub fn read(&self, entity: &Entity) -> CardRead {
+        // Without the tag in the text, any other program may have fetched the card since.
+        let is_traceable = self.returned.is_some() || self.program.copies_cards();
+        let receipt = self.receipt(entity);
+        let receipt = receipt.filter(|(it, _)| is_traceable && it.returned == self.returned_hash());
+        let tag = match (&self.condition, &self.returned, receipt) {
+            (CardCondition::Replaces(tag), Some(returned), _) if returned.compact() == *tag => {
+                returned.clone()
+            }
+            (CardCondition::Replaces(tag), _, Some((receipt, dot))) if tag.version.covers(dot) => {
+                receipt.sent
+            }
+            (CardCondition::Adds, _, Some((receipt, _))) if !entity.is_visible() => receipt.sent,
+            (CardCondition::Replaces(tag), _, Some(_))
+            | (CardCondition::Replaces(tag), None, None)
+            | (_, Some(tag), _) => tag.clone(),
+            (CardCondition::Adds, None, _) => return CardRead::Nothing,
+            (CardCondition::Missing, None, _) => return CardRead::Unknown,
+        };
+        match self.condition {
+            _ if tag.version.is_of(entity) => CardRead::Version(tag),
+            CardCondition::Adds => CardRead::Nothing,
+            CardCondition::Replaces(_) | CardCondition::Missing => CardRead::Unknown,
+        }
+    }
+
+    /// Returns all tags that the program sent.
+    pub fn tags(&self) -> impl Iterator<Item = &CardTag> {
+        let condition = match &self.condition {
+            CardCondition::Replaces(tag) => Some(tag),
+            CardCondition::Adds | CardCondition::Missing => None,
+        };
+        self.returned.iter().chain(condition)
+    }
+
+    /// Returns the card that the program sent last; an empty one if there is no receipt.
+    pub(super) fn last_sent(&self, entity: &Entity) -> CardTag {
+        let receipt = self.receipt(entity);
+        receipt.map(|(it, _)| it.sent).unwrap_or_default()
+    }
+
+    /// Adds the receipt for the card `sent` to the `cells` of a write.
+    pub(super) fn add_receipt(
+        &self,
+        entity: &Entity,
+        (read, mut sent): (&CardRead, CardTag),
+        cells: &mut Vec<FieldCell>,
+        stamp: WriteStamp<'_>,
+    ) {
+        if let CardRead::Version(read) = read {
+            sent.version = read.version.clone();
+            if cells.is_empty() && sent.has_same_content(read) {
+                return;
+            }
+        }
+        let returned = self.returned_hash();
+        let receipt = Receipt { returned, sent };
+        let is_stored = self.receipt(entity).is_some_and(|(it, _)| it == receipt);
+        if matches!(self.condition, CardCondition::Missing) || (cells.is_empty() && is_stored) {
+            return;
+        }
+        let bytes = codec::encode_versioned(FORMAT, &receipt);
+        let bytes = bytes.expect("a receipt is smaller than its card");
+        let (own, map) = (self.program.receipt_attribute(), LwwMap::new(entity));
+        let mut new = map.set(&own, &bytes, stamp.dot, stamp.time);
+        let others = entity.attributes(RECEIPT_PREFIX);
+        let others: BTreeSet<_> = others
+            .filter(|(name, field)| *name != own && field.winner().bytes().is_some())
+            .map(|(name, field)| (field.winner().rank, name))
+            .collect();
+        for (_, oldest) in others.iter().rev().skip(MAX_RECEIPTS - 1) {
+            new.extend(map.unset(oldest, stamp.dot, stamp.time));
+        }
+        cells.retain(|cell| new.iter().all(|it| it.field != cell.field));
+        cells.extend(new);
+    }
+
+    fn receipt(&self, entity: &Entity) -> Option<(Receipt, Dot)> {
+        let key = FieldKey::Attribute(self.program.receipt_attribute());
+        let cell = entity.field(&key)?.winner();
+        let receipt = codec::decode_versioned(FORMAT, cell.bytes()?).ok()?;
+        Some((receipt, cell.dot))
+    }
+
+    fn returned_hash(&self) -> Option<Fact> {
+        self.returned.as_ref().map(|tag| hash(&[&tag.to_text()]))
+    }
+}

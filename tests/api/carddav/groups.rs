@@ -1,0 +1,273 @@
+//! Groups keep their identity when they are renamed, and their edits merge.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+
+use super::{
+    Program, card,
+    device::{Device, IPHONE, LocalCard, MAC, THUNDERBIRD, each},
+    edits::group,
+};
+use crate::support::{nodes, responses::send, server::TestServer, wait::until};
+
+fn member(uid: &str) -> String {
+    format!("X-ADDRESSBOOKSERVER-MEMBER:urn:uuid:{uid}")
+}
+
+/// Adds three contacts, and the first two to the group "Crew". Returns the card of the group.
+async fn crew(mac: &Device, is_from_page: bool) -> LocalCard {
+    for (uid, name) in [("ada", "Ada"), ("bo", "Bo"), ("cy", "Cy")] {
+        mac.create(uid, card(uid, name, "")).await;
+    }
+    if is_from_page {
+        mac.patch("Ada", json!({"groups": ["Crew"]})).await;
+        mac.patch("Bo", json!({"groups": ["Crew"]})).await;
+    } else {
+        mac.create("g1", group("Crew", &["ada", "bo"])).await;
+    }
+    mac.group_cards().await.remove(0)
+}
+
+#[tokio::test]
+async fn an_addition_to_an_older_card_keeps_a_removal_and_a_rename() {
+    for (is_from_page, is_addition_first) in
+        [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let server = TestServer::start().await;
+        let mac = Device::new(&server, MAC);
+        let old = crew(&mac, is_from_page).await;
+        let mut edits = [
+            old.without(&["uuid:bo"]).with("Crew", "Sailors"),
+            old.adding(&member("cy")),
+        ];
+        edits.rotate_left(usize::from(is_addition_first));
+        for edit in edits {
+            mac.save(edit).await;
+        }
+        let groups = json!({"Ada": ["Sailors"], "Bo": [], "Cy": ["Sailors"]});
+        assert_eq!(mac.groups().await, groups);
+        let [now] = &mac.group_cards().await[..] else {
+            panic!("there is one group");
+        };
+        assert!(
+            now.name == old.name && now.text.contains("FN:Sailors"),
+            "{now:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_program_can_undo_its_own_edits_of_a_group_without_fetching_it() {
+    let server = TestServer::start().await;
+    let mac = Device::new(&server, MAC);
+    let first = crew(&mac, false).await;
+    let before = mac.groups().await;
+    let edited = first.without(&["uuid:bo"]).with("Crew", "Sailors");
+    let tag = mac.save(edited.adding(&member("cy"))).await.tag;
+    assert_eq!(tag, mac.fetch(&first.name).await.tag);
+    mac.save(LocalCard { tag, ..first }).await;
+    assert_eq!(mac.groups().await, before);
+}
+
+#[tokio::test]
+async fn a_group_of_the_page_is_a_card_while_it_has_members() {
+    let server = TestServer::start().await;
+    let (mac, program) = (Device::new(&server, MAC), Program(&server));
+    let (_, token) = program.changes("", "").await;
+    let group = crew(&mac, true).await;
+    assert!(group.text.contains("FN:Crew\r\n") && group.text.contains(&member("bo")));
+    assert!(program.changes("", "").await.0.contains(&group.name));
+    let (changes, token) = program.changes(&token, "").await;
+    assert!(
+        changes.contains(&format!("{}</href><propstat>", group.name)),
+        "{changes}"
+    );
+    let thunderbird = Device::new(&server, THUNDERBIRD);
+    assert!(
+        thunderbird.group_cards().await.is_empty(),
+        "it would show a person"
+    );
+    for name in ["Ada", "Bo"] {
+        mac.patch(name, json!({"groups": []})).await;
+    }
+    let (changes, _) = program.changes(&token, "").await;
+    assert!(
+        changes.contains(&format!("{}</href><status>HTTP/1.1 404", group.name)),
+        "{changes}"
+    );
+    assert!(!program.changes("", "").await.0.contains(&group.name));
+}
+
+#[tokio::test]
+async fn a_new_card_takes_over_the_group_with_its_name() {
+    let server = TestServer::start().await;
+    let mac = Device::new(&server, MAC);
+    crew(&mac, true).await;
+    mac.create("g1", group("Crew", &["cy"])).await;
+    let [card] = &mac.group_cards().await[..] else {
+        panic!("there is one group");
+    };
+    assert_eq!(
+        (card.name.as_str(), card.text.matches("MEMBER").count()),
+        ("g1.vcf", 3)
+    );
+}
+
+#[tokio::test]
+async fn older_edits_of_contacts_follow_a_rename_and_a_new_group_can_have_the_old_name() {
+    for is_from_page in [false, true] {
+        let server = TestServer::start().await;
+        let (mac, thunderbird) = (Device::new(&server, MAC), Device::new(&server, THUNDERBIRD));
+        let old = crew(&mac, is_from_page).await;
+        mac.create("di", card("di", "Di", "")).await;
+        let (cy, bo) = (
+            thunderbird.fetch("cy.vcf").await,
+            thunderbird.fetch("bo.vcf").await,
+        );
+        let now = || {
+            SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .expect("a time")
+                .as_millis()
+        };
+        let mut edits = Vec::new();
+        for (number, (name, is_member, age_ms)) in [("Ada", false, 0), ("Di", true, 20_000)]
+            .into_iter()
+            .enumerate()
+        {
+            let (contact, _) = mac.contact(name).await;
+            edits.push(json!({
+                "id": format!("01990000-0000-7000-8000-00000000000{number}"), "at": now() - age_ms,
+                "collection": "contacts", "key": contact["id"], "version": contact["version"],
+                "op": "patch", "patch": {"groups": {"Crew": is_member}},
+            }));
+        }
+        mac.save(old.with("Crew", "Sailors")).await;
+        thunderbird.save(cy.adding("CATEGORIES:Crew")).await;
+        thunderbird
+            .save(bo.without(&["CATEGORIES", "PRODID"]))
+            .await;
+        mac.api("POST", "merge", json!({"now": now(), "edits": edits}))
+            .await;
+        let groups = json!({"Ada": [], "Bo": [], "Cy": ["Sailors"], "Di": ["Sailors"]});
+        assert_eq!(mac.groups().await, groups);
+
+        mac.patch("Cy", json!({"groups": ["Crew", "Sailors"]}))
+            .await;
+        mac.patch("Ada", json!({"groups": ["Sailors"]})).await;
+        let groups =
+            json!({"Ada": ["Sailors"], "Bo": [], "Cy": ["Crew", "Sailors"], "Di": ["Sailors"]});
+        assert_eq!(mac.groups().await, groups);
+        let cards = mac.group_cards().await;
+        let sizes: Vec<_> = cards
+            .iter()
+            .map(|it| it.text.matches("MEMBER").count())
+            .collect();
+        assert_eq!((sizes, &cards[1].name), (vec![1, 3], &old.name));
+        assert_eq!(each_conflicts(&mac).await, json!([0, 0, 0, 0]));
+    }
+}
+
+async fn each_conflicts(device: &Device) -> Value {
+    each(&device.contacts().await.into(), "conflicts")
+}
+
+#[tokio::test]
+async fn a_deleted_group_stays_apart_from_a_new_one_and_an_edit_brings_it_back() {
+    for is_from_page in [false, true] {
+        let server = TestServer::start().await;
+        let mac = Device::new(&server, MAC);
+        let old = crew(&mac, is_from_page).await;
+        let ada = mac.fetch("ada.vcf").await;
+        assert_eq!(mac.delete(&old).await, 204);
+        assert!(mac.group_cards().await.is_empty());
+        assert_eq!(
+            mac.delete(&ada).await,
+            204,
+            "only the program itself has changed the card"
+        );
+        mac.patch("Bo", json!({"note": "tall"})).await;
+        mac.patch("Cy", json!({"groups": ["Crew"]})).await;
+        assert_eq!(mac.groups().await, json!({"Bo": [], "Cy": ["Crew"]}));
+        mac.save(old.with("Crew", "Sailors")).await;
+        assert_eq!(
+            mac.groups().await,
+            json!({"Bo": ["Sailors"], "Cy": ["Crew"]})
+        );
+        assert_eq!(mac.delete(&old).await, 412, "it has another name now");
+    }
+}
+
+#[tokio::test]
+async fn edits_of_a_group_with_many_members_merge() {
+    let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 8 << 20).await;
+    let mac = Device::new(&server, MAC);
+    let cards = (0..1_003).map(|it| card(&format!("u{it}x"), "A", "CATEGORIES:All\r\n"));
+    let import = mac
+        .request("POST", "/v1/contacts/import")
+        .header("Content-Type", "text/vcard");
+    assert!(
+        send(import.body(cards.collect::<String>()))
+            .await
+            .text()
+            .await
+            .is_ok()
+    );
+    let (changes, _) = Program(&server).changes("", "").await;
+    let last = changes
+        .rsplit("<href>/dav/contacts/")
+        .next()
+        .expect("a card");
+    let old = mac.fetch(last.split('<').next().expect("a name")).await;
+    assert!(
+        old.tag.as_ref().is_some_and(|tag| tag.len() < 100),
+        "{:?}",
+        old.tag
+    );
+    mac.save(old.without(&["uuid:u1x"])).await;
+    mac.save(old.without(&["uuid:u2x"])).await;
+    assert_eq!(
+        mac.fetch(&old.name).await.text.matches("MEMBER").count(),
+        1_001
+    );
+}
+
+#[tokio::test]
+async fn a_rename_merges_with_edits_on_a_node_that_was_cut_off() {
+    for is_from_page in [false, true] {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let one = nodes::node(directory.path(), "one", &[]).await;
+        let two = nodes::node(directory.path(), "two", &[&one]).await;
+        let mac = Device::at(&nodes::url(&one), MAC);
+        let old = crew(&mac, is_from_page).await;
+        let ada = mac.fetch("ada.vcf").await.adding("TEL:1");
+        mac.save(ada).await;
+        let ada = mac.fetch("ada.vcf").await;
+        nodes::all_equal(&[&one, &two]).await;
+        nodes::close(vec![two]).await;
+        mac.save(ada.with("TEL:1", "TEL:2")).await;
+        mac.save(old.with("Crew", "Sailors")).await;
+        nodes::close(vec![one]).await;
+
+        let two = nodes::node(directory.path(), "two", &[]).await;
+        let phone = Device::at(&nodes::url(&two), IPHONE);
+        phone.patch("Cy", json!({"groups": ["Crew"]})).await;
+        phone.patch("Bo", json!({"groups": []})).await;
+        phone.save(ada.with("TEL:1", "TEL:3")).await;
+        let one = nodes::node(directory.path(), "one", &[&two]).await;
+        for node in [&one, &two] {
+            let device = Device::at(&nodes::url(node), MAC);
+            until("one group and one conflict", async || {
+                let state = json!([device.groups().await, each_conflicts(&device).await]);
+                let groups = json!({"Ada": ["Sailors"], "Bo": [], "Cy": ["Sailors"]});
+                (state == json!([groups, [1, 0, 0]]))
+                    .then_some(())
+                    .ok_or(state)
+            })
+            .await;
+            assert_eq!(device.group_cards().await.len(), 1);
+        }
+        nodes::close(vec![one, two]).await;
+    }
+}
