@@ -102,7 +102,7 @@ impl IndexList {
             | Self::Emails
             | Self::Merged
             | Self::GroupCards
-| Self::Trash
+            | Self::Trash
             | Self::AwaitedMembers
             | Self::FormerGroupNames
             | Self::GroupNames => 1,

@@ -4,14 +4,18 @@
 //! keeps the old `X-GRAPEVINE-VERSION`, or has none. So the contact stores a *receipt* for each
 //! program: the facts that it sent last. The next edit of the same copy is compared with them.
 
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, LwwMap};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::tag::{CardTag, Fact, hash};
-use crate::{attributes::RECEIPT_PREFIX, edits::WriteStamp};
+use crate::{
+    attributes::{RECEIPT_PREFIX, TOUCHED, is_contact},
+    edits::WriteStamp,
+    membership::Membership,
+};
 
 const FORMAT: u8 = 1;
 /// The maximum number of receipts of one card. The oldest is deleted.
@@ -49,6 +53,38 @@ impl Program {
     #[must_use]
     pub fn wants_group_cards(&self) -> bool {
         !self.is_among(&WITHOUT_GROUP_CARDS) && !self.copies_cards()
+    }
+
+    /// Returns the contact `entity` as the program gets it. `group_card` reads the card of a group.
+    ///
+    /// A program that copies cards takes each change of a card for an edit by somebody else. So a
+    /// contact does not show it the groups whose cards it writes itself.
+    pub fn view<'a, E>(
+        &self,
+        entity: &'a Entity,
+        mut group_card: impl FnMut(String) -> Result<Option<Entity>, E>,
+    ) -> Result<Cow<'a, Entity>, E> {
+        if !self.copies_cards() || !is_contact(entity) {
+            return Ok(Cow::Borrowed(entity));
+        }
+        let receipt = FieldKey::Attribute(self.receipt_attribute());
+        // A change of a membership writes these too.
+        let mut hidden = vec![TOUCHED.to_owned()];
+        for membership in Membership::read_all(entity) {
+            if group_card(membership.group())?.is_some_and(|it| it.field(&receipt).is_some()) {
+                hidden.push(membership.attribute);
+            }
+        }
+        let mut view = entity.clone();
+        view.retain(|key, _| {
+            key.attribute()
+                .is_none_or(|name| hidden.iter().all(|it| it != name))
+        });
+        Ok(if view.is_visible() {
+            Cow::Owned(view)
+        } else {
+            Cow::Borrowed(entity)
+        })
     }
 
     /// Returns true if the program returns every line that the person did not delete.

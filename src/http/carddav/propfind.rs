@@ -36,7 +36,7 @@ pub(super) async fn propfind(
         }
     };
     let book = service.card_book(caller).await?;
-    let mut text = multistatus::begin();
+    let (program, mut text) = (request.program(caller), multistatus::begin());
     let cards = match resource {
         Resource::Root => {
             text += &collection_properties(resource, &selection, &book);
@@ -56,14 +56,16 @@ pub(super) async fn propfind(
         }
         Resource::Card(name) => {
             // A missing card is an error here, and not a part of the response.
-            service.card(caller, name, selection.version).await?;
+            service
+                .card(caller, &program, name, selection.version)
+                .await?;
             Some(CardsRequest::ByName(vec![name.clone()]))
         }
     };
     let Some(cards) = cards else {
         return Ok(DavResponse::multistatus(Content::Xml(text + END)));
     };
-    let (program, render) = (request.program(caller), all(text, selection));
+    let render = all(text, selection);
     let cards = service.cards(caller, &program, cards, render).await?;
     Ok(DavResponse::multistatus(Content::Pieces(Box::new(cards))))
 }

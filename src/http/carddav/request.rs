@@ -95,7 +95,8 @@ async fn get(
     } else {
         CardVersion::V3
     };
-    let (tag, text) = service.card(caller, name, version).await?;
+    let program = request.program(caller);
+    let (tag, text) = service.card(caller, &program, name, version).await?;
     request.preconditions.check_match(Some(tag.clone()))?;
     let mut response = DavResponse::new(StatusCode::OK);
     if request.preconditions.is_unchanged(Some(&tag)) {

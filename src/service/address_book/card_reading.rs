@@ -1,7 +1,7 @@
 //! Reads the cards of the address book, chunk by chunk. No snapshot is held between two chunks, so
 //! neither a large address book nor a slow client takes much memory.
 
-use std::{cell::OnceCell, collections::BTreeSet, ops::ControlFlow, sync::Arc, vec};
+use std::{borrow::Cow, cell::OnceCell, collections::BTreeSet, ops::ControlFlow, sync::Arc, vec};
 
 use grapevine_contacts::{
     CardVersion,
@@ -33,7 +33,7 @@ const MAX_BYTES_AT_ONCE: usize = 8 * 1_024 * 1_024;
 pub struct ServedCard<'a> {
     snapshot: &'a Snapshot,
     id: &'a str,
-    entity: &'a Entity,
+    entity: Cow<'a, Entity>,
     /// The group, if it is the card of one.
     group: Option<Group>,
     tag: OnceCell<CardTag>,
@@ -43,7 +43,7 @@ impl<'a> ServedCard<'a> {
     /// Reads the card `id`; `None` if there is none.
     pub(crate) fn read(
         snapshot: &'a Snapshot,
-        caller: &Caller,
+        (caller, viewer): (&Caller, &Program),
         id: &'a str,
         entity: &'a Entity,
     ) -> Result<Option<Self>, ServiceError> {
@@ -52,6 +52,7 @@ impl<'a> ServedCard<'a> {
             let may_see = |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.may_see(&id));
             group.members.retain(may_see);
         }
+        let entity = view(snapshot, viewer, entity)?;
         let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
         Ok((has_members || entity.is_visible()).then(|| Self {
             snapshot,
@@ -64,8 +65,8 @@ impl<'a> ServedCard<'a> {
 
     fn card_tag(&self) -> &CardTag {
         self.tag.get_or_init(|| match &self.group {
-            Some(group) => group.tag(self.entity),
-            None => CardTag::from_entity(self.entity),
+            Some(group) => group.tag(&self.entity),
+            None => CardTag::from_entity(&self.entity),
         })
     }
 
@@ -78,7 +79,7 @@ impl<'a> ServedCard<'a> {
     /// Returns the card as text.
     #[must_use]
     pub fn text(&self, version: CardVersion) -> String {
-        let (id, entity, tag) = (self.id, self.entity, self.card_tag());
+        let (id, entity, tag) = (self.id, &*self.entity, self.card_tag());
         match &self.group {
             Some(group) => group.card((id, entity), &self.uids(&group.members), tag, version),
             None => served_card(id, entity, tag, version).unwrap_or_default(),
@@ -93,6 +94,15 @@ impl<'a> ServedCard<'a> {
         });
         uids.collect()
     }
+}
+
+/// Returns a contact as the program `viewer` gets it.
+pub(super) fn view<'a>(
+    snapshot: &Snapshot,
+    viewer: &Program,
+    entity: &'a Entity,
+) -> Result<Cow<'a, Entity>, ServiceError> {
+    viewer.view(entity, |group| Ok(snapshot.entity(&contact_id(group)?)?))
 }
 
 /// One event while cards are read.
@@ -164,6 +174,7 @@ pub struct Cards {
 /// The text that is not returned yet.
 struct Output {
     caller: Caller,
+    viewer: Program,
     /// Whether lists have the groups without a stored card.
     lists_all_groups: bool,
     render: RenderCard,
@@ -200,7 +211,7 @@ impl Output {
         if id == BOOK_KEY {
             return ControlFlow::Continue(());
         }
-        match ServedCard::read(snapshot, &self.caller, id, entity) {
+        match ServedCard::read(snapshot, (&self.caller, &self.viewer), id, entity) {
             Ok(Some(card)) => self.add(CardEvent::Card(name, &card)),
             Ok(None) => self.add(CardEvent::Missing(name)),
             Err(error) => {
@@ -295,7 +306,7 @@ impl Output {
             return Ok(());
         }
         let name = card_name(id.key(), &entity);
-        let card = ServedCard::read(snapshot, &self.caller, id.key(), &entity)?;
+        let card = ServedCard::read(snapshot, (&self.caller, &self.viewer), id.key(), &entity)?;
         let card = card.filter(|_| self.lists_all_groups || entity.is_visible());
         if is_listed(&entity, card.is_some()) {
             let card = card.as_ref();
@@ -378,6 +389,16 @@ impl Iterator for Cards {
 }
 
 impl Service {
+    /// Returns the program whose view of the contacts `program` gets. Strict preconditions need the
+    /// same tags for everybody.
+    pub(super) fn viewer(&self, program: &Program) -> Program {
+        if self.merges_cards {
+            program.clone()
+        } else {
+            Program::default()
+        }
+    }
+
     /// Reads cards. `render` makes the text of the response.
     pub async fn cards(
         &self,
@@ -418,6 +439,7 @@ impl Service {
             source,
             output: Output {
                 caller: caller.clone(),
+                viewer: self.viewer(program),
                 lists_all_groups: program.wants_group_cards(),
                 render,
                 chunk: Vec::new(),

@@ -17,7 +17,7 @@ use crate::{
     Caller, CardCommand, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError,
     Session, Tag, Write,
     access::Principal,
-    address_book::group_cards::contact_id,
+    address_book::{card_reading::view, group_cards::contact_id},
     commands::{CardOperation, header_tag, sent_tag},
     search::{contact_with_id, contact_with_uid, load_group},
 };
@@ -73,13 +73,15 @@ impl Service {
     pub async fn card(
         &self,
         caller: &Caller,
+        program: &Program,
         name: &str,
         version: CardVersion,
     ) -> Result<(Tag, String), ServiceError> {
         let reader = self.read(caller, &Session::default()).await?;
         let id = card_id(name)?;
         let entity = reader.entity(&id)?;
-        let card = ServedCard::read(&reader.snapshot, caller, id.key(), &entity)?;
+        let client = (caller, &self.viewer(program));
+        let card = ServedCard::read(&reader.snapshot, client, id.key(), &entity)?;
         let card = card.ok_or_else(no_card)?;
         Ok((card.tag(), card.text(version)))
     }
@@ -181,8 +183,13 @@ impl Service {
         if let (true, Some(uid)) = (is_new, write.sent.uid()) {
             self.join_groups(caller, id.key(), uid).await?;
         }
-        let stored = self.store.snapshot().entity(&id)?.filter(|_| id == named);
-        let tag = stored.and_then(|stored| write.sent.tag_if_stored(id.key(), &stored));
+        let snapshot = self.store.snapshot();
+        let stored = snapshot.entity(&id)?.unwrap_or_default();
+        let stored = view(&snapshot, &self.viewer(&write.sender.program), &stored)?;
+        let tag = write
+            .sent
+            .tag_if_stored(id.key(), &stored)
+            .filter(|_| id == named);
         let tag = tag.as_ref().map(header_tag);
         Ok(CardWritten { is_new, tag })
     }

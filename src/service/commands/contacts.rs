@@ -10,7 +10,11 @@ use grapevine_model::{EntityId, Role, merged};
 use grapevine_store::Edit;
 use serde_json::Value;
 
-use super::{CardCommand, Command, Reply, Write, Writer, cards::card_tag, trash};
+use super::{
+    CardCommand, Command, Reply, Write, Writer,
+    cards::{assign_stale_groups, card_tag},
+    trash,
+};
 use crate::{
     Caller, IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Session, Tag,
     address_book::contacts::{no_contact, no_photo},
@@ -319,10 +323,11 @@ fn revert(
     } else {
         history::restore(edit.entity, last, stamp)
     };
-    let cells = cells.ok_or_else(|| {
+    let mut cells = cells.ok_or_else(|| {
         let detail = "this node has no earlier version of this contact";
         ServiceError::NotFound(detail.to_owned())
     })?;
+    assign_stale_groups(edit, &mut cells)?;
     let contact = edits::after(id.key(), edit.entity, &cells);
     let reply = contact.map_or(Reply::Deleted, |contact| reply(contact, false));
     Ok((cells, reply))

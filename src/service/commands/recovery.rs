@@ -11,7 +11,7 @@ use grapevine_model::{
 };
 use grapevine_store::Edit;
 
-use super::{Reply, Writer, contacts::stamp, maps::write_of, trash};
+use super::{Reply, Writer, cards::assign_stale_groups, contacts::stamp, maps::write_of, trash};
 use crate::{ServiceError, recovery::plan};
 
 /// Writes what an entity of a backup shows.
@@ -59,7 +59,11 @@ impl RecoverCommand {
         let (backup, current, dot, time) = (&self.backup, edit.entity, edit.dot, edit.time);
         let no_value = || ServiceError::internal("a planned key has no value in the backup");
         Ok(Some(match collection {
-            Collection::Contacts => recover(current, backup, stamp(edit, None)),
+            Collection::Contacts => {
+                let mut cells = recover(current, backup, stamp(edit, None));
+                assign_stale_groups(edit, &mut cells)?;
+                cells
+            }
             Collection::Counters => return Ok(counter_cells(backup, current, dot)),
             Collection::Kv => {
                 let value = KeyValue::read(backup, now_ms).ok_or_else(no_value)?;

@@ -271,3 +271,32 @@ async fn a_rename_merges_with_edits_on_a_node_that_was_cut_off() {
         nodes::close(vec![one, two]).await;
     }
 }
+
+#[tokio::test]
+async fn a_wiped_group_comes_back_from_the_trash_with_its_members() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    for (number, is_from_page) in [false, false, true, true].into_iter().enumerate() {
+        let node = nodes::node(directory.path(), &format!("node-{number}"), &[]).await;
+        let mac = Device::at(&nodes::url(&node), MAC);
+        let mut cards = vec![crew(&mac, is_from_page).await];
+        let before = mac.groups().await;
+        for name in ["ada.vcf", "bo.vcf", "cy.vcf"] {
+            cards.push(mac.fetch(name).await);
+        }
+        // The group goes first or last.
+        cards.rotate_left(number % 2);
+        for card in &cards {
+            assert_eq!(mac.delete(card).await, 204);
+        }
+        assert!(mac.group_cards().await.is_empty());
+        let since = json!({"since": "2020-01-01T00:00:00Z"});
+        mac.api("POST", "trash/restore", since).await;
+        until("the members of the group", async || {
+            let groups = mac.groups().await;
+            (groups == before).then_some(()).ok_or(groups)
+        })
+        .await;
+        assert_eq!(mac.group_cards().await.len(), 1);
+        nodes::close(vec![node]).await;
+    }
+}
