@@ -83,7 +83,7 @@ impl ContactPatch {
                 "addresses" => elements(Kind::Address, value, base, &mut changes)?,
                 "groups" => groups(value, &mut changes)?,
                 NameParts::FIELD if value.is_null() => {
-                    changes.push((field.clone(), Change::Delete))
+                    changes.push((field.clone(), Change::Delete));
                 }
                 NameParts::FIELD => {
                     let edit = PartialEdit::read(value, base.get(field), field)?;

@@ -6,7 +6,7 @@ use grapevine_crdt::{Entity, LwwMap};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::element::short_id;
+use super::element::{Kind, short_id};
 
 const FORMAT: u8 = 1;
 /// The prefix of the names of its attributes.
@@ -72,4 +72,9 @@ impl RawProperty {
         codec::encode_versioned(FORMAT, self)
             .expect("a kept property is far smaller than the limit of the codec")
     }
+}
+
+/// Returns the attribute for the line of an element whose id does not follow from its content.
+pub(super) fn line_of_element(kind: Kind, id: &str) -> String {
+    format!("{RAW_PREFIX}{}{id}", kind.prefix())
 }

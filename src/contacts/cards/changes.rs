@@ -6,7 +6,7 @@
 //!   know has not deleted it, and a program that names no version deletes nothing.
 //! - All other facts stay as they are now, also if somebody has changed them since.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::Entity;
 
@@ -18,12 +18,12 @@ use crate::{
     Region,
     attributes::Attributes,
     draft::ContactDraft,
-    element::{Element, ElementDraft, Kind, arrange},
+    element::{Element, ElementDraft, Kind, arrange, began_as},
     membership::Membership,
     merge::SINGLE,
     photo::view::is_photo,
-    raw_property::RawProperty,
-    vcard::lines::head,
+    raw_property::{RawProperty, line_of_element},
+    vcard::{lines::head, parser::reread},
 };
 
 /// Lines that a program writes anew with each edit. Nobody typed them, so they have no conflicts.
@@ -141,11 +141,7 @@ impl<'a> CardChanges<'a> {
     ) -> Attributes {
         let mut target = Attributes::new();
         for kind in Kind::ALL {
-            let elements = stored.iter().filter_map(|(name, bytes)| {
-                Element::decode(name.strip_prefix(kind.prefix())?, bytes)
-            });
-            let mut elements: Vec<Element> = elements.collect();
-            elements.sort_by(|a, b| (a.order, &a.id).cmp(&(b.order, &b.id)));
+            let elements = read_elements(stored, kind);
             let list = self.list(kind, &elements, sent.elements(kind));
             let arranged = arrange(&elements, &list, kind, region);
             target.extend(arranged.into_iter().map(|element| element.encode(kind)));
@@ -201,6 +197,42 @@ impl<'a> CardChanges<'a> {
         list.extend(others.into_iter().map(unchanged));
         list
     }
+}
+
+/// Renames the new lines of edited elements in `target`, so that an export still finds the line of
+/// an element after its next edit.
+pub(super) fn link_lines(stored: &Attributes, target: &mut Attributes) {
+    let owner = |(name, bytes): (&String, &Vec<u8>)| {
+        let raw = RawProperty::from_attribute(name, bytes)?;
+        let kind = Kind::ALL
+            .into_iter()
+            .find(|it| raw.field.as_deref() == Some(it.list()))?;
+        let draft = reread(&raw, &[])?;
+        let content = &draft.elements(kind).first()?.content;
+        let mut elements = read_elements(target, kind).into_iter();
+        let element = elements.find(|it| it.content == *content)?;
+        let is_edited = !began_as(&element.id, kind, content);
+        is_edited.then(|| (name.clone(), line_of_element(kind, &element.id)))
+    };
+    let new = target
+        .iter()
+        .filter(|(name, _)| !stored.contains_key(*name));
+    let linked: BTreeMap<String, String> =
+        new.filter_map(owner).map(|(old, new)| (new, old)).collect();
+    for (new, old) in linked {
+        let line = target.remove(&old);
+        target.extend(line.map(|line| (new, line)));
+    }
+}
+
+/// Returns the elements of one kind, in order.
+fn read_elements(attributes: &Attributes, kind: Kind) -> Vec<Element> {
+    let elements = attributes
+        .iter()
+        .filter_map(|(name, bytes)| Element::decode(name.strip_prefix(kind.prefix())?, bytes));
+    let mut elements: Vec<Element> = elements.collect();
+    elements.sort_by(|a, b| (a.order, &a.id).cmp(&(b.order, &b.id)));
+    elements
 }
 
 fn unchanged(element: &Element) -> ElementDraft {

@@ -8,7 +8,7 @@
 use grapevine_crdt::{Cell, Entity, FieldCell, LwwMap, Value};
 
 use super::{
-    changes::{CardChanges, is_derived},
+    changes::{CardChanges, is_derived, link_lines},
     name::own_name,
     program::{CardRead, CardSender},
     sent::SentCard,
@@ -111,6 +111,7 @@ impl CardWrite {
             };
             let mut target = changes.single_values((entity, &stored), new, would_return);
             target.extend(changes.elements(&stored, &self.sent.card.draft, stamp.region));
+            link_lines(&stored, &mut target);
             target
         };
         sent.update_slots(&read, &target);

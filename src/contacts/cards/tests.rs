@@ -405,3 +405,13 @@ fn a_filter_finds_cards_by_properties_and_parameters() {
         assert_eq!(matches(filter), found);
     }
 }
+
+#[test]
+fn a_number_that_a_program_edited_keeps_its_parameters_in_a_later_edit() {
+    let mut fixture = Fixture::from_card(CARD);
+    let (read, card) = (fixture.read(), fixture.served(CardVersion::V3));
+    fixture.put(&card.replace("+44 20 7946 0000", "+44 1"), &read);
+    fixture.edit(|draft| draft.phones[0].content = "+44 2".to_owned());
+    let served = fixture.served(CardVersion::V3);
+    assert!(served.contains("type=pref:+44 2\r\n"), "{served}");
+}

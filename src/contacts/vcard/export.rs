@@ -26,7 +26,7 @@ use crate::{
     draft::ContactDraft,
     element::{ElementDraft, Kind, began_as},
     name_parts::{NameParts, NamePartsExt as _},
-    raw_property::RawProperty,
+    raw_property::{RawProperty, line_of_element},
     read_contact,
 };
 
@@ -34,13 +34,10 @@ use crate::{
 #[must_use]
 pub fn export_card(id: &str, entity: &Entity, version: CardVersion) -> Option<String> {
     let contact = ContactDraft::from(&read_contact(id, entity)?);
-    let raw: Vec<RawProperty> = RawProperty::read_all(entity)
-        .into_iter()
-        .map(|(_, raw)| raw)
-        .collect();
+    let (names, raw): (Vec<_>, Vec<_>) = RawProperty::read_all(entity).into_iter().unzip();
     let uid = LwwMap::new(entity).get(CARD_UID);
     let uid = uid.map(String::from_utf8_lossy);
-    let mut export = Export::new((id, uid.as_deref()), &contact, &raw, version);
+    let mut export = Export::new((id, uid.as_deref()), &contact, (&names, &raw), version);
     export.begin();
     for (index, raw) in raw.iter().enumerate() {
         export.raw_line(index, raw);
@@ -121,7 +118,7 @@ impl<'a> Export<'a> {
     fn new(
         (id, uid): (&'a str, Option<&'a str>),
         contact: &'a ContactDraft,
-        raw: &'a [RawProperty],
+        (names, raw): (&[String], &'a [RawProperty]),
         version: CardVersion,
     ) -> Self {
         let mut export = Self {
@@ -144,16 +141,20 @@ impl<'a> Export<'a> {
             let role = export.role_of(index, line, &labels);
             export.roles.push(role);
         }
-        for index in 0..raw.len() {
+        for (index, name) in names.iter().enumerate() {
             if export.roles[index] == LineRole::Outdated {
-                export.find_edited_element(index, &labels);
+                export.find_edited_element((index, name), &labels);
             }
         }
         export
     }
 
     /// Makes the outdated line `index` the origin of the element that was read from it.
-    fn find_edited_element(&mut self, index: usize, labels: &[(String, String)]) -> Option<()> {
+    fn find_edited_element(
+        &mut self,
+        (index, name): (usize, &str),
+        labels: &[(String, String)],
+    ) -> Option<()> {
         let raw = &self.raw[index];
         let field = raw.field.as_deref()?;
         let list = self.lists.iter_mut().find(|it| it.kind.list() == field)?;
@@ -162,7 +163,8 @@ impl<'a> Export<'a> {
         let position = (0..list.items.len()).find(|position| {
             let id = list.items[*position].id.as_deref().unwrap_or_default();
             let is_free = list.lines[*position].is_none() && list.origins[*position].is_none();
-            is_free && began_as(id, list.kind, &old.content)
+            is_free
+                && (began_as(id, list.kind, &old.content) || name == line_of_element(list.kind, id))
         })?;
         let item = &list.items[position];
         let mut origin = Origin::new(raw, self.version, item.content != old.content);

@@ -75,7 +75,10 @@ async fn the_trash_lists_and_finds_deleted_contacts_the_latest_first() {
         first["items"][1]["contact"]["phones"][0]["number"],
         "+46 8 555 0100"
     );
-    assert!(first["retention_s"].as_u64() >= Some(30 * 86_400), "{first}");
+    assert!(
+        first["retention_s"].as_u64() >= Some(30 * 86_400),
+        "{first}"
+    );
     let next = first["next"].as_str().expect("there is a second page");
     assert_eq!(ids(&server, &format!("cursor={next}")).await, ["bo"]);
     expect_problem(
