@@ -11,27 +11,16 @@ import {
   withMembers,
 } from "./database.js";
 import { download, readProgress } from "./download.js";
-import { applyEdit, baseOf, checkEdit, isMerged, lostFields } from "./edits.js";
+import { applyEdit, baseOf, checkEdit, isMerged } from "./edits.js";
 import { GrapevineError } from "./error.js";
-import { setBounded, sleep, throttle, uuid } from "./util.js";
+import { Uploader } from "./upload.js";
+import { sleep, throttle, uuid } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Change, CopyState, Edit, Outcome, PendingEdit, StoredEntity } from "./types.js" */
 
 /** Maximum number of entities of a copy, unless its options say otherwise. */
 const MAX_ENTITIES = 20_000;
-/** A request takes this many edits, and about this many characters. */
-const MAX_EDITS = 500;
-const MAX_EDITS_CHARS = 2_000_000;
-
-/**
- * Entities in different partitions can have equal versions.
- * @param {Edit} edit
- * @param {string | undefined} version
- */
-const versionKey = (edit, version) => JSON.stringify([edit.collection, rowKey(edit), version]);
-/** How many outcomes of merged edits are kept until somebody has read them. */
-const MAX_MERGED_OUTCOMES = 200;
 /** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
 /** The longest pause before the copy tries again. */
@@ -55,6 +44,7 @@ export class LocalCopy extends EventTarget {
   #prefix;
   #maxEntities;
   #channel;
+  #uploader;
   /** Ends the synchronization. */
   #stopping = new AbortController();
   #isClosed = false;
@@ -66,12 +56,6 @@ export class LocalCopy extends EventTarget {
    */
   #queued;
   #isDue = false;
-  #maxEdits = MAX_EDITS;
-  /**
-   * The version after an edit of this client was merged, by the version before.
-   * @type {Map<string, string>}
-   */
-  #versions = new Map();
   /** @type {() => void} */
   #wake = () => {};
   /** @type {CopyState} */
@@ -104,6 +88,7 @@ export class LocalCopy extends EventTarget {
     super();
     this.#client = client;
     this.#database = database;
+    this.#uploader = new Uploader(client, database, this.#stopping.signal);
     this.#collections = collections;
     this.#prefix = prefix;
     this.#maxEntities = maxEntities;
@@ -263,9 +248,7 @@ export class LocalCopy extends EventTarget {
     );
     if (read?.version && !stored && !this.#stopping.signal.aborted)
       entities.put({ collection, key, value: read });
-    let version = read?.version ?? stored?.value.version;
-    while (this.#versions.has(versionKey(edit, version)))
-      version = this.#versions.get(versionKey(edit, version));
+    const version = this.#uploader.latestVersion(edit, read?.version ?? stored?.value.version);
     const prepared = { ...edit, id: uuid(), at: new Date().toISOString(), version };
     if (collection !== "contacts") return prepared;
     const waiting = await resultOf(edits.index("entity").getAll([collection, key]));
@@ -364,93 +347,12 @@ export class LocalCopy extends EventTarget {
 
   /** Sends some of the edits that wait. Returns false if there are none. */
   async #send() {
-    const { signal } = this.#stopping;
-    const queue = this.#stores("readwrite", "edits").edits;
-    const waiting = await resultOf(queue.getAll(null, this.#maxEdits));
-    let chars = 0;
-    const batch = waiting.filter((edit, index) => {
-      chars += JSON.stringify(edit).length;
-      return chars < MAX_EDITS_CHARS || index === 0;
-    });
-    if (batch.length === 0) {
-      this.#maxEdits = MAX_EDITS;
-      return false;
-    }
-    const counts = batch.filter((edit) => edit.collection === "counters" && !edit.isSent);
-    for (const count of counts) queue.put({ ...count, isSent: true });
-    await committed(queue);
-    const edits = batch.map(({ seq, isSent, name, ...edit }) => edit);
-    const json = { now: new Date().toISOString(), edits };
-    let results;
-    try {
-      const call = { json, repeatable: true, signal };
-      ({ results } = await this.#client.request("POST", "/v1/merge", call));
-    } catch (error) {
-      const { status, message, field } = /** @type {GrapevineError} */ (error);
-      if (![400, 403, 413, 422].includes(status) || field === "Origin") throw error;
-      // One edit must not hold up the others.
-      this.#maxEdits = 1;
-      if (batch.length > 1) return true;
-      results = [{ status: "rejected", why: message }];
-    }
-    for (const [index, result] of results.entries()) {
-      if (result.status === "already_there")
-        result.later = await lostFields(this.#client, batch[index]);
-      if (result.leaves_out_later) result.later = [];
-    }
-    signal.throwIfAborted();
-    await this.#storeResults(batch, results);
+    const sent = await this.#uploader.send();
+    if (!sent) return false;
     await this.#changed();
-    const merged = batch.filter((_, index) => isMerged(results[index]));
-    const failed = batch.filter((_, index) => !isMerged(results[index]));
-    for (const [name, detail] of Object.entries({ merged, failed }))
+    for (const [name, detail] of Object.entries(sent))
       if (detail.length) this.dispatchEvent(new CustomEvent(name, { detail }));
     return true;
-  }
-
-  /** Takes edits from the queue. @param {PendingEdit[]} batch @param {any[]} results */
-  async #storeResults(batch, results) {
-    const {
-      entities,
-      edits: pending,
-      outcomes,
-    } = this.#stores("readwrite", "entities", "edits", "outcomes");
-    for (const [index, result] of results.entries()) {
-      const edit = batch[index];
-      const entity = [edit.collection, rowKey(edit)];
-      // Another tab may have sent it too.
-      if (!(await resultOf(pending.get(edit.seq)))) continue;
-      pending.delete(edit.seq);
-      const { status, later, why, version } = result;
-      if (later || !isMerged(result)) outcomes.add({ edit, status, later, why });
-      if (!isMerged(result)) continue;
-      if (version && edit.version && version !== edit.version) {
-        // An edit that undoes an earlier one can lead back to an earlier version.
-        this.#versions.delete(versionKey(edit, version));
-        setBounded(this.#versions, versionKey(edit, edit.version), version);
-      }
-      if (status !== "applied") continue;
-      const stored = await resultOf(entities.get(entity));
-      const value = applyEdit(stored?.value, edit);
-      if (value === undefined) entities.delete(entity);
-      else
-        entities.put({
-          ...stored,
-          collection: edit.collection,
-          key: entity[1],
-          value: { ...value, ...(version && { version }) },
-        });
-      // Later edits of the same entity were made with this one in view.
-      for (const next of await resultOf(
-        pending.index("entity").getAll([edit.collection, edit.key]),
-      ))
-        if (rowKey(next) === entity[1]) pending.put({ ...next, version: version ?? next.version });
-    }
-    if (results.some(({ later }) => later)) {
-      const merged = (await resultOf(outcomes.getAll())).filter(isMerged);
-      for (const { seq } of merged.slice(0, -MAX_MERGED_OUTCOMES)) outcomes.delete(seq);
-    }
-    await committed(outcomes);
   }
 
   /**
