@@ -5,9 +5,13 @@
 //! replaces the current value without a conflict.
 
 use grapevine_crdt::{CausalContext, Field, FieldKey, OutsideEdit};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use super::{conflicts::decoded, rules::InvalidField};
+use super::{
+    conflicts::decoded,
+    name_parts::{NameParts, NamePartsExt as _},
+    rules::InvalidField,
+};
 
 /// The changed parts of one attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +45,8 @@ impl PartialEdit {
         let key = FieldKey::Attribute(attribute.to_owned());
         let field = outside.entity.field(&key);
         let current = field.and_then(|field| decoded(attribute, field.winner().bytes()?));
+        // A name without parts is stored as a deletion.
+        let current = current.or_else(|| (attribute == NameParts::FIELD).then(|| json!({})));
         let current = current.as_ref().and_then(Value::as_object);
         let mut seen = outside.seen.clone();
         if let Some((field, current)) = field.zip(current)
@@ -50,7 +56,7 @@ impl PartialEdit {
         {
             seen.insert(field.winner().dot);
         }
-        // If somebody else has deleted the value, it comes back as the client had read it.
+        // If somebody else has deleted the entry, it comes back as the client had read it.
         let mut value = current.or(self.base.as_ref()).cloned().unwrap_or_default();
         value.extend(self.parts.clone());
         (Value::Object(value), seen)
@@ -79,7 +85,6 @@ fn can_replace_winner_alone(field: &Field, seen: &CausalContext) -> bool {
 mod tests {
     use grapevine_crdt::{Dot, Entity, Rank, ReplicaId, Seq, Timestamp};
     use grapevine_model::{EntityVersion, merged};
-    use serde_json::json;
 
     use super::*;
     use crate::{Contact, ContactDraft, WriteStamp, edits, patch::ContactPatch, read_contact};
@@ -102,12 +107,19 @@ mod tests {
     /// A client changes the street at `at_ms`. A colleague writes `addresses` at 2,000 ms.
     fn merge(addresses: &Value, at_ms: u64) -> Contact {
         let old = json!({"id": "h", "street": "Old 1", "locality": "Oslo"});
-        let read = put(
-            &Entity::default(),
-            &json!({"name": "A", "addresses": [old]}),
-            1,
-        );
-        let entity = put(&read, &json!({"name": "A", "addresses": addresses}), 2);
+        let contacts = [&json!([old]), addresses].map(|it| json!({"name": "A", "addresses": it}));
+        let patch = json!({"addresses": {"h": {"street": "New 2"}}});
+        merge_patch(
+            &contacts,
+            (&patch, &json!({"addresses": {"h": old}})),
+            at_ms,
+        )
+    }
+
+    /// The client had read the first of `contacts`, and a colleague has written the second.
+    fn merge_patch(contacts: &[Value; 2], (patch, base): (&Value, &Value), at_ms: u64) -> Contact {
+        let read = put(&Entity::default(), &contacts[0], 1);
+        let entity = put(&read, &contacts[1], 2);
         let outside = OutsideEdit {
             entity: &entity,
             seen: &EntityVersion::from_entity(&read).seen(&entity),
@@ -116,9 +128,7 @@ mod tests {
             latest: Timestamp::from_unix_ms(9_000),
             mark: 7,
         };
-        let patch = json!({"addresses": {"h": {"street": "New 2"}}});
-        let patch = ContactPatch::read(&patch, &json!({"addresses": {"h": old}}));
-        let patch = patch.expect("the patch is valid");
+        let patch = ContactPatch::read(patch, base).expect("the patch is valid");
         let (cells, _) = patch.decide(&outside, 0, (dot(3), None));
         read_contact("a", &merged(&entity, &cells)).expect("the contact is visible")
     }
@@ -150,6 +160,19 @@ mod tests {
             summary(&merge(&theirs, 2_500)),
             json!(["New 2", "Bergen", 1])
         );
+    }
+
+    #[test]
+    fn a_new_part_of_a_name_does_not_bring_back_its_last_deleted_part() {
+        let read = json!({"name": "A", "name_parts": {"family": "Old"}});
+        let contacts = [read.clone(), json!({"name": "A"})];
+        let patch = json!({"name_parts": {"given": "New"}});
+        for at_ms in [1_500, 2_500] {
+            let contact = merge_patch(&contacts, (&patch, &read), at_ms);
+            let parts = contact.name_parts.expect("the name has a part");
+            let summary = json!([parts.family, parts.given, contact.conflicts]);
+            assert_eq!(summary, json!([null, "New", 0]));
+        }
     }
 
     #[test]

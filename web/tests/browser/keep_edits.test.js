@@ -166,6 +166,17 @@ test("an offline edit leaves a colleague's street, the department and the family
   await context.close();
 });
 
+test("an edit of an object in a map leaves a colleague's part of it alone", async () => {
+  await grapevine.maps.put("window", { size: { width: 1, height: 1 } });
+  const { page, context } = await visit(browser, `${url}/#/maps/id/window`);
+  await field(page, "size").fill('{\n"width": 2, "height": 1}');
+  await grapevine.maps.patch("window", { size: { height: 3 } });
+  await click(page, "Save");
+  await until(async () => (await grapevine.maps.get("window"))?.size.width === 2, "the edit is merged");
+  assert.deepEqual(await grapevine.maps.get("window"), { size: { width: 2, height: 3 } });
+  await context.close();
+});
+
 for (const state of /** @type {const} */ ([502, "silent"])) {
   test(`behind a proxy that is ${state}, the page shows its copy at once, and says that it is offline`, async (t) => {
     await grapevine.contacts.put("fay", { name: "Fay Moe", note: "from the copy" });
