@@ -23,7 +23,7 @@ const PROPERTIES = {
   title: ["TITLE"],
   birthday: ["BDAY"],
   note: ["NOTE"],
-  address: ["ADR"],
+  address: ["ADR", "LABEL"],
   addresses: ["ADR", "X-ABLABEL"],
   phones: ["TEL", "X-ABLABEL"],
   emails: ["EMAIL", "X-ABLABEL"],
