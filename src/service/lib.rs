@@ -39,11 +39,12 @@ mod written;
 use sets::first_members;
 
 pub use activity::Activity;
-pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard, ServedCard};
+pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard};
 pub use address_book::cards::{AddressBook, CardWritten};
 pub use address_book::export::Export;
 pub use address_book::import::{Import, ImportError, ImportFormat, ImportPermit};
 pub use address_book::lists::ContactsRequest;
+pub use address_book::served_card::ServedCard;
 pub use address_book::trash::TrashSelection;
 pub use bundles::BundleImport;
 pub use caller::{AccessEnded, Caller};

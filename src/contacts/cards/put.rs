@@ -166,7 +166,7 @@ impl CardWrite {
         })
     }
 
-    /// Returns the attributes of an address that is only a `LABEL`, if the program drops such lines.
+    /// Returns the attributes of an address that is only a `LABEL`, if the program drops that.
     fn unknown_address<'a>(&self, stored: &'a Attributes) -> Vec<&'a str> {
         let is_label = |(name, bytes): &(&String, &Vec<u8>)| {
             RawProperty::from_attribute(name, bytes).is_some_and(|it| address_label::is_source(&it))

@@ -1,13 +1,10 @@
 //! Reads the cards of the address book, chunk by chunk. No snapshot is held between two chunks, so
 //! neither a large address book nor a slow client takes much memory.
 
-use std::{borrow::Cow, cell::OnceCell, collections::BTreeSet, ops::ControlFlow, sync::Arc, vec};
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, vec};
 
 use grapevine_contacts::{
-    CardVersion,
-    cards::{
-        BOOK_KEY, CardTag, Group, Program, card_name, is_group_card, served_card, uid_of_card,
-    },
+    cards::{BOOK_KEY, Program, card_name, is_group_card},
     membership::touched_groups,
 };
 use grapevine_crdt::Entity;
@@ -15,11 +12,10 @@ use grapevine_model::{Collection, EntityId, Position, Since};
 use grapevine_store::{DeltaBudget, Listing, Snapshot, Store};
 
 use crate::{
-    Caller, Positions, Service, ServiceError, Session, Tag,
+    Caller, Positions, ServedCard, Service, ServiceError, Session,
     address_book::{cards::card_id, group_cards::contact_id},
-    commands::header_tag,
     long_read,
-    search::{load_group, next_group},
+    search::next_group,
 };
 
 /// A chunk ends after the card with which it reaches this size.
@@ -28,82 +24,6 @@ const CHUNK_BYTES: usize = 256 * 1_024;
 const MAX_READ_AT_ONCE: usize = 1_000;
 /// The maximum size in bytes of the changed contacts that are in memory at once.
 const MAX_BYTES_AT_ONCE: usize = 8 * 1_024 * 1_024;
-
-/// The card of a contact or of a group.
-pub struct ServedCard<'a> {
-    snapshot: &'a Snapshot,
-    id: &'a str,
-    entity: Cow<'a, Entity>,
-    /// The group, if it is the card of one.
-    group: Option<Group>,
-    tag: OnceCell<CardTag>,
-}
-
-impl<'a> ServedCard<'a> {
-    /// Reads the card `id`; `None` if there is none.
-    pub(crate) fn read(
-        snapshot: &'a Snapshot,
-        (caller, viewer): (&Caller, &Program),
-        id: &'a str,
-        entity: &'a Entity,
-    ) -> Result<Option<Self>, ServiceError> {
-        let mut group = load_group(snapshot, id, entity)?;
-        if let Some(group) = group.as_mut().filter(|_| caller.limit().is_some()) {
-            let may_see = |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.may_see(&id));
-            group.members.retain(may_see);
-        }
-        let entity = view(snapshot, viewer, entity)?;
-        let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
-        Ok((has_members || entity.is_visible()).then(|| Self {
-            snapshot,
-            id,
-            entity,
-            group,
-            tag: OnceCell::new(),
-        }))
-    }
-
-    fn card_tag(&self) -> &CardTag {
-        self.tag.get_or_init(|| match &self.group {
-            Some(group) => group.tag(&self.entity),
-            None => CardTag::from_entity(&self.entity),
-        })
-    }
-
-    /// Returns the tag, which names this version of the card on every node.
-    #[must_use]
-    pub fn tag(&self) -> Tag {
-        header_tag(self.card_tag())
-    }
-
-    /// Returns the card as text.
-    #[must_use]
-    pub fn text(&self, version: CardVersion) -> String {
-        let (id, entity, tag) = (self.id, &*self.entity, self.card_tag());
-        match &self.group {
-            Some(group) => group.card((id, entity), &self.uids(&group.members), tag, version),
-            None => served_card(id, entity, tag, version).unwrap_or_default(),
-        }
-    }
-
-    /// Returns the `UID`s of members. A member that cannot be read is left out.
-    fn uids(&self, members: &BTreeSet<String>) -> Vec<String> {
-        let uids = members.iter().filter_map(|member| {
-            let entity = self.snapshot.entity(&contact_id(member.clone()).ok()?);
-            Some(uid_of_card(member, &entity.ok()??))
-        });
-        uids.collect()
-    }
-}
-
-/// Returns a contact as the program `viewer` gets it.
-pub(super) fn view<'a>(
-    snapshot: &Snapshot,
-    viewer: &Program,
-    entity: &'a Entity,
-) -> Result<Cow<'a, Entity>, ServiceError> {
-    viewer.view(entity, |group| Ok(snapshot.entity(&contact_id(group)?)?))
-}
 
 /// One event while cards are read.
 pub enum CardEvent<'a> {

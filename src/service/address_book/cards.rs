@@ -17,7 +17,7 @@ use crate::{
     Caller, CardCommand, ContactCommand, Preconditions, Reply, ServedCard, Service, ServiceError,
     Session, Tag, Write,
     access::Principal,
-    address_book::{card_reading::view, group_cards::contact_id},
+    address_book::{group_cards::contact_id, served_card::view},
     commands::{CardOperation, header_tag, sent_tag},
     search::{contact_with_id, contact_with_uid, load_group},
 };

@@ -8,4 +8,5 @@ pub(super) mod export;
 pub(super) mod group_cards;
 pub(super) mod import;
 pub(super) mod lists;
+pub(super) mod served_card;
 pub(super) mod trash;
