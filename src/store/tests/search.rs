@@ -77,7 +77,8 @@ async fn a_start_rebuilds_an_outdated_or_incomplete_search_index() -> TestResult
             transaction.commit()?;
         }
         change_rows(directory.path(), Table::Search, |rows| {
-            assert_eq!(rows.len(), 29 * 8);
+            // The deleted contact has one row, in the trash.
+            assert_eq!(rows.len(), 29 * 9 + 1);
             rows.pop_first();
             rows.insert(b"\x01old\0old\0c1".to_vec(), vec![1]);
         })?;
