@@ -192,6 +192,16 @@ pub fn touched_groups(entity: &Entity) -> impl Iterator<Item = String> {
         .map(|(key, _)| group_of(key))
 }
 
+/// Returns the ids of the groups that the contact left at `since` or later.
+#[must_use]
+pub fn left_groups(entity: &Entity, since: Timestamp) -> Vec<String> {
+    let left = entity.attributes(GROUP_PREFIX).filter(|(_, field)| {
+        let winner = field.winner();
+        winner.value == Value::Tombstone && winner.rank.time() >= since
+    });
+    left.map(|(key, _)| group_of(key)).collect()
+}
+
 /// Moves each membership that `cells` add by name to its group. `find` returns the id and the
 /// current name of the group that a name stands for.
 pub fn assign_groups<E>(

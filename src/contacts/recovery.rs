@@ -17,12 +17,17 @@ pub fn shows_same(one: &Entity, other: &Entity) -> bool {
         let attributes = LwwMap::new(entity).iter();
         attributes.filter(|(name, _)| !is_bookkeeping(name) && !name.starts_with(GROUP_PREFIX))
     };
-    // The name of a group belongs to the group, and its members follow it.
-    let groups = |entity| {
-        let memberships = Membership::read_all(entity).filter(|it| it.name.text.is_some());
-        memberships.map(|it| it.group()).collect::<BTreeSet<_>>()
-    };
-    content(one).eq(content(other)) && groups(one) == groups(other)
+    let [(ids, names), (other_ids, other_names)] = [one, other].map(groups);
+    // A renamed group is the same group, and so is one that was created again under its name.
+    content(one).eq(content(other)) && (ids == other_ids || names == other_names)
+}
+
+/// Returns the ids and the names of the groups that a contact shows.
+fn groups(entity: &Entity) -> (BTreeSet<String>, BTreeSet<String>) {
+    let memberships = Membership::read_all(entity);
+    memberships
+        .filter_map(|it| Some((it.group(), it.name.text?)))
+        .unzip()
 }
 
 /// Returns the cells of the write `stamp` after which `entity` shows what `backup` shows.

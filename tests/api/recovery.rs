@@ -358,3 +358,26 @@ async fn a_recovery_neither_splits_merged_contacts_nor_loses_the_version_in_the_
     assert_eq!(undone["note"], "newer");
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_deleted_group_is_recovered_with_its_members() {
+    let server = TestServer::start().await;
+    let ada = call(&server, "POST", "/v1/contacts", json!({"name": "Ada"})).await;
+    let id = ada["id"].as_str().expect("an id");
+    let card = format!(
+        "BEGIN:VCARD\r\nVERSION:4.0\r\nUID:choir\r\nKIND:group\r\nFN:Choir\r\n\
+         MEMBER:urn:uuid:{id}\r\nEND:VCARD\r\n"
+    );
+    let path = "/dav/contacts/choir.vcf";
+    expect(send(server.request("PUT", path).body(card)).await, 201).await;
+    let groups = async || get(&server, &format!("/v1/contacts/{id}")).await["groups"].clone();
+    assert_eq!(groups().await, json!(["Choir"]));
+    let file = backup(&server).await;
+    delete(&server, path).await;
+    assert_eq!(groups().await, json!([]));
+    recover(&server, &file, "").await;
+    assert_eq!(groups().await, json!(["Choir"]));
+    let again = recover_nothing(&server, &file, "overwrite=true").await;
+    assert_eq!(counts(&again), [0, 0, 2, 0, 0]);
+    server.stop().await;
+}

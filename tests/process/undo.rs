@@ -3,3 +3,4 @@
 mod copy;
 mod how_to;
 mod recover;
+mod wipe;

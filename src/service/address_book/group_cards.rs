@@ -18,7 +18,11 @@ use super::cards::{CardWritten, card_write};
 use crate::{
     Caller, ContactCommand, Preconditions, Service, ServiceError, Session, Write, Writes,
     commands::{CardOperation, header_tag},
-    search::{awaiting_groups, contact_with_uid, derived_group, load_group, outdated_members},
+    long_read,
+    search::{
+        awaiting_groups, contact_with_uid, derived_group, load_group, outdated_members,
+        renamed_groups,
+    },
 };
 
 /// How many contacts enter or leave a group in one commit.
@@ -212,6 +216,17 @@ impl Service {
             let detail = "somebody has just deleted the group; send the card again";
             ServiceError::Unavailable(detail.to_owned())
         })
+    }
+
+    /// Shows restored groups in their members at once. A background loop would do it a bit later.
+    pub(crate) async fn update_group_names(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let snapshot = self.store.snapshot();
+        for group in long_read(move || Ok(renamed_groups(&*snapshot)?)).await? {
+            let change = MembershipChange::Rename(group.name);
+            self.change_members(caller, &group.id, group.members, &change)
+                .await?;
+        }
+        Ok(())
     }
 
     async fn rename_members(

@@ -84,10 +84,16 @@ impl Service {
         selection: TrashSelection,
     ) -> Result<(RestoreResult, String), ServiceError> {
         caller.require(Role::Write)?;
+        let since = match selection {
+            TrashSelection::Ids(_) => None,
+            TrashSelection::Since { since, .. } => Some(since),
+        };
         let (ids, next) = self.select_deleted(caller, &session, selection).await?;
         let writes = ids.into_iter().map(|id| Write {
             id,
-            command: ContactCommand::RestoreDeleted.into(),
+            command: since
+                .map_or(ContactCommand::RestoreDeleted, ContactCommand::RestoreSince)
+                .into(),
             preconditions: Preconditions::default(),
         });
         let mut written = Writes::default();
@@ -104,6 +110,7 @@ impl Service {
                 result.groups += groups;
             }
         }
+        self.update_group_names(caller).await?;
         Ok((result, self.token_after(session, written)))
     }
 

@@ -5,7 +5,7 @@ use grapevine_contacts::{
     Settlement, WriteStamp, cards::name_book, conflicts, edits, has_merged, history, merge_into,
     photo, read_contact, trash::is_deleted_group,
 };
-use grapevine_crdt::{Entity, FieldCell};
+use grapevine_crdt::{Entity, FieldCell, Timestamp};
 use grapevine_model::{EntityId, Role, merged};
 use grapevine_store::Edit;
 use serde_json::Value;
@@ -44,6 +44,8 @@ pub enum ContactCommand {
     Restore,
     /// Brings back a contact or a group, if it is in the trash.
     RestoreDeleted,
+    /// The same, and the contact enters the groups that it left at this time or later.
+    RestoreSince(Timestamp),
     /// Settles the conflict with this id, and all others of its field.
     Settle(String, Settlement),
     /// Replaces all photos by this one.
@@ -105,7 +107,7 @@ impl ContactCommand {
             Self::Patch(_) => "contacts patch",
             Self::Delete => "contacts delete",
             Self::Undo => "contacts undo",
-            Self::Restore | Self::RestoreDeleted => "contacts restore",
+            Self::Restore | Self::RestoreDeleted | Self::RestoreSince(_) => "contacts restore",
             Self::Settle(..) => "contacts settle",
             Self::SetPhoto(_) => "contacts put photo",
             Self::DeletePhoto => "contacts delete photo",
@@ -160,6 +162,7 @@ impl ContactCommand {
                 })
             }
             Self::RestoreDeleted => trash::restore(id, writer),
+            Self::RestoreSince(since) => trash::restore_since(id, since, writer),
             Self::Settle(conflict, settlement) => writer.write(id, |edit| {
                 check(edit.entity)?;
                 visible_contact(id, edit)?;

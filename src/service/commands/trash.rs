@@ -1,10 +1,16 @@
 //! Moves contacts and groups into the trash and out of it.
 
-use grapevine_contacts::{edits, history, trash::is_deleted_group};
+use grapevine_contacts::{
+    cards::group_of_card,
+    edits, history,
+    membership::{MembershipChange, left_groups},
+    trash::{before_deletion, is_deleted_group},
+};
+use grapevine_crdt::Timestamp;
 use grapevine_model::EntityId;
 
 use super::{Reply, Writer, contacts::stamp};
-use crate::ServiceError;
+use crate::{ServiceError, address_book::group_cards::contact_id};
 
 /// Restores the entity `id`. Changes nothing if it is not in the trash.
 pub(super) fn restore(
@@ -20,6 +26,33 @@ pub(super) fn restore(
         };
         Ok((cells.unwrap_or_default(), reply))
     })
+}
+
+/// Like [`restore`]. The contact also enters the groups that it left at `since` or later, because a
+/// program may empty the cards of its groups before it deletes their members.
+pub(super) fn restore_since(
+    id: &EntityId,
+    since: Timestamp,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<Reply, ServiceError> {
+    let reply = restore(id, writer)?;
+    if !matches!(reply, Reply::Restored { contacts: 1, .. }) {
+        return Ok(reply);
+    }
+    for group in left_groups(&writer.entity(id)?, since) {
+        let Ok(card) = contact_id(group.clone()) else {
+            continue;
+        };
+        // If the group is deleted too, that happened later, and the same request restores it.
+        let Some(name) = group_of_card(&before_deletion(&writer.entity(&card)?)) else {
+            continue;
+        };
+        let enter = MembershipChange::Enter(name);
+        writer.write(id, |edit| {
+            Ok((enter.cells(edit.entity, &group, edit.dot, edit.time), ()))
+        })?;
+    }
+    Ok(reply)
 }
 
 /// Deletes the contact `id`, which was merged into the contact `into`.

@@ -104,6 +104,9 @@ impl Recovery<'_> {
                 .await?;
         }
         reading.await.map_err(ServiceError::internal)??;
+        if !self.options.dry_run && report.counts.recovered + report.counts.overwritten > 0 {
+            service.update_group_names(caller).await?;
+        }
         Ok((report, service.token_after(session, written)))
     }
 
