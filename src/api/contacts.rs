@@ -356,6 +356,9 @@ pub struct FieldVersion {
     pub replica: String,
     /// The name of the node that wrote it, if it is known.
     pub node: Option<String>,
+    /// The name of the access token that made the write, or its id if it has no name. Null for a
+    /// write without a token.
+    pub author: Option<String>,
     /// The time of the write (RFC 3339).
     pub at: String,
 }
@@ -393,7 +396,8 @@ pub enum ChangeKind {
 /// A field before and after a change, in the form in which the contact shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FieldChange {
-    /// The field of the contact, such as `note` or `phones`.
+    /// The field of the contact, such as `note` or `phones`. For a merge it is `merged`, with the
+    /// id of the other contact as the element and its name as the value.
     pub field: String,
     /// The id of the entry or the name of the group, if the field is a list.
     pub element: Option<String>,
@@ -412,6 +416,9 @@ pub struct ContactChange {
     pub replica: String,
     /// The name of the node that wrote it, if it is known.
     pub node: Option<String>,
+    /// The name of the access token that made the write, or its id if it has no name. Null for a
+    /// write without a token.
+    pub author: Option<String>,
     /// What happened.
     pub change: ChangeKind,
     /// The fields that changed.

@@ -37,9 +37,9 @@ pub struct Duplicates {
     pub reason: DuplicateReason,
     /// The shared phone number, address or name, in the form that is compared.
     pub value: String,
-    /// The first 100 contacts of the group.
+    /// The contacts. Only the first 100 that share the value are compared.
     pub contacts: Vec<ContactName>,
-    /// Whether more contacts than these share it.
+    /// Whether the group has all 100, and more contacts share the value.
     pub more: bool,
 }
 

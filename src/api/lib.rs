@@ -21,6 +21,7 @@ mod problem_kind;
 mod recovery;
 pub mod session;
 mod sets;
+mod summary;
 mod tokens;
 mod topics;
 mod trash;
@@ -60,6 +61,7 @@ pub use recovery::{
     RecoveryReport,
 };
 pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry};
+pub use summary::{ContactsSummary, GroupSize};
 pub use tokens::{NewToken, Ticket, TokenDraft, TokenInfo};
 pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
 pub use trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};

@@ -19,6 +19,8 @@ pub struct TrashEntry {
     pub deleted_at: String,
     /// The name of the node that deleted it, if it is known.
     pub node: Option<String>,
+    /// The name of the access token that deleted the contact, if the request had one.
+    pub author: Option<String>,
     /// The id of the contact that this one was merged into; null if it was only deleted.
     pub merged_into: Option<String>,
     /// The contact as it was; null for a group. Its photo can be downloaded after it is restored.

@@ -332,11 +332,10 @@ async fn conflicts(
             printable(&field),
             text(&conflict.lost.value),
             text(&conflict.shown.value),
-            conflict
-                .lost
-                .node
-                .as_deref()
-                .map_or_else(|| "-".to_owned(), printable),
+            history::writer(
+                conflict.lost.node.as_deref().unwrap_or("-"),
+                conflict.lost.author.as_deref(),
+            ),
             conflict.lost.at.clone(),
         ]
     })

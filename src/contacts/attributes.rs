@@ -33,6 +33,10 @@ pub(super) const CARD_NAME: &str = "card_name";
 pub(super) const CARD_UID: &str = "card_uid";
 /// The prefix of attributes that name the contacts that were merged into this one.
 pub(super) const MERGED_PREFIX: &str = "merged/";
+/// The prefix of attributes that list what the merge with another contact added, for its undo.
+pub(super) const ADDED_PREFIX: &str = "added/";
+/// The access tokens that wrote the cells: see [`authors`](super::authors).
+pub(super) const AUTHORS: &str = "access_tokens";
 pub(super) const GROUP_PREFIX: &str = "groups/";
 /// The prefix of the attributes with the card that each address book program sent last.
 pub(super) const RECEIPT_PREFIX: &str = "receipt/";
@@ -42,12 +46,15 @@ pub(super) const AWAITED_PREFIX: &str = "member/";
 pub(super) const FORMER_PREFIX: &str = "former/";
 
 /// Attributes for bookkeeping. A user does not write them, so they have no conflicts to show.
-const BOOKKEEPING: [&str; 6] = [CREATED, TOUCHED, SOURCE, REQUEST, CARD_NAME, CARD_UID];
+const BOOKKEEPING: [&str; 7] = [
+    AUTHORS, CREATED, TOUCHED, SOURCE, REQUEST, CARD_NAME, CARD_UID,
+];
 
 /// Whether an attribute is for bookkeeping, and not written by the user.
 pub(super) fn is_bookkeeping(attribute: &str) -> bool {
     BOOKKEEPING.contains(&attribute)
         || attribute.starts_with(MERGED_PREFIX)
+        || attribute.starts_with(ADDED_PREFIX)
         || attribute.starts_with(RECEIPT_PREFIX)
 }
 

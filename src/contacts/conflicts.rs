@@ -19,6 +19,7 @@ use serde_json::{Value as Json, json};
 
 use super::{
     attributes::{TOUCHED, is_bookkeeping, is_contact},
+    authors::author_of,
     element::{Element, Kind},
     membership::Membership,
     name_parts::NameParts,
@@ -36,6 +37,8 @@ pub struct Version {
     pub deleted: bool,
     /// The replica id of the writer.
     pub replica: ReplicaId,
+    /// The name of the access token that made the write.
+    pub author: Option<String>,
     /// The time of the write.
     pub at: Timestamp,
 }
@@ -83,9 +86,9 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
             continue;
         }
         let (api_field, element) = split_named(name, field.cells().filter_map(Cell::bytes));
-        let winner = Version::read(name, field.winner());
+        let winner = Version::read(entity, name, field.winner());
         for cell in field.conflicts() {
-            let lost = Version::read(name, cell);
+            let lost = Version::read(entity, name, cell);
             // A membership loses only to a removal, and only if somebody had added it.
             let membership = cell.bytes().and_then(|it| Membership::decode(name, it));
             let is_copy = membership.is_some_and(|it| it.former.is_some() || !winner.deleted);
@@ -160,13 +163,14 @@ impl ConflictPosition {
 }
 
 impl Version {
-    fn read(attribute: &str, cell: &Cell) -> Self {
+    fn read(entity: &Entity, attribute: &str, cell: &Cell) -> Self {
         Self {
             value: cell
                 .bytes()
                 .map_or(Json::Null, |bytes| json_value(attribute, bytes)),
             deleted: cell.value == Value::Tombstone,
             replica: cell.dot.replica,
+            author: author_of(entity, cell.dot),
             at: cell.rank.time(),
         }
     }

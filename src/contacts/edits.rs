@@ -7,8 +7,8 @@ use grapevine_model::{Difference, difference, merged};
 use super::{
     Region,
     attributes::{
-        Attributes, CARD_NAME, CARD_UID, CREATED, MERGED_PREFIX, RECEIPT_PREFIX, REQUEST, SCALARS,
-        SOURCE, TOUCHED,
+        ADDED_PREFIX, AUTHORS, Attributes, CARD_NAME, CARD_UID, CREATED, MERGED_PREFIX,
+        RECEIPT_PREFIX, REQUEST, SCALARS, SOURCE, TOUCHED,
     },
     contact::{Contact, encode_time, request},
     draft::ContactDraft,
@@ -186,6 +186,8 @@ pub(super) fn diff(
     let visible = entity.is_visible();
     if visible {
         let own = [
+            AUTHORS,
+            ADDED_PREFIX,
             CREATED,
             TOUCHED,
             MERGED_PREFIX,
@@ -198,6 +200,11 @@ pub(super) fn diff(
         // A restored contact keeps the time of its creation.
         let created = target.entry(CREATED.to_owned());
         created.or_insert_with(|| encode_time(stamp.time));
+        // The cell that names the author replaces this one, and must not change the version.
+        if let Some((_, authors)) = entity.attributes(AUTHORS).next() {
+            let bytes = authors.winner().bytes();
+            target.extend(bytes.map(|bytes| (AUTHORS.to_owned(), bytes.to_vec())));
+        }
     }
     let Difference { set, deleted } = difference(entity, &target, stamp.dot, stamp.time);
     let mut cells = [set, deleted].concat();

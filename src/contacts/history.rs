@@ -13,9 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::{
-    attributes::{Attributes, NAME, is_bookkeeping, last_values, visible},
+    attributes::{ADDED_PREFIX, AUTHORS, Attributes, NAME, is_bookkeeping, last_values, visible},
+    authors::author_of,
     conflicts::{json_value, split_named},
     edits::{WriteStamp, delete, diff},
+    merge::MergeRecord,
     photo::view::{self as photo, PHOTO},
     trash::is_deleted_group,
 };
@@ -25,6 +27,7 @@ pub use grapevine_api::{ChangeKind, FieldChange};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContactVersion {
     by: ReplicaId,
+    author: Option<String>,
     was_visible: bool,
     is_visible: bool,
     /// The old values of the changed attributes; `None` if an attribute did not exist.
@@ -43,15 +46,17 @@ impl ContactVersion {
         let names: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(name, _)| name).collect();
         let changed: BTreeMap<String, Option<Vec<u8>>> = names
             .into_iter()
-            .filter(|name| old.get(name) != new.get(name))
+            .filter(|name| *name != AUTHORS && old.get(name) != new.get(name))
             .map(|name| (name.to_owned(), old.get(name).map(<[u8]>::to_vec)))
             .collect();
-        if changed.keys().all(|name| is_bookkeeping(name)) {
+        let is_hidden = |name: &String| is_bookkeeping(name) && !name.starts_with(ADDED_PREFIX);
+        if changed.keys().all(is_hidden) {
             return None;
         }
         let newest = after.dots().difference(&before.dots()).last().copied()?;
         Some(Self {
             by: newest.replica,
+            author: author_of(after, newest),
             was_visible: before.is_visible(),
             is_visible: after.is_visible(),
             before: changed,
@@ -62,6 +67,22 @@ impl ContactVersion {
     #[must_use]
     pub const fn by(&self) -> ReplicaId {
         self.by
+    }
+
+    /// The name of the access token that made the change.
+    #[must_use]
+    pub fn author(&self) -> Option<&str> {
+        self.author.as_deref()
+    }
+
+    /// If the change is a merge or the undo of one, returns the id of the other contact, and
+    /// whether it was merged before the change.
+    #[must_use]
+    pub fn merged_contact(&self) -> Option<(&str, bool)> {
+        let mut before = self.before.iter();
+        let merged =
+            before.find_map(|(name, old)| Some((name.strip_prefix(ADDED_PREFIX)?, old.is_some())));
+        merged.filter(|_| self.kind() == ChangeKind::Edited)
     }
 
     /// The kind of the change.
@@ -83,6 +104,20 @@ impl ContactVersion {
                 Some(bytes) => visible.insert(name.clone(), bytes.clone()),
                 None => visible.remove(name),
             };
+            if let (Some(other), ChangeKind::Edited) =
+                (name.strip_prefix(ADDED_PREFIX), self.kind())
+            {
+                let name = |bytes: Option<&Vec<u8>>| {
+                    let record = bytes.and_then(|bytes| MergeRecord::decode(bytes));
+                    record.map_or(Json::Null, |record| record.name.into())
+                };
+                fields.push(FieldChange {
+                    field: "merged".to_owned(),
+                    element: Some(other.to_owned()),
+                    before: name(before.as_ref()),
+                    after: name(after.as_ref()),
+                });
+            }
             if is_bookkeeping(name) {
                 continue;
             }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use grapevine_crdt::{Entity, LwwMap};
 
 use super::{
+    address_parts::AddressParts,
     attributes::{MERGED_PREFIX, NAME, NICKNAME, ORGANIZATION, is_contact},
     cards::{awaited_members, former_names, group_of_card},
     element::{Element, Kind},
@@ -37,6 +38,9 @@ pub(crate) const MAX_INDEXED_WORDS: usize = 512;
 pub(crate) const MAX_INDEXED_ELEMENTS: usize = 256;
 /// Longer groups, numbers and addresses are not in the index.
 const MAX_PART_BYTES: usize = 512;
+
+/// Further fields whose words are in the index. They come last, if the limit leaves room.
+const SEARCHED: [&str; 3] = ["title", "department", "address"];
 
 /// The lists of the index. The value is the first byte of their rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -195,7 +199,7 @@ impl ContactTerms {
         }
         let (mut name, mut nickname, mut organization) = <(String, String, String)>::default();
         let (mut phones, mut emails, mut groups) = (Vec::new(), Vec::new(), Vec::new());
-        let mut merged = Vec::new();
+        let (mut merged, mut texts) = (Vec::new(), Vec::new());
         let mut parts = NameParts::default();
         for (attribute, bytes) in LwwMap::new(entity).iter() {
             if attribute == NAME {
@@ -214,6 +218,12 @@ impl ContactTerms {
                 phones.push(phone);
             } else if let Some(email) = element(attribute, bytes, Kind::Email) {
                 emails.push(email.content);
+            } else if let Some(address) = element(attribute, bytes, Kind::Address) {
+                let parts = AddressParts::from_content(&address.content).into_parts();
+                let [_, _, _, locality, region, _, country] = parts;
+                texts.extend([locality, region, country].into_iter().flatten());
+            } else if SEARCHED.contains(&attribute) {
+                texts.push(String::from_utf8_lossy(bytes).into_owned());
             }
         }
         phones.truncate(MAX_INDEXED_ELEMENTS);
@@ -264,6 +274,9 @@ impl ContactTerms {
             if is_part(&group) {
                 terms.groups.insert(group);
             }
+        }
+        for text in texts {
+            terms.add_words(&fold(&text));
         }
         Some(terms)
     }
@@ -448,6 +461,7 @@ mod tests {
                 "2 442079460000|dang le|x",
                 "2 79460000|dang le|x",
                 "2 astrom|dang le|x",
+                "2 captain|dang le|x",
                 "2 co|dang le|x",
                 "2 example|dang le|x",
                 "2 friends|dang le|x",

@@ -6,6 +6,7 @@
 
 mod address_parts;
 mod attributes;
+mod authors;
 pub mod cards;
 mod collection;
 #[cfg(test)]
@@ -14,6 +15,7 @@ pub mod conflicts;
 mod contact;
 pub mod csv;
 mod draft;
+mod duplicates;
 pub mod edits;
 mod element;
 pub mod fold;
@@ -40,17 +42,19 @@ pub mod trash;
 mod trim;
 pub mod vcard;
 
+pub use authors::add_author;
 pub use collection::SCHEMA;
 pub use conflicts::{Conflict, Settlement, Version};
 pub use contact::{Contact, Entry, read_contact};
 pub use draft::ContactDraft;
+pub use duplicates::duplicate_groups;
 pub use edits::{Change, Creation, WriteStamp};
 pub use fold::is_same_text;
 pub use grapevine_model::Region;
 pub use history::{ChangeKind, ContactVersion, FieldChange};
 pub use identity::{CardIdentity, Source};
 pub use index::{ContactTerms, IndexList, IndexRow};
-pub use merge::{has_merged, merge_into};
+pub use merge::{has_merged, merge_into, unmerge};
 pub use name_parts::NameParts;
 pub use order::{ContactOrder, OrderRow, SortBy, SortLocale};
 pub use photo::image_type::sniffed as sniffed_image;

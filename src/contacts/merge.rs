@@ -1,19 +1,24 @@
 //! Merges two contacts into one.
 //!
 //! The same commit deletes the other contact. The remaining contact remembers which contacts were
-//! merged into it, so that a repeated request succeeds even after the deletion.
+//! merged into it, so that a repeated request succeeds even after the deletion. It also
+//! remembers what each merge added, so that any node can undo the merge.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::{Entity, FieldCell, LwwMap};
+use grapevine_model::short_hash;
+use grapevine_util::codec;
+use serde::{Deserialize, Serialize};
 
 use super::{
-    attributes::{MERGED_PREFIX, REQUEST, SOURCE},
+    attributes::{ADDED_PREFIX, Attributes, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SOURCE, TOUCHED},
     contact::Contact,
     draft::ContactDraft,
     edits::{WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
     fold::fold,
+    membership::Membership,
     phone_digits::PhoneDigits,
     raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
     rules::InvalidField,
@@ -27,6 +32,44 @@ pub(crate) const MAX_MERGED: usize = 100;
 pub(super) const SINGLE: [&str; 10] = [
     "VERSION", "N", "FN", "UID", "REV", "PRODID", "BDAY", "GENDER", "KIND", "PHOTO",
 ];
+
+/// What a merge added to the remaining contact.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct MergeRecord {
+    /// The name of the other contact.
+    pub(super) name: String,
+    /// The added attributes, each with a hash of its value.
+    added: BTreeMap<String, u128>,
+    /// The names of the added groups. Their attributes are chosen later in the write.
+    groups: Vec<String>,
+}
+
+impl MergeRecord {
+    const FORMAT: u8 = 1;
+
+    fn new([current, other]: [Contact; 2], entity: &Entity, target: &Attributes) -> Self {
+        let added = target
+            .iter()
+            .filter(|(name, _)| !name.starts_with(GROUP_PREFIX));
+        let added = added.filter(|(name, _)| LwwMap::new(entity).get(name).is_none());
+        let added = added.map(|(name, bytes)| (name.clone(), short_hash(bytes)));
+        let groups = other.groups.into_iter();
+        Self {
+            name: other.name,
+            added: added.collect(),
+            groups: groups.filter(|it| !current.groups.contains(it)).collect(),
+        }
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        codec::decode_versioned(Self::FORMAT, bytes).ok()
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        codec::encode_versioned(Self::FORMAT, self)
+            .expect("a record is far smaller than the limit of the codec")
+    }
+}
 
 /// Returns the cells that merge the contact `other` into the contact `entity`. They add what
 /// `entity` lacks: single values, phones, e-mail addresses, web addresses, postal addresses,
@@ -82,7 +125,36 @@ pub fn merge_into(
             .take(free)
             .map(|(name, source)| (name, source.to_vec())),
     );
+    if free > 0 {
+        let record = MergeRecord::new([current, second], entity, &target);
+        target.insert(format!("{ADDED_PREFIX}{other_id}"), record.encode());
+    }
     Ok(diff(entity, target, stamp).0)
+}
+
+/// Returns the cells that undo the merge of the contact `other_id` into `entity`. They delete the
+/// values that the merge added, unless somebody has changed them since.
+#[must_use]
+pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
+    let map = LwwMap::new(entity);
+    let own = [ADDED_PREFIX, MERGED_PREFIX].map(|prefix| format!("{prefix}{other_id}"));
+    let record = map.get(&own[0]).and_then(MergeRecord::decode);
+    let MergeRecord { added, groups, .. } = record.unwrap_or_default();
+    let groups = groups
+        .iter()
+        .flat_map(|name| Membership::to_leave(entity, name));
+    let always: Vec<String> = groups.chain(own).collect();
+    let removed = map.iter().filter(|(name, bytes)| {
+        always.iter().any(|it| it == name) || added.get(*name) == Some(&short_hash(bytes))
+    });
+    let mut cells: Vec<FieldCell> = removed
+        .flat_map(|(name, _)| map.unset(name, stamp.dot, stamp.time))
+        .collect();
+    if !cells.is_empty() {
+        // Tombstones are garbage-collected, so `touched` records the time of the edit.
+        cells.extend(map.set(TOUCHED, &[], stamp.dot, stamp.time));
+    }
+    cells
 }
 
 /// Whether `other` was merged into the contact that `entity` shows.

@@ -33,7 +33,7 @@ pub(crate) const MAX_GROUP_CHARS: usize = 128;
 pub(crate) const MAX_ELEMENT_ID_CHARS: usize = 64;
 
 /// Paths below `/v1/contacts/` that are not contacts.
-const RESERVED_IDS: [&str; 3] = ["import", "export", "duplicates"];
+const RESERVED_IDS: [&str; 4] = ["import", "export", "duplicates", "summary"];
 
 /// Returns the key under which the contact `id` is stored. A UUID becomes lower case with hyphens,
 /// in whatever form it was written. Other ids may have letters, digits and `-`, `_`, `.`, `~`, `@`,

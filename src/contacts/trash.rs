@@ -8,7 +8,10 @@
 use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, ReplicaId, Timestamp};
 use grapevine_model::DELETION_PREFIX;
 
-use super::attributes::{KIND, NAME};
+use super::{
+    attributes::{KIND, NAME},
+    authors::author_of,
+};
 
 /// The facts about the deletion of a contact or a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +22,8 @@ pub struct Deletion {
     pub at: Timestamp,
     /// The replica id of its writer.
     pub by: ReplicaId,
+    /// The name of its access token.
+    pub author: Option<String>,
     /// The id of the contact that this one was merged into.
     pub merged_into: Option<String>,
 }
@@ -42,6 +47,7 @@ impl Deletion {
             name: String::from_utf8_lossy(name.bytes()?).into_owned(),
             at: mark.rank.time(),
             by: mark.dot.replica,
+            author: author_of(entity, mark.dot),
             merged_into: (!merged_into.is_empty()).then(|| merged_into.to_owned()),
         })
     }

@@ -42,9 +42,10 @@ const PLACEHOLDER: &str = "/web/VERSION/";
 /// they import each other.
 const PRELOADS: &str = "<!-- preloads -->";
 /// The scripts that the page imports on demand, or never.
-const NOT_PRELOADED: [&str; 5] = [
+const NOT_PRELOADED: [&str; 6] = [
     "page/texts/",
     "page/lazy_views/",
+    "page/vendor/qr.js",
     SERVICE_WORKER,
     CLIENT,
     "client/types.js",

@@ -17,7 +17,7 @@ use super::{
     HttpState, batch, bundle,
     cluster::{health, log_level, members, metrics},
     contacts::{
-        conflicts, contact, duplicates, export, history, import, list, merge, photo, trash,
+        conflicts, contact, duplicates, export, history, import, list, merge, photo, summary, trash,
     },
     counters, dav, kv, leases,
     live::{changes, watch},
@@ -58,6 +58,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
         .routes(routes!(import::import))
         .routes(routes!(export::get))
         .routes(routes!(duplicates::list))
+        .routes(routes!(summary::get))
         .routes(routes!(
             contact::get,
             contact::put,
@@ -71,7 +72,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
         .routes(routes!(trash::list))
         .routes(routes!(trash::restore))
         .routes(routes!(conflicts::list_all))
-        .routes(routes!(merge::post))
+        .routes(routes!(merge::post, merge::delete))
+        .routes(routes!(merge::preview))
         .routes(routes!(conflicts::list))
         .routes(routes!(conflicts::choose))
         .routes(routes!(conflicts::dismiss))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_config::AuditLog;
-use grapevine_model::{Collection, EntityId, Limit, Role};
+use grapevine_model::{Collection, EntityId, Grant, Limit, Role};
 use grapevine_util::clock::WallClock;
 
 use super::{RequestSource, ServiceError, audit};
@@ -144,6 +144,14 @@ impl Caller {
         }
     }
 
+    /// Returns the access token of the client, if it has one.
+    pub(crate) const fn grant(&self) -> Option<&Arc<Grant>> {
+        match &self.principal {
+            Principal::By(grant) => Some(grant),
+            Principal::Open | Principal::Owner => None,
+        }
+    }
+
     /// Returns a short digest of the id of the access token, or zeros without a token. Counters use
     /// it to tell writers apart.
     #[must_use]
@@ -171,6 +179,14 @@ impl Caller {
     pub(super) fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
         audit::refused(self.audit, &self.source, Some(&self.principal), id);
         ServiceError::Forbidden(detail)
+    }
+}
+
+/// Returns the name under which an access token appears in the history and conflicts of contacts.
+pub(crate) fn author(grant: &Grant) -> String {
+    match grant.name() {
+        "" => grant.id().to_string(),
+        name => name.to_owned(),
     }
 }
 

@@ -2,6 +2,7 @@
 //! role and its limit, every node requires tokens once the first exists, and an operator can always
 //! get in.
 
+mod authors;
 mod bad_tokens;
 mod first_token;
 mod isolation;

@@ -9,9 +9,11 @@ mod history;
 mod import;
 mod import_large;
 mod interrupted_import;
+mod merges;
 mod phones;
 mod photo;
 mod reports;
+mod summary;
 mod trash;
 
 use serde_json::{Value, json};

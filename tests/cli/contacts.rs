@@ -282,7 +282,7 @@ async fn contacts_are_found_and_merged() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let node = node(directory.path(), "one", &[]).await;
     let node = url(&node);
-    let phone = ["--phone", "+44 20 7946 0000"];
+    let phone = ["--phone", "mobile=+44 20 7946 0000"];
     let add = |id: &'static str, name: &'static str, group: &'static str| {
         let arguments = ["contacts", "add", name, "--id", id, "--group", group];
         text_of(&node, &[&arguments[..], &phone].concat())

@@ -31,12 +31,17 @@ pub(crate) async fn list(
         let by = change.node.as_deref().unwrap_or(&change.replica);
         [
             change.at.clone(),
-            printable(by),
+            writer(by, change.author.as_deref()),
             text(&json!(change.change)),
             fields.collect::<Vec<_>>().join("; "),
         ]
     })
     .await
+}
+
+/// Returns the node of a write, with its access token if it had one.
+pub(crate) fn writer(node: &str, author: Option<&str>) -> String {
+    printable(&author.map_or_else(|| node.to_owned(), |author| format!("{author} on {node}")))
 }
 
 /// Returns the value of a field as one line.

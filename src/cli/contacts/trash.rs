@@ -60,11 +60,12 @@ impl Trash {
         let header = ["ID", "NAME", "DELETED", "BY", "NOTE"];
         list_limit::print(output, entries, &self.limit, header, |entry| {
             let node = entry.node.as_deref().unwrap_or("-");
+            let writer = super::history::writer(node, entry.author.as_deref());
             [
                 &entry.id,
                 &entry.name,
                 &entry.deleted_at,
-                node,
+                writer.as_str(),
                 &note(entry),
             ]
             .map(printable)

@@ -14,7 +14,8 @@ use crate::{
 
 /// List possible duplicate contacts
 ///
-/// Contacts of a group share a phone number, an address or a name.
+/// Contacts of a group share a name, a phone number or an e-mail address. A number or an address
+/// counts only if it is personal, or if the names fit each other.
 #[utoipa::path(
     get, path = "/v1/contacts/duplicates", tag = "contacts", operation_id = "listDuplicates",
     params(PageQuery, SessionTokenHeader),

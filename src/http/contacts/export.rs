@@ -8,6 +8,7 @@ use grapevine_api::ExportFormat;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::contact::contact_id;
 use crate::{
     openapi::describe::SessionTokenHeader,
     problem::Problem,
@@ -84,6 +85,9 @@ pub(crate) struct ExportQuery {
     /// Export only the contacts in this group.
     #[param(example = "friends", max_length = 128)]
     group: Option<String>,
+    /// Export only the contacts with these ids, separated by commas.
+    #[param(example = "ada,ada-2", pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@,-]*$")]
+    ids: Option<String>,
 }
 
 /// Export contacts to a file
@@ -107,11 +111,14 @@ pub(crate) async fn get(request: ApiRequest<ExportQuery>) -> ApiResult {
     let format = format_of(query, request.headers())?;
     let (search, group) = (query.q.as_deref(), query.group.as_deref());
     let search = search.unwrap_or_default();
+    let ids = query.ids.as_deref();
+    let ids = ids.map(|ids| ids.split(',').map(contact_id).collect());
+    let ids = ids.transpose()?;
     let (caller, session) = (&request.caller, &request.session);
     let export = request
         .state
         .export_contacts(caller, session, format, search, group);
-    let mut response = Response::new(streamed(export.await?).await?);
+    let mut response = Response::new(streamed(export.await?.only(ids)).await?);
     let (media_type, disposition) = match format {
         ExportFormat::VCard3 => ("text/vcard; version=3.0; charset=utf-8", VCARDS),
         ExportFormat::VCard4 => ("text/vcard; version=4.0; charset=utf-8", VCARDS),

@@ -63,7 +63,8 @@ pub(crate) async fn history(
 /// Undo the last change of a contact
 ///
 /// This undoes the last change that this node received. The undo is an edit: it merges with changes
-/// of other nodes that this node has not seen. A second undo restores the change.
+/// of other nodes that this node has not seen. A second undo restores the change. The undo of a
+/// merge also restores the other contact.
 #[utoipa::path(
     post, path = "/v1/contacts/{id}/undo", tag = "contacts", operation_id = "undoContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),

@@ -51,8 +51,9 @@ const FIELDS: [&str; 22] = [
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ContactsQuery {
-    /// Search text: each word must begin a word of the name, the organization, a group or an e-mail
-    /// address, or the digits of a phone number. The best matches come first.
+    /// Search text: each word must begin a word of the name, organization, department, job title,
+    /// town, region, country, a group or an e-mail address, or the digits of a phone number. The
+    /// best matches come first.
     #[param(example = "lov", max_length = 64)]
     q: Option<String>,
     /// List only the contacts in this group.

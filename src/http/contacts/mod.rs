@@ -9,4 +9,5 @@ pub(super) mod import;
 pub(super) mod list;
 pub(super) mod merge;
 pub(super) mod photo;
+pub(super) mod summary;
 pub(super) mod trash;

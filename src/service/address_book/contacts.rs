@@ -134,6 +134,7 @@ impl Service {
                     at: rfc3339(*at),
                     replica: version.by().to_string(),
                     node: names.get(&version.by()).cloned(),
+                    author: version.author().map(str::to_owned),
                     change: version.kind(),
                     fields,
                 };
@@ -187,6 +188,7 @@ fn conflict_to_api(id: &EntityId, conflict: conflicts::Conflict, names: &NodeNam
         deleted: version.deleted,
         replica: version.replica.to_string(),
         node: names.get(&version.replica).cloned(),
+        author: version.author,
         at: rfc3339(version.at),
     };
     Conflict {

@@ -4,7 +4,7 @@
 //! the time is exported exactly once. No snapshot is held between two chunks, so a slow client
 //! costs nothing.
 
-use std::ops::ControlFlow;
+use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_api::ExportFormat;
 use grapevine_contacts::{
@@ -29,6 +29,8 @@ pub struct Export {
     format: ExportFormat,
     query: ContactQuery,
     group: Option<String>,
+    /// The contacts that are left, if only some are exported.
+    ids: Option<BTreeSet<EntityId>>,
     /// The text that is not returned yet.
     chunk: Vec<u8>,
     /// The last exported contact.
@@ -55,6 +57,7 @@ impl Service {
             format,
             query,
             group: group.map(str::to_owned),
+            ids: None,
             chunk: match format {
                 ExportFormat::VCard3 | ExportFormat::VCard4 => Vec::new(),
                 ExportFormat::Csv => csv_header(),
@@ -66,6 +69,12 @@ impl Service {
 }
 
 impl Export {
+    /// Limits the export to the contacts `ids`, if they are given.
+    #[must_use]
+    pub fn only(self, ids: Option<BTreeSet<EntityId>>) -> Self {
+        Self { ids, ..self }
+    }
+
     fn includes(&self, entity: &Entity) -> bool {
         let is_search = !self.query.readings().is_empty();
         if !is_search && self.group.is_none() {
@@ -90,6 +99,17 @@ impl Export {
 
     /// Reads contacts from one snapshot until there is a chunk or the scan limit is reached.
     fn read_some(&mut self) -> Result<(), StoreError> {
+        if let Some(ids) = &mut self.ids {
+            let next = ids.pop_first();
+            self.has_ended = next.is_none();
+            if let Some(id) = next
+                && let Some(entity) = self.store.snapshot().entity(&id)?
+                && self.includes(&entity)
+            {
+                self.write(&id, &entity);
+            }
+            return Ok(());
+        }
         let after = self.after.take();
         let listing = Listing {
             collection: Collection::Contacts,

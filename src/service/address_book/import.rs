@@ -14,6 +14,7 @@ use encoding_rs::Encoding;
 use grapevine_api::{CardReport, CardStatus, ImportCounts, InvalidField};
 use grapevine_contacts::{
     Card, CardReader, Change, Groups, Region, RejectedCard, Source, UnreadableFile, WriteStamp,
+    add_author,
     csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
     vcard::edit::{self, CardOwner},
 };
@@ -27,7 +28,7 @@ use tokio::{
 
 use crate::{
     Caller, Service, ServiceError, Session, WriteReceipt, Writes, audit::AuditEntry,
-    commands::assign_current_groups, search::find_card_owner,
+    caller::author, commands::assign_current_groups, search::find_card_owner,
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
@@ -368,13 +369,15 @@ impl Import {
     ) -> Result<(), ServiceError> {
         let _writing = self.service.begin_writing()?;
         let region = self.service.region;
+        let author = self.permit.caller.grant().map(|grant| author(grant));
         // `pop` takes the last card first.
         cards.reverse();
         while !cards.is_empty() {
+            let author = author.clone();
             let write = move |batch: &mut BatchWriter<'_, '_>| {
                 let mut results = Vec::with_capacity(cards.len());
                 while let Some(card) = cards.pop() {
-                    match card.write(batch, region) {
+                    match card.write(batch, region, author.as_deref()) {
                         Err(WriteError::Store(StoreError::Overloaded)) if !results.is_empty() => {
                             cards.push(card);
                             break;
@@ -431,6 +434,7 @@ impl ResolvedCard {
         &self,
         batch: &mut BatchWriter<'_, '_>,
         region: Option<Region>,
+        author: Option<&str>,
     ) -> Result<(Change, WriteReceipt), WriteError<InvalidField>> {
         batch.check_space()?;
         let written = batch.write(&self.id, |context| {
@@ -444,6 +448,9 @@ impl ResolvedCard {
             let (mut cells, change) = edit::import(context.entity, &self.card, to, stamp)?;
             if let Err(error) = assign_current_groups(&context, &mut cells) {
                 return Ok((Vec::new(), Err(error)));
+            }
+            if let Some(author) = author {
+                add_author(context.entity, &mut cells, author);
             }
             let written = WriteReceipt::new(&self.id, &context, &cells);
             Ok((cells, Ok((change, written))))

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_api::Duplicates;
+use grapevine_api::{ContactsSummary, Duplicates};
 use grapevine_contacts::{Contact, ContactOrder, ContactQuery, SortBy, SortLocale, read_contact};
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
-    search::{VisitOutcome, list_contacts, list_duplicates, search},
+    search::{VisitOutcome, list_contacts, list_duplicates, search, summarize},
 };
 
 /// A page of the address book that a client asks for.
@@ -169,6 +169,17 @@ impl Service {
             items: page.items,
             next: encode_cursor(page.next.map(|at| ListCursor { list, at }))?,
         })
+    }
+
+    /// Counts the contacts, and the members of each group.
+    pub async fn contacts_summary(
+        &self,
+        caller: &Caller,
+        session: &Session,
+    ) -> Result<ContactsSummary, ServiceError> {
+        caller.check_all(Collection::Contacts, "")?;
+        let reader = self.read(caller, session).await?;
+        long_read(move || Ok(summarize(&*reader.snapshot)?)).await
     }
 
     /// Lists groups of contacts that may be the same person.

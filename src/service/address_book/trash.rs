@@ -62,6 +62,7 @@ impl Service {
                 name: deletion.name,
                 deleted_at: rfc3339(deletion.at),
                 node: names.get(&deletion.by).cloned(),
+                author: deletion.author,
                 merged_into: deletion.merged_into,
                 contact: read_contact(id.key(), &entity),
             };

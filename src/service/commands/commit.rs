@@ -155,6 +155,7 @@ impl Service {
             region: self.region,
             writer: caller.writer(),
             only: caller.limit().map(|limit| limit.collection),
+            grant: caller.grant().cloned(),
         }
     }
 }

@@ -2,21 +2,22 @@
 
 use grapevine_contacts::{
     Change, Contact, ContactDraft, ContactVersion, Creation, NewPhoto, PhotoContent, Region,
-    Settlement, WriteStamp, cards::name_book, conflicts, edits, has_merged, history, merge_into,
-    photo, read_contact, trash::is_deleted_group,
+    Settlement, WriteStamp, cards::name_book, conflicts, edits, history, photo, read_contact,
+    trash::is_deleted_group,
 };
 use grapevine_crdt::{Entity, FieldCell, Timestamp};
-use grapevine_model::{EntityId, Role, merged};
+use grapevine_model::{EntityId, merged};
 use grapevine_store::Edit;
 use serde_json::Value;
 
 use super::{
-    CardCommand, Command, Reply, Write, Writer,
+    CardCommand, Reply, Writer,
     cards::{assign_stale_groups, card_tag},
+    contact_merges::{OtherContact, run_merge, run_unmerge, undo_merge},
     trash,
 };
 use crate::{
-    Caller, IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Session, Tag,
+    IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag,
     address_book::contacts::{no_contact, no_photo},
 };
 
@@ -61,42 +62,8 @@ pub enum ContactCommand {
     /// Merges another contact into this one, and deletes the other. Both happen in one commit, so a
     /// node always has at least one of the two.
     Merge(OtherContact),
-}
-
-/// The contact that is merged into another. Only [`Service::merge_contacts`] makes it, because it
-/// checks the rights to both.
-#[derive(Debug)]
-pub struct OtherContact(EntityId);
-
-impl Service {
-    /// Merges the contact `other` into the contact `id`, and deletes it.
-    pub async fn merge_contacts(
-        &self,
-        caller: &Caller,
-        session: Session,
-        [id, other]: [EntityId; 2],
-        preconditions: Preconditions,
-    ) -> Result<(Reply, String), ServiceError> {
-        if id == other {
-            let detail = "`other` must be the id of a different contact";
-            return Err(ServiceError::malformed("other", detail));
-        }
-        caller.check(&other)?;
-        let _writing = self.begin_writing()?;
-        let partitions = [id.partition(), other.partition()].into();
-        self.wait_for_writes(caller, &session, &partitions).await?;
-        let write = Write {
-            id,
-            command: Command::Contact(ContactCommand::Merge(OtherContact(other.clone()))),
-            preconditions,
-        };
-        let audited = caller
-            .begin(Role::Write, "contacts merge")
-            .with_entity(&other);
-        let merged = self.write(caller, session, write).await;
-        audited.end(&merged);
-        merged
-    }
+    /// Undoes the merge of another contact into this one, and restores the other.
+    Unmerge(OtherContact),
 }
 
 impl ContactCommand {
@@ -115,6 +82,7 @@ impl ContactCommand {
             Self::DeleteCard => "contacts delete card",
             Self::NameBook(_) => "contacts name book",
             Self::Merge(_) => "contacts merge",
+            Self::Unmerge(_) => "contacts unmerge",
         }
     }
 
@@ -156,6 +124,11 @@ impl ContactCommand {
             Self::Undo | Self::Restore => {
                 let is_undo = matches!(self, Self::Undo);
                 let last: Option<ContactVersion> = writer.batch.last_change(id)?;
+                if let Some(last) = last.as_ref().filter(|_| is_undo)
+                    && let Some(reply) = undo_merge(id, last, &check, writer)?
+                {
+                    return Ok(reply);
+                }
                 writer.write(id, |edit| {
                     check(edit.entity)?;
                     revert(id, edit, last.as_ref(), is_undo)
@@ -194,25 +167,8 @@ impl ContactCommand {
                 let cells = name_book(edit.entity, name.as_deref(), stamp(edit, region))?;
                 Ok((cells, Reply::Card { is_new: false }))
             }),
-            Self::Merge(OtherContact(other)) => {
-                let other_entity =
-                    writer.write(&other, |edit| Ok((Vec::new(), edit.entity.clone())))?;
-                let merged = writer.write(id, |edit| {
-                    check(edit.entity)?;
-                    visible_contact(id, edit)?;
-                    if !other_entity.is_visible() && !has_merged(edit.entity, other.key()) {
-                        return Err(ServiceError::NoSuch {
-                            field: "other",
-                            detail: "the other contact does not exist".to_owned(),
-                        });
-                    }
-                    let cells =
-                        merge_into(edit.entity, other.key(), &other_entity, stamp(edit, region))?;
-                    changed(id, edit, cells, false)
-                })?;
-                trash::delete_merged(&other, id, writer)?;
-                Ok(merged)
-            }
+            Self::Merge(OtherContact(other)) => run_merge([id, &other], &check, writer),
+            Self::Unmerge(OtherContact(other)) => run_unmerge([id, &other], &check, writer),
         }
     }
 }
@@ -288,7 +244,7 @@ fn create(
 
 /// Returns `cells`, and a reply with the contact after these cells. The contact is always visible
 /// then.
-fn changed(
+pub(super) fn changed(
     id: &EntityId,
     edit: &Edit<'_>,
     cells: Vec<FieldCell>,

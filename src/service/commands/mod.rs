@@ -8,6 +8,7 @@
 mod cards;
 mod command;
 mod commit;
+mod contact_merges;
 mod contacts;
 mod counters;
 mod hot_keys;

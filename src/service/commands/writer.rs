@@ -1,12 +1,14 @@
 //! Makes the writes of one command.
 
-use grapevine_contacts::Region;
+use std::sync::Arc;
+
+use grapevine_contacts::{Region, add_author};
 use grapevine_crdt::{Entity, Fence, FieldCell, FieldKey, Value};
-use grapevine_model::{Collection, EntityId, register_cell};
+use grapevine_model::{Collection, EntityId, Grant, register_cell};
 use grapevine_store::{BatchWriter, Edit};
 
 use super::{assign_current_groups, maps::write_of};
-use crate::{ServiceError, WriteReceipt, fencing};
+use crate::{ServiceError, WriteReceipt, caller::author, fencing};
 
 /// The approximate size limit for all entities that one request reads to change them. All other
 /// writes wait meanwhile, because there is only one writer.
@@ -25,6 +27,8 @@ pub(super) struct Context {
     pub(super) writer: [u8; 2],
     /// The only collection that the access token allows, if it is limited to one.
     pub(super) only: Option<Collection>,
+    /// The access token, if the request has one.
+    pub(super) grant: Option<Arc<Grant>>,
 }
 
 /// Makes the writes of a command, and records which writes a node must have to show the result.
@@ -70,7 +74,7 @@ impl Writer<'_, '_, '_, '_> {
     ) -> Result<T, ServiceError> {
         self.check_reads()?;
         let (read_bytes, now_ms) = (&mut self.read_bytes, self.context.now_ms);
-        let fence = self.fence.as_ref();
+        let (fence, grant) = (self.fence.as_ref(), self.context.grant.as_deref());
         let (value, written) = self.batch.write_under(fence, id, |context| {
             *read_bytes += bytes_of(context.entity);
             fencing::check(fence, context.entity)?;
@@ -80,6 +84,9 @@ impl Writer<'_, '_, '_, '_> {
             }
             if id.collection() == Collection::Contacts {
                 assign_current_groups(&context, &mut cells)?;
+                if let Some(grant) = grant {
+                    add_author(context.entity, &mut cells, &author(grant));
+                }
             }
             let written = WriteReceipt::new(id, &context, &cells);
             Ok::<_, ServiceError>((cells, (value, written)))

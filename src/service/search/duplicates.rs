@@ -1,10 +1,10 @@
 //! Finds contacts that may be the same person: they share a phone number, an e-mail address or a
-//! name.
+//! name. [`duplicate_groups`] decides which of them belong together.
 
 use std::{mem, ops::ControlFlow};
 
 use grapevine_api::{ContactName, DuplicateReason as Reason, Duplicates};
-use grapevine_contacts::{Contact, IndexList, read_contact};
+use grapevine_contacts::{Contact, IndexList, duplicate_groups, read_contact};
 use grapevine_store::{Rows, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,8 @@ const fn list(reason: Reason) -> IndexList {
 pub struct DuplicateCursor {
     reason: Reason,
     value: String,
+    /// The number of visited groups of the next value.
+    visited: usize,
 }
 
 /// Calls `visit` for each group after `after`: first by phone number, then by e-mail address, then
@@ -50,17 +52,21 @@ pub fn list_duplicates<E: From<StoreError>>(
         let mut cursor = after.take().unwrap_or(DuplicateCursor {
             reason,
             value: String::new(),
+            visited: 0,
         });
         while let Some(step) = next_shared(rows, &cursor, &mut budget)? {
             let value = match step {
                 Step::Shared(value) => value,
-                Step::Spent(value) => return Ok(Some(DuplicateCursor { reason, value })),
+                Step::Spent(value) => return Ok(Some(DuplicateCursor { value, ..cursor })),
             };
-            let group = read_group(rows, reason, &value, &mut budget)?;
-            if group.contacts.len() > 1 && visit(group)? == VisitOutcome::Full {
-                return Ok(Some(cursor));
+            let groups = read_groups(rows, reason, &value, &mut budget)?;
+            for group in groups.into_iter().skip(cursor.visited) {
+                if visit(group)? == VisitOutcome::Full {
+                    return Ok(Some(cursor));
+                }
+                cursor.visited += 1;
             }
-            cursor.value = value;
+            (cursor.value, cursor.visited) = (value, 0);
         }
     }
     Ok(None)
@@ -100,37 +106,36 @@ fn next_shared(
     })
 }
 
-fn read_group(
+/// Returns the groups among the contacts that share `value`.
+fn read_groups(
     rows: &dyn Rows,
     reason: Reason,
     value: &str,
     budget: &mut Budget,
-) -> Result<Duplicates, StoreError> {
+) -> Result<Vec<Duplicates>, StoreError> {
     let start = list(reason).start(value, false);
-    let mut group = Duplicates {
-        reason,
-        value: value.to_owned(),
-        contacts: Vec::new(),
-        more: false,
-    };
-    let end = after_prefix(&start);
-    walk(rows, &start, &end, &mut |_, row| {
-        if group.contacts.len() == MAX_DUPLICATES_PER_GROUP {
-            group.more = true;
+    let mut contacts = Vec::new();
+    let more = walk(rows, &start, &after_prefix(&start), &mut |_, row| {
+        if contacts.len() == MAX_DUPLICATES_PER_GROUP {
             return Ok(ControlFlow::Break(()));
         }
         budget.spend(CONTACT_WORK);
-        let contact =
-            load_contact(rows, row.id, budget)?.filter(|contact| has(contact, reason, value));
-        group
-            .contacts
-            .extend(contact.and_then(|FoundContact { id, entity, .. }| {
-                let Contact { id, name, .. } = read_contact(id.key(), &entity)?;
-                Some(ContactName { id, name })
-            }));
+        let found = load_contact(rows, row.id, budget)?.filter(|found| has(found, reason, value));
+        contacts.extend(found.and_then(|found| read_contact(found.id.key(), &found.entity)));
         Ok::<_, StoreError>(ControlFlow::Continue(()))
     })?;
-    Ok(group)
+    let name = |contact: &Contact| ContactName {
+        id: contact.id.clone(),
+        name: contact.name.clone(),
+    };
+    let groups = duplicate_groups(&contacts, reason, value).into_iter();
+    let groups = groups.map(|group| Duplicates {
+        reason,
+        value: value.to_owned(),
+        more: more.is_some() && group.len() == contacts.len(),
+        contacts: group.into_iter().map(name).collect(),
+    });
+    Ok(groups.collect())
 }
 
 fn has(contact: &FoundContact, reason: Reason, value: &str) -> bool {

@@ -13,6 +13,7 @@ mod card_owner;
 mod duplicates;
 mod groups;
 mod listing;
+mod summary;
 mod trash;
 mod walk;
 mod words;
@@ -24,6 +25,7 @@ pub(crate) use groups::{
     awaiting_groups, derived_group, find_group, load_group, next_group, outdated_members,
 };
 pub use listing::list_contacts;
+pub(crate) use summary::summarize;
 pub(crate) use trash::list_trash;
 #[cfg(test)]
 pub(crate) use walk::MAX_WORK_PER_PAGE;

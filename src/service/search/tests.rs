@@ -10,7 +10,7 @@ use std::{
 use grapevine_api::DuplicateReason;
 use grapevine_contacts::{
     ContactDraft, ContactOrder, ContactQuery, ContactTerms, SCHEMA, SortBy, SortLocale, WriteStamp,
-    edits,
+    duplicate_groups, edits, read_contact,
 };
 use grapevine_crdt::{Entity, ReplicaId};
 use grapevine_model::{Collection, EntityId};
@@ -324,7 +324,16 @@ proptest! {
                 expected.entry(key).or_default().insert(id.clone());
             }
         }
-        expected.retain(|_, ids| ids.len() > 1);
+        let read = |key: &String| {
+            let id = EntityId::new(Collection::Contacts, key).expect("the id is valid");
+            read_contact(key, &read_entity(&book.rows, &id).expect("the rows are readable")?)
+        };
+        let expected = expected.into_iter().flat_map(|(key, ids)| {
+            let contacts: Vec<_> = ids.iter().filter_map(read).collect();
+            let groups = duplicate_groups(&contacts, key.0, &key.1).into_iter();
+            let ids = groups.map(|group| group.iter().map(|it| it.id.clone()).collect());
+            ids.map(|ids: BTreeSet<String>| (key.clone(), ids)).collect::<Vec<_>>()
+        });
         let (mut found, mut after) = (Vec::new(), None);
         loop {
             let mut count = 0;
@@ -342,7 +351,7 @@ proptest! {
                 break;
             }
         }
-        prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
+        prop_assert_eq!(found, expected.collect::<Vec<_>>());
     }
 }
 

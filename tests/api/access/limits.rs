@@ -90,6 +90,8 @@ async fn lists_show_only_what_the_token_allows() {
         (&contacts, "/v1/contacts?q=secret"),
         (&contacts, "/v1/contacts?group=all"),
         (&contacts, "/v1/contacts/duplicates"),
+        (&contacts, "/v1/contacts/summary"),
+        (&contacts, "/v1/contacts/mine-a/merge?with=yours-a"),
         (&contacts, "/v1/conflicts"),
         (&contacts, "/v1/trash"),
         (&contacts, "/v1/contacts/yours-a"),

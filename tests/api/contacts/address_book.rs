@@ -381,11 +381,7 @@ async fn of_two_contacts_that_are_merged_into_each_other_one_stays() {
         statuses.sort_unstable();
         assert_eq!(statuses, [200, 404]);
         assert_eq!(ids(&server, &[], 10).await.len(), 1);
-        assert_eq!(
-            found(&server, "countess").await,
-            [""; 0],
-            "titles are not searched"
-        );
+        assert_eq!(found(&server, "countess").await.len(), 1);
     }
 }
 

@@ -99,6 +99,7 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
     let version = |number: u8, value: Value| {
         json!({
             "value": value, "deleted": value.is_null(), "replica": replica(number).to_string(),
+            "author": null,
             "node": (number == 2).then_some("ship"), "at": format!("2023-11-14T22:13:20.00{number}Z"),
         })
     };

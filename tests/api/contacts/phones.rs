@@ -12,7 +12,7 @@ use crate::support::{
 const READ: &str = "+33123456789";
 
 async fn put(server: &TestServer, id: &str, phones: Value) -> Value {
-    let contact = json!({"name": id, "phones": phones});
+    let contact = json!({"name": "Ada", "phones": phones});
     let path = format!("/v1/contacts/{id}");
     let response = server.json("PUT", &path, &contact).await;
     let status = response.status().as_u16();

@@ -101,6 +101,7 @@ impl Node {
             region: None,
             writer: [0; 2],
             only: None,
+            grant: None,
         };
         let write = Write {
             id,
