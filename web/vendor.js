@@ -1,6 +1,6 @@
-// Copies the view library from node_modules to page/vendor. To update it:
+// Copies the libraries of the page from node_modules to page/vendor. To update them:
 //
-//     npm install --save-dev --save-exact preact@latest htm@latest && npm run vendor
+//     npm install --save-dev --save-exact preact@latest htm@latest lean-qr@latest && npm run vendor
 import { readFile, writeFile } from "node:fs/promises";
 
 const files = [
@@ -11,6 +11,7 @@ const files = [
     "htm/dist/htm.mjs",
     "declare const htm: { bind(h: Function): (texts: TemplateStringsArray, ...values: any[]) => any };\nexport default htm;",
   ],
+  ["qr", "lean-qr/index.mjs", 'export { generate } from "lean-qr";'],
 ];
 for (const [name, path, types] of files) {
   const [home] = path.split("/");

@@ -4,7 +4,7 @@ import { lines, Subscription } from "./subscription.js";
 import { idempotent, path, setBounded } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { CardReport, Conflict, Contact, ContactChange, Counter } from "./types.js" */
+/** @import { CardReport, Conflict, Contact, ContactChange, ContactsSummary, Counter } from "./types.js" */
 /** @import { Duplicates, Fields, ImportCounts, KeyEntry, LostField } from "./types.js" */
 /** @import { MapEntry, Message, Page, Paging, SetMember } from "./types.js" */
 /** @import { SubscriptionOptions, Tally, TopicSettings } from "./types.js" */
@@ -23,6 +23,10 @@ export class Contacts {
    */
   list(query) {
     return this.#client.request("GET", "/v1/contacts", { query });
+  }
+  /** Counts the contacts, and lists the groups. @returns {Promise<ContactsSummary>} */
+  summary() {
+    return this.#client.request("GET", "/v1/contacts/summary");
   }
   /** @param {string} id @returns {Promise<Contact>} */
   get(id) {
@@ -130,6 +134,25 @@ export class Contacts {
     return this.#client.request("POST", path("contacts", id, "merge", other), { repeatable: true });
   }
   /**
+   * Returns the contact `id` as it would be after merging `others` into it. Changes nothing.
+   * @param {string} id
+   * @param {string[]} others
+   * @returns {Promise<Contact>}
+   */
+  previewMerge(id, others) {
+    const query = { with: others.join() };
+    return this.#client.request("GET", path("contacts", id, "merge"), { query });
+  }
+  /**
+   * Undoes a merge: restores `other`, and removes from the contact `id` what it got.
+   * @param {string} id
+   * @param {string} other
+   * @returns {Promise<Contact>}
+   */
+  unmerge(id, other) {
+    return this.#client.request("DELETE", path("contacts", id, "merge", other));
+  }
+  /**
    * Imports a file of contacts. The same file again changes nothing, so a failed import can be
    * repeated.
    * @param {Blob | string} file
@@ -160,7 +183,8 @@ export class Contacts {
     });
   }
   /**
-   * @param {{ format?: "vcard3" | "vcard4" | "csv", group?: string, q?: string }} [query]
+   * @param {{ format?: "vcard3" | "vcard4" | "csv", group?: string, q?: string,
+   *   ids?: string }} [query] `ids` are separated by commas.
    * @returns {Promise<Response>}
    */
   export(query) {

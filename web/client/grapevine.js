@@ -4,6 +4,7 @@ import { Cluster, Leases, Tokens } from "./cluster.js";
 import { Contacts, Counters, KeyValues, Maps, Sets, Topics } from "./collections.js";
 import { GrapevineError, readProblem } from "./error.js";
 import { Subscription } from "./subscription.js";
+import { Trash } from "./trash.js";
 import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, sleep, writeJson } from "./util.js";
 
 /** @import { Call, Change, ClientOptions, Lease, SubscriptionOptions } from "./types.js" */
@@ -68,6 +69,7 @@ export class Grapevine {
     /** See `ClientOptions`. It can be changed at any time. */
     this.onUnauthorized = options.onUnauthorized;
     this.contacts = new Contacts(this);
+    this.trash = new Trash(this);
     this.counters = new Counters(this);
     this.kv = new KeyValues(this);
     this.maps = new Maps(this);

@@ -79,8 +79,8 @@
  * @property {string} version
  */
 /**
- * @typedef {{ value: any, deleted: boolean, replica: string, node: string | null, at: string }}
- *   FieldVersion
+ * @typedef {{ value: any, deleted: boolean, replica: string, node: string | null,
+ *   author: string | null, at: string }} FieldVersion `author` is the name of the access token.
  */
 /**
  * @typedef {FieldVersion & { id: string, contact: string, field: string, element: string | null,
@@ -88,9 +88,19 @@
  */
 /** @typedef {{ field: string, element: string | null, before: any, after: any }} FieldChange */
 /**
- * @typedef {{ at: string, replica: string, node: string | null, change: "edited" | "removed" |
- *   "came_back", fields: FieldChange[] }} ContactChange
+ * @typedef {{ at: string, replica: string, node: string | null, author: string | null,
+ *   change: "edited" | "removed" | "came_back", fields: FieldChange[] }} ContactChange
  */
+/**
+ * @typedef {{ contacts: number, groups: { name: string, contacts: number }[], more: boolean }}
+ *   ContactsSummary
+ */
+/**
+ * @typedef {{ id: string, name: string, deleted_at: string, node: string | null,
+ *   author: string | null, merged_into: string | null, contact: Contact | null }} TrashEntry A
+ *   deleted contact, or a deleted group if `contact` is null.
+ */
+/** @typedef {{ contacts: number, groups: number }} Restored */
 /**
  * @typedef {{ reason: "phone" | "email" | "name", value: string, contacts: { id: string,
  *   name: string }[], more: boolean }} Duplicates

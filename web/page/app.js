@@ -7,8 +7,10 @@ import "./unsaved.js";
 import { useEffect } from "./vendor/hooks.js";
 import { DATA } from "./views/browser.js";
 import { Contacts } from "./views/contacts.js";
-import { DropTarget } from "./views/import.js";
+import { ContactsMenu } from "./views/contacts_menu.js";
+import { DropTarget } from "./views/drop_target.js";
 import { SignIn } from "./views/sign_in.js";
+import { SignOut } from "./views/sign_out.js";
 
 const VIEWS = {
   contacts: Contacts,
@@ -65,7 +67,11 @@ function Frame() {
             </li>`,
         )}
       </ul>
-      <${Connection} node=${status?.node.name} isLost=${isUnreachable(error)} />
+      ${name === "contacts" && html`<${ContactsMenu} route=${rest} />`}
+      <div class="device">
+        <${Connection} node=${status?.node.name} isLost=${isUnreachable(error)} />
+        <${SignOut} />
+      </div>
     </nav>
     <main id="content" tabindex="-1">
       ${!copy && html`<${Failure} error=${t.errors.storage} />`}

@@ -11,12 +11,12 @@ import { language, t } from "./texts.js";
 /** @template T @typedef {import("../client/client.js").Page<T>} Page */
 
 /** The fields that a row of the list shows. */
-const LISTED = "name,organization,title,conflicts";
+const LISTED = "name,organization,title,conflicts,groups,photo,updated_at,version";
 const FIRST_ROWS = 100;
 const MORE_ROWS = 1_000;
 /** How long the page waits for a node before it shows the copy: of one entity, and of a list. */
 const ENTITY_WAIT_MS = 300;
-const LIST_WAIT_MS = 1_500;
+export const LIST_WAIT_MS = 1_500;
 /** How long a form waits for the result of its edit. A later result is shown as a message. */
 export const EDIT_WAIT_MS = 3_000;
 const sorter = new Intl.Collator(language);
@@ -249,9 +249,11 @@ function contactsInCopy() {
 
 /** @param {Contact} contact */
 function searched(contact) {
-  const { name, nickname, organization, groups, emails, phones } = contact;
+  const { name, nickname, organization, department, title, address, addresses, groups, emails, phones } = contact;
+  const places = addresses.flatMap(({ locality, region, country }) => [locality, region, country]);
+  const texts = [name, nickname, organization, department, title, address, ...places, ...groups];
   const digits = phones.map(({ number }) => number.replace(/\D/g, ""));
-  return ` ${plain([name, nickname, organization, ...groups, ...emails.map(({ address }) => address), ...digits].join(" "))}`;
+  return ` ${plain([...texts, ...emails.map(({ address }) => address), ...digits].join(" "))}`;
 }
 
 /** Scripts without spaces between words: a match can begin at any character. */

@@ -1,8 +1,17 @@
 // Views that the first paint does not wait for.
 import { Failure, html, useData } from "./ui.js";
 
-/** The paths of the modules that are loaded on demand. @type {string[]} */
-export const lazyModules = [];
+/** The modules that other modules import on demand. They are needed without a network too. */
+const NESTED = [
+  "lazy_views/contact_details",
+  "lazy_views/contact_draft",
+  "lazy_views/contact_photo",
+  "lazy_views/history",
+  "lazy_views/import",
+  "vendor/qr",
+];
+/** The paths of the modules that are loaded on demand. */
+export const lazyModules = NESTED.map((name) => new URL(`${name}.js`, import.meta.url).pathname);
 
 /** Returns a view that loads its module when it is opened. @param {string} name */
 export function lazy(name) {

@@ -133,10 +133,11 @@ export function useRows(read, inputs) {
 }
 
 /**
- * A list whose rows have one height. The arrow keys choose a row, and Enter opens it.
- * @param {{ rows: Rows<any>, height: number, label: string, selected?: string, idOf: (item: any) => string, open: (item: any) => void, children: (item: any) => any }} properties
+ * A list whose rows have one height. The arrow keys choose a row, and Enter opens it. With `check`, a person can select several
+ * rows: with Space, with Ctrl or Shift and a click, or with a click on an element that has `data-check`.
+ * @param {{ rows: Rows<any>, height: number, label: string, selected?: string, idOf: (item: any) => string, open: (item: any) => void, checked?: Map<string, unknown>, check?: (items: any[], isChecked: boolean) => void, children: (item: any) => any }} properties
  */
-export function List({ rows, height, label, selected, idOf, open, children }) {
+export function List({ rows, height, label, selected, idOf, open, checked, check, children }) {
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
   const [{ top, viewHeight }, setView] = useState({ top: 0, viewHeight: 800 });
   const [active, setActive] = useState(-1);
@@ -159,11 +160,24 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
   rows.visibleRange = [first, last];
   if (last + AHEAD > rows.length) rows.more();
 
+  /** The row that a range begins with. */
+  const anchor = useRef(-1);
+  const toggle = (/** @type {number} */ index, /** @type {boolean} */ isRange) => {
+    const start = isRange && anchor.current >= 0 ? anchor.current : index;
+    const items = Array.from({ length: Math.abs(index - start) + 1 }, (_, step) => rows.at(Math.min(index, start) + step));
+    check?.(items.filter(Boolean), !checked?.has(idOf(rows.at(index))));
+    anchor.current = index;
+  };
+
   const move = (/** @type {KeyboardEvent} */ event) => {
     const page = Math.floor(viewHeight / height) - 1;
     const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity };
     const step = steps[/** @type {keyof typeof steps} */ (event.key)];
     if (event.key === "Enter" && rows.at(active)) return open(rows.at(active));
+    if (event.key === " " && check && rows.at(active)) {
+      event.preventDefault();
+      return toggle(active, event.shiftKey);
+    }
     if (step === undefined) return;
     event.preventDefault();
     const next = Math.max(0, Math.min(rows.length - 1, (active < 0 && step > 0 ? -1 : active) + step));
@@ -177,8 +191,11 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
   for (let index = first; index < last; index++) {
     const item = rows.at(index);
     const id = item && idOf(item);
-    const choose = () => {
+    const choose = (/** @type {any} */ event) => {
       setActive(index);
+      const isCheck = checked || event.shiftKey || event.ctrlKey || event.metaKey || event.target.closest("[data-check]");
+      if (check && isCheck) return toggle(index, event.shiftKey);
+      anchor.current = index;
       open(item);
     };
     const style = `transform: translateY(${Math.round(top + index * height - offset)}px); height: ${height}px`;
@@ -188,7 +205,8 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
         id=${`row-${index}`}
         role="option"
         class=${`row ${index === active ? "active" : ""}`}
-        aria-selected=${id !== undefined && id === selected}
+        aria-selected=${checked ? undefined : id !== undefined && id === selected}
+        aria-checked=${checked?.has(id)}
         aria-posinset=${index + 1}
         aria-setsize=${rows.isDone ? rows.length : -1}
         style=${style}
@@ -205,6 +223,7 @@ export function List({ rows, height, label, selected, idOf, open, children }) {
     role="listbox"
     tabindex="0"
     aria-label=${label}
+    aria-multiselectable=${checked && true}
     aria-activedescendant=${current}
     onScroll=${measure}
     onKeyDown=${move}

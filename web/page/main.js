@@ -1,17 +1,25 @@
 // Starts the page.
 import { App } from "./app.js";
 import { grapevine, open } from "./data.js";
-import { lazyModules } from "./lazy.js";
+import { lazy, lazyModules } from "./lazy.js";
 import { LANGUAGES, language, t } from "./texts.js";
 import { html, notify } from "./ui.js";
 import { render } from "./vendor/preact.js";
 
 document.documentElement.lang = language;
 grapevine.onSessionLost = () => notify(t.state.sessionLost);
-await open();
-render(html`<${App} />`, document.body);
-// Without a service worker, the page loads the other views now, while its node can be reached.
-keepForOffline().catch(() => Promise.allSettled(lazyModules.map((path) => import(path))));
+const Setup = lazy("setup");
+const [, view, token = ""] = location.hash.split("/");
+if (view === "setup") {
+  // The token of a phone must not stay in the address bar.
+  history.replaceState(null, "", "#/setup");
+  render(html`<${Setup} token=${token} />`, document.body);
+} else {
+  await open();
+  render(html`<${App} />`, document.body);
+  // Without a service worker, the page loads the other views now, while its node can be reached.
+  keepForOffline().catch(() => Promise.allSettled(lazyModules.map((path) => import(path))));
+}
 
 /** Gives the files of this page to the service worker, so that the page opens without a network. */
 async function keepForOffline() {

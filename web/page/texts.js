@@ -30,6 +30,28 @@ const UNITS = /** @type {const} */ ([
 export const formatNumber = (/** @type {number | bigint} */ value) => number.format(value);
 export const formatTime = (/** @type {string} */ time) => moment.format(new Date(time));
 
+/** Writes a birthday, `1815-12-10` or `--12-10`, as a date. @param {string} birthday */
+export function formatBirthday(birthday) {
+  const hasYear = !birthday.startsWith("--");
+  // 2000 has a February 29.
+  const date = new Date(hasYear ? birthday : `2000${birthday.slice(1)}`);
+  if (Number.isNaN(date.getTime())) return birthday;
+  return date.toLocaleDateString(language, {
+    day: "numeric",
+    month: "long",
+    year: hasYear ? "numeric" : undefined,
+    timeZone: "UTC",
+  });
+}
+
+/** Translates the label of a number or an address if it is a standard one. Apple writes `_$!<HomePage>!$_`. @param {string} label */
+export function formatLabel(label) {
+  const text = label.replace(/^_\$!<(.*)>!\$_$/, "$1");
+  const known = new Map(Object.entries(t.labels));
+  const words = text.toLowerCase().split(" ");
+  return words.every((word) => known.has(word)) ? words.map((word) => known.get(word)).join(", ") : text;
+}
+
 /** Says how long ago a time was, or the time itself if that is long. @param {string} time */
 export function formatAgo(time) {
   const seconds = (Date.parse(time) - Date.now()) / 1_000;

@@ -19,10 +19,13 @@ export function startBrowser() {
  * Opens a node's page as a new person, with a browser profile of their own.
  * @param {import("playwright-core").Browser} browser
  * @param {string} url
- * @param {{ width?: number, colorScheme?: "light" | "dark", locale?: string, height?: number }} [options]
+ * @param {{ width?: number, colorScheme?: "light" | "dark", locale?: string, height?: number, token?: string, timezoneId?: string }} [options]
+ *   With `token`, the person is signed in.
  */
-export async function visit(browser, url, { width = 1300, height = 800, ...options } = {}) {
-  const context = await browser.newContext({ viewport: { width, height }, locale: "en", ...options });
+export async function visit(browser, url, { width = 1300, height = 800, token, ...options } = {}) {
+  const origins = token ? [{ origin: new URL(url).origin, localStorage: [{ name: "token", value: token }] }] : [];
+  const storageState = { cookies: [], origins };
+  const context = await browser.newContext({ viewport: { width, height }, locale: "en", storageState, ...options });
   const page = await context.newPage();
   /** @type {string[]} */
   const errors = [];

@@ -5,7 +5,7 @@ import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js
 import { useUnsaved } from "../unsaved.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { Browser } from "../views/browser.js";
-import { Choice } from "../views/conflicts.js";
+import { Choice } from "./conflicts.js";
 
 /** @typedef {import("../../client/client.js").MapEntry} MapEntry */
 

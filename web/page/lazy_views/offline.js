@@ -1,9 +1,9 @@
 // Work without a network: whether it is possible here, what waits, and what became of edits.
 import { isMerged } from "../../client/edits.js";
-import { copy, grapevine, mayWrite, readContact, signOut } from "../data.js";
+import { copy, mayWrite, readContact } from "../data.js";
 import { chooseLanguage, LANGUAGES, language, t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, link, nameOfCollection, useAction, useCopyState, useData } from "../ui.js";
-import { Value } from "../views/conflicts.js";
+import { Value } from "./conflicts.js";
 import ContactForm from "./contact_form.js";
 
 /** @typedef {import("../../client/client.js").Outcome} Outcome */
@@ -36,10 +36,6 @@ function Device() {
   const state = useCopyState();
   const { data: edits = [] } = useData(async () => copy?.edits() ?? [], []);
   const { data: outcomes = [] } = useData(async () => copy?.outcomes() ?? [], []);
-  const leave = async () => {
-    const help = t.signIn.confirmSignOutHelp(state ? state.waiting + state.failed : 0);
-    if (await ask(t.signIn.confirmSignOut, { help, yes: t.signIn.signOut })) await signOut();
-  };
   const failed = outcomes.filter((outcome) => !isMerged(outcome));
   const isReady = isSecureContext && Boolean(navigator.serviceWorker);
   return html`<div class="page">
@@ -51,7 +47,6 @@ function Device() {
           ${Object.entries(LANGUAGES).map(([id, name]) => html`<option value=${id} selected=${id === language}>${name}</option>`)}
         </select>
       </label>
-      ${grapevine.token && html`<button type="button" onClick=${leave}>${t.signIn.signOut}</button>`}
     </header>
     <p class=${`summary ${isReady ? "online" : "waiting"}`}>
       <span class="dot"></span>${isReady ? t.offline.ready : t.offline.insecure}

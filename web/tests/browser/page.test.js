@@ -204,11 +204,11 @@ test("a dropped file is imported, with a report", async () => {
   await context.close();
 });
 
-test("duplicates are joined, and a conflict is settled with one click", async () => {
+test("duplicates are merged, and a conflict is settled with one click", async () => {
   const { page, context, errors } = await visit(browser, `${urls[0]}/#/contacts/duplicates`);
-  const group = page.getByRole("group", { name: /ada lovelace/ });
-  await group.getByRole("button", { name: "Join" }).click();
-  await group.waitFor({ state: "detached" });
+  await page.getByRole("group", { name: "Ada Lovelace" }).getByRole("link", { name: "Review and merge" }).click();
+  await page.getByRole("button", { name: "Merge" }).click();
+  await page.getByText("Merged into Ada Lovelace").waitFor();
   await page.goto(`${urls[0]}/#/contacts/conflicts`);
   await page.locator(".card", { hasText: "Lady" }).getByRole("button", { name: "Keep this one" }).click();
   await page.getByText("No conflicts").waitFor();
@@ -532,7 +532,7 @@ test("a long list keeps its rows while they are read again", async () => {
   await grapevine.contacts.import(new Blob(cards), { type: "text/vcard" });
   const { page, context, errors } = await visit(browser, urls[0]);
   const list = page.getByRole("listbox");
-  await until(() => list.evaluate((box) => box.scrollHeight > 1_000 * 52), "the rows are read");
+  await until(() => list.evaluate((box) => box.scrollHeight > 1_000 * 56), "the rows are read");
   let end = () => {};
   const isOver = new Promise((resolve) => {
     end = () => resolve(undefined);
@@ -545,7 +545,7 @@ test("a long list keeps its rows while they are read again", async () => {
   await grapevine.contacts.patch("hoa", { nickname: "Hoa" });
   await again;
   const visible = await list.evaluate(async (box) => {
-    box.scrollTop = 500 * 52;
+    box.scrollTop = 500 * 56;
     const drawn = () => [...box.querySelectorAll("[role=option]")].some((row) => row.getAttribute("aria-posinset") === "501");
     while (!drawn()) await new Promise(requestAnimationFrame);
     return [...box.querySelectorAll("[role=option]")].map((row) => row.textContent?.trim());

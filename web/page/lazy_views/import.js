@@ -1,8 +1,7 @@
-// Import and export of contacts as files.
-import { grapevine, mayWrite, saveFile } from "../data.js";
+// The import of contacts from a file.
+import { grapevine } from "../data.js";
 import { formatNumber, t } from "../texts.js";
-import { Failure, go, html, useAction, useLatest } from "../ui.js";
-import { useEffect, useState } from "../vendor/hooks.js";
+import { Failure, go, html, useLatest } from "../ui.js";
 
 /** @typedef {import("../../client/client.js").CardReport} CardReport */
 /** @typedef {import("../../client/client.js").ImportCounts} ImportCounts */
@@ -24,7 +23,7 @@ function set(changes) {
 }
 
 /** @param {File} file */
-async function start(file) {
+export async function start(file) {
   go("contacts", "import");
   const type = TYPES[/** @type {keyof typeof TYPES} */ (file.name.toLowerCase().split(".").pop())];
   if (!type) return set({ name: undefined, counts: undefined, error: t.import.unknownType });
@@ -45,7 +44,7 @@ async function start(file) {
   }
 }
 
-export function Import() {
+export default function Import() {
   const { name, read, counts, error, problems } = useLatest(changed, "change", () => job);
   const isRunning = name && !counts && !error;
   const choose = (/** @type {any} */ event) => {
@@ -98,56 +97,4 @@ function Report({ counts, problems }) {
         </ul>`
     }
   </section>`;
-}
-
-export function Export() {
-  const { run, isRunning, error } = useAction();
-  const save = async (/** @type {"vcard3" | "vcard4" | "csv"} */ format) => {
-    const response = await grapevine.contacts.export({ format });
-    saveFile(await response.blob(), format === "csv" ? "contacts.csv" : "contacts.vcf");
-  };
-  return html`<h2>${t.contacts.export}</h2>
-    <p class="muted">${t.export.help}</p>
-    <div class="stack">
-      ${
-        /** @type {const} */ (["vcard3", "vcard4", "csv"]).map(
-          (format) =>
-            html`<button type="button" disabled=${isRunning} onClick=${() => run(() => save(format))}>
-              ${t.export[format]}
-            </button>`,
-        )
-      }
-    </div>
-    <${Failure} error=${error} />`;
-}
-
-/** Takes a file that is dropped anywhere on the page. */
-export function DropTarget() {
-  const [isOver, setOver] = useState(false);
-  useEffect(() => {
-    if (!mayWrite) return;
-    const hasFile = (/** @type {DragEvent} */ event) => event.dataTransfer?.types.includes("Files");
-    const over = (/** @type {DragEvent} */ event) => {
-      if (!hasFile(event)) return;
-      event.preventDefault();
-      setOver(true);
-    };
-    const leave = (/** @type {DragEvent} */ event) => event.relatedTarget || setOver(false);
-    const drop = (/** @type {DragEvent} */ event) => {
-      if (!hasFile(event)) return;
-      event.preventDefault();
-      setOver(false);
-      const [file] = event.dataTransfer?.files ?? [];
-      if (file) start(file);
-    };
-    addEventListener("dragover", over);
-    addEventListener("dragleave", leave);
-    addEventListener("drop", drop);
-    return () => {
-      removeEventListener("dragover", over);
-      removeEventListener("dragleave", leave);
-      removeEventListener("drop", drop);
-    };
-  }, []);
-  return isOver ? html`<div class="drop"><strong>${t.import.drop}</strong><span>${t.import.types}</span></div>` : null;
 }

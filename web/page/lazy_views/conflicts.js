@@ -1,12 +1,13 @@
 // Conflicts: two values of one field, side by side, until somebody chooses.
 import { grapevine, mayWrite } from "../data.js";
-import { t } from "../texts.js";
+import { formatBirthday, formatLabel, formatSize, t } from "../texts.js";
 import { Ago, Empty, Failure, html, link, notify, useAction, useData } from "../ui.js";
+import { addressLines } from "./contact_details.js";
 
 /** @typedef {import("../../client/client.js").Conflict} Conflict */
 
 /** The conflicts of all contacts. */
-export function Conflicts() {
+export default function Conflicts() {
   const { data, error, reload } = useData(() => grapevine.contacts.conflicts(undefined, { limit: 100 }), []);
   const isEmpty = data?.items.length === 0;
   return html`<h2>${t.conflicts.title}</h2>
@@ -35,15 +36,15 @@ function OfContact({ conflict, isNamed, changed }) {
   const title = html`${isNamed && html`<a href=${link("contacts", "id", contact)}><${ContactName} id=${contact} /></a> · `}
     ${t.fields[/** @type {keyof typeof t.fields} */ (field)] ?? field}`;
   const settle = (/** @type {boolean} */ isOther) => grapevine.contacts[isOther ? "choose" : "dismiss"](contact, id);
-  return html`<${Choice} ...${{ title, winner, other: conflict, settle, changed }} />`;
+  return html`<${Choice} ...${{ title, field, winner, other: conflict, settle, changed }} />`;
 }
 
 /**
  * Two values, side by side.
- * @typedef {{ value: any, deleted?: boolean, node?: string | null, at?: string }} Side
- * @param {{ title: any, winner: Side, other: Side, settle: (isOther: boolean) => Promise<unknown>, changed: () => void }} properties
+ * @typedef {{ value: any, deleted?: boolean, node?: string | null, author?: string | null, at?: string }} Side
+ * @param {{ title: any, field?: string, winner: Side, other: Side, settle: (isOther: boolean) => Promise<unknown>, changed: () => void }} properties
  */
-export function Choice({ title, winner, other, settle, changed }) {
+export function Choice({ title, field, winner, other, settle, changed }) {
   const { run, isRunning, error } = useAction();
   const keep = (/** @type {boolean} */ isOther) =>
     run(async () => {
@@ -51,11 +52,15 @@ export function Choice({ title, winner, other, settle, changed }) {
       notify(t.conflicts.settled);
       changed();
     });
-  const side = (/** @type {string} */ name, /** @type {Side} */ { value, deleted, node, at }, /** @type {boolean} */ isOther) =>
+  const side = (
+    /** @type {string} */ name,
+    /** @type {Side} */ { value, deleted, node, author, at },
+    /** @type {boolean} */ isOther,
+  ) =>
     html`<div class="card">
       <h4>${name}</h4>
-      <p class="conflict-value">${deleted ? html`<em>${t.conflicts.deleted}</em>` : html`<${Value} value=${value} />`}</p>
-      <p class="muted">${node} ${at && html`<${Ago} at=${at} />`}</p>
+      <p class="conflict-value">${deleted ? html`<em>${t.conflicts.deleted}</em>` : html`<${Value} field=${field} value=${value} />`}</p>
+      <p class="muted">${at && html`<${Ago} at=${at} />`} ${t.history.by(author, node)}</p>
       ${mayWrite && html`<button type="button" disabled=${isRunning} onClick=${() => keep(isOther)}>${t.conflicts.keep}</button>`}
     </div>`;
   return html`<div class="conflict">
@@ -71,13 +76,16 @@ function ContactName({ id }) {
   return data?.name ?? id;
 }
 
-/** Shows the value of any field as a text. @param {{ value: any }} properties */
-export function Value({ value }) {
+/** Shows the value of any field as a text. @param {{ value: any, field?: string }} properties */
+export function Value({ value, field }) {
   if (value === null || value === undefined) return "–";
+  if (field === "birthday") return formatBirthday(value);
+  if (field === "photo") return value.bytes ? formatSize(value.bytes) : (value.uri ?? t.fields.photo);
   if (value === true) return "✓";
   if (Array.isArray(value)) return value.join(", ");
   if (typeof value !== "object") return String(value);
   const { id, e164, label, ...rest } = value;
-  const texts = Object.values(rest).filter((part) => typeof part === "string");
-  return [label && `${label}:`, ...texts].filter(Boolean).join(" ");
+  const parts = field === "addresses" ? [addressLines(value).replaceAll("\n", ", ")] : Object.values(rest);
+  const texts = parts.filter((part) => typeof part === "string");
+  return [label && `${formatLabel(String(label))}:`, ...texts].filter(Boolean).join(" ");
 }
