@@ -111,9 +111,9 @@ const PICTURES = /** @type {const} */ ([
   ["merge", "contacts/merge/Grace/hopper", { width: 1200, height: 720 }],
   ["trash", "contacts/trash", { width: 1200, height: 720, colorScheme: "dark" }],
   ["connect", "contacts/connect", { width: 1200, height: 720 }],
-  ["data", "maps/id/ship%2Fnorthern-light", { width: 1000, height: 620 }],
+  ["data", "maps/id/ship%2Fnorthern-light", { width: 1000, height: 680 }],
   ["topics", "topics/id/bridge", { width: 1000, height: 420 }],
-  ["cluster", "cluster", { width: 1000, height: 620, colorScheme: "dark" }],
+  ["cluster", "cluster", { width: 1000, height: 680, colorScheme: "dark" }],
 ]);
 
 /** What a person does before a picture is taken. @type {Record<string, (page: import("playwright-core").Page) => Promise<void>>} */
