@@ -1,11 +1,10 @@
 // The frame of the page: the parts to choose from, the state of the connection, and the chosen part.
-import { changes, copy, EDIT_WAIT_MS, isUnreachable, mayOpen, readStatus, signedOut } from "./data.js";
+import { changes, copy, DATA, EDIT_WAIT_MS, isUnreachable, mayOpen, readStatus, signedOut } from "./data.js";
 import { lazy } from "./lazy.js";
 import { t } from "./texts.js";
 import { describe, Failure, go, html, Icon, link, notify, Overlay, useCopyState, useData, useLatest, useRoute } from "./ui.js";
 import "./unsaved.js";
 import { useEffect } from "./vendor/hooks.js";
-import { DATA } from "./views/browser.js";
 import { Contacts } from "./views/contacts.js";
 import { ContactsMenu } from "./views/contacts_menu.js";
 import { DropTarget } from "./views/drop_target.js";

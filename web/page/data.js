@@ -72,6 +72,9 @@ const rights = JSON.parse(localStorage.getItem("rights") ?? "{}");
 export const mayWrite = rights.role !== "read";
 export const mayManage = [undefined, "admin"].includes(rights.role);
 
+/** The kinds of data that have a key. They are one part of the page. */
+export const DATA = /** @type {const} */ (["counters", "keys", "maps", "sets"]);
+
 /** The view that shows a collection. @param {string} collection */
 export function viewOf(collection) {
   return collection === "kv" ? "keys" : collection;

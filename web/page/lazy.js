@@ -3,6 +3,8 @@ import { Failure, html, useData } from "./ui.js";
 
 /** The modules that other modules import on demand. They are needed without a network too. */
 const NESTED = [
+  "lazy_views/browser",
+  "lazy_views/count_buttons",
   "lazy_views/contact_details",
   "lazy_views/contact_draft",
   "lazy_views/contact_photo",

@@ -2,7 +2,7 @@
 
 import { GrapevineError } from "../client/error.js";
 import { throttle } from "../client/util.js";
-import { changes, copy, viewOf } from "./data.js";
+import { changes, copy, mayWrite, viewOf } from "./data.js";
 import { formatAgo, formatTime, t } from "./texts.js";
 import { useCallback, useEffect, useRef, useState } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
@@ -59,6 +59,16 @@ export function IconButton({ icon, label, ...rest }) {
   return html`<button type="button" class="quiet square" aria-label=${label} title=${label} ...${rest}>
     <${Icon} name=${icon} />
   </button>`;
+}
+
+/** The button for something new. @param {{ view: string, label: string }} properties */
+export function NewLink({ view, label }) {
+  return (
+    mayWrite &&
+    html`<a class="button main square" data-new href=${link(view, "new")} aria-label=${label} title=${label}>
+      <${Icon} name="plus" />
+    </a>`
+  );
 }
 
 /** What a list or a view shows when it has nothing. @param {any} properties */

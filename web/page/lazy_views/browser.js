@@ -1,13 +1,11 @@
 // What the views of data and topics have in common: a list that is filtered by its first letters, and beside it the chosen
 // item or a new one.
-import { mayOpen, mayWrite } from "../data.js";
+import { DATA, mayOpen } from "../data.js";
 import { List, useRows } from "../list.js";
 import { t } from "../texts.js";
-import { Empty, Failure, go, html, Icon, link } from "../ui.js";
+import { Empty, Failure, go, html, Icon, link, NewLink } from "../ui.js";
 import { useState } from "../vendor/hooks.js";
 
-/** The kinds of data that have a key. They are one part of the page. */
-export const DATA = /** @type {const} */ (["counters", "keys", "maps", "sets"]);
 /** The most letters of a name. */
 const MAX_NAME = { counters: 1_024, keys: 1_024, maps: 1_024, sets: 512, topics: 128 };
 
@@ -62,16 +60,6 @@ export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail,
       ${!kind && html`<${Empty} title=${texts.choose} help=${texts.chooseHelp} />`}
     </section>
   </div>`;
-}
-
-/** The button for something new. @param {{ view: string, label: string }} properties */
-export function NewLink({ view, label }) {
-  return (
-    mayWrite &&
-    html`<a class="button main square" data-new href=${link(view, "new")} aria-label=${label} title=${label}>
-      <${Icon} name="plus" />
-    </a>`
-  );
 }
 
 /** The kinds of data to choose from. @param {{ chosen: string }} properties */

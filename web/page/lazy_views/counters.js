@@ -2,8 +2,8 @@
 import { grapevine, list, mayWrite, now } from "../data.js";
 import { formatNumber, t } from "../texts.js";
 import { ask, Failure, go, html, useAction, useData } from "../ui.js";
-import { Browser } from "../views/browser.js";
-import { CountButtons } from "../views/count_buttons.js";
+import { Browser } from "./browser.js";
+import { CountButtons } from "./count_buttons.js";
 
 /** @typedef {import("../../client/client.js").Counter} Counter */
 

@@ -4,8 +4,8 @@ import { formatNumber, formatSize, t } from "../texts.js";
 import { Ago, ask, Failure, go, html, link, notify, useAction, useData } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
-import { Browser } from "../views/browser.js";
-import { CountButtons } from "../views/count_buttons.js";
+import { Browser } from "./browser.js";
+import { CountButtons } from "./count_buttons.js";
 
 /** @typedef {import("../../client/client.js").KeyEntry} KeyEntry */
 

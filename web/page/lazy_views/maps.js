@@ -4,7 +4,7 @@ import { t } from "../texts.js";
 import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
-import { Browser } from "../views/browser.js";
+import { Browser } from "./browser.js";
 import { Choice } from "./conflicts.js";
 
 /** @typedef {import("../../client/client.js").MapEntry} MapEntry */

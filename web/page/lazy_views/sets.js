@@ -4,7 +4,7 @@ import { formatNumber, t } from "../texts.js";
 import { ask, Failure, go, html, IconButton, useAction, useData } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useRef, useState } from "../vendor/hooks.js";
-import { Browser } from "../views/browser.js";
+import { Browser } from "./browser.js";
 
 /** @typedef {import("../../client/client.js").SetMember} Member */
 

@@ -4,7 +4,7 @@ import { t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, IconButton, useAction } from "../ui.js";
 import { useUnsaved } from "../unsaved.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
-import { Browser } from "../views/browser.js";
+import { Browser } from "./browser.js";
 
 /** @typedef {import("../../client/client.js").Message} Message */
 

@@ -3,10 +3,9 @@ import { listContacts, mayWrite } from "../data.js";
 import { lazy } from "../lazy.js";
 import { List, useRows } from "../list.js";
 import { t } from "../texts.js";
-import { Empty, Failure, go, html, Icon, link } from "../ui.js";
+import { Empty, Failure, go, html, Icon, link, NewLink } from "../ui.js";
 import { useEffect, useState } from "../vendor/hooks.js";
 import { Avatar } from "./avatar.js";
-import { NewLink } from "./browser.js";
 import { ContactsMenu, useGroup, useSummary } from "./contacts_menu.js";
 
 /** @typedef {import("../../client/client.js").Contact} Contact */

@@ -56,7 +56,7 @@ test("a form stays open with its text if a value is wrong, and leaving it asks f
   await field(page, "Phone").fill("+47 22 00 00 00");
   await click(page, "Save");
   await page.getByRole("article").getByText("met at the fair").waitFor();
-  assert.equal((await find("ida")).birthday, "1990-04-25");
+  assert.equal((await until(() => find("ida"), "the node has the contact")).birthday, "1990-04-25");
   assert.equal(await page.getByText("not saved").count(), 0);
 
   await page.getByRole("link", { name: "Edit" }).click();

@@ -71,7 +71,7 @@ test("signing out ends the access in a second tab, and keeps the edit that waits
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByRole("article").waitFor();
   await page.goto(`${url}/#/offline`);
-  await page.locator("main").getByRole("button", { name: "Sign out" }).click();
+  await page.locator(".device").getByRole("button", { name: "Sign out" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Sign out" }).click();
   for (const tab of [page, other]) await assertSignedOut(tab);
   await other.getByText("This browser keeps 1 edit").waitFor();
