@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tag::{CardTag, Fact, hash};
 use crate::{
-    attributes::{RECEIPT_PREFIX, TOUCHED, is_contact},
+    attributes::{AUTHORS, RECEIPT_PREFIX, TOUCHED, is_contact},
     edits::WriteStamp,
     membership::Membership,
 };
@@ -69,7 +69,7 @@ impl Program {
         }
         let receipt = FieldKey::Attribute(self.receipt_attribute());
         // A change of a membership writes these too.
-        let mut hidden = vec![TOUCHED.to_owned()];
+        let mut hidden = vec![AUTHORS.to_owned(), TOUCHED.to_owned()];
         for membership in Membership::read_all(entity) {
             if group_card(membership.group())?.is_some_and(|it| it.field(&receipt).is_some()) {
                 hidden.push(membership.attribute);

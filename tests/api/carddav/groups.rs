@@ -6,10 +6,16 @@ use serde_json::{Value, json};
 
 use super::{
     Program, card,
-    device::{Device, IPHONE, LocalCard, MAC, THUNDERBIRD, each},
+    device::{Device, IPHONE, LocalCard, MAC, THUNDERBIRD, VDIRSYNCER, each},
     edits::group,
 };
-use crate::support::{nodes, responses::send, server::TestServer, wait::until};
+use crate::access::world::World;
+use crate::support::{
+    nodes,
+    responses::{etag, send},
+    server::TestServer,
+    wait::until,
+};
 
 fn member(uid: &str) -> String {
     format!("X-ADDRESSBOOKSERVER-MEMBER:urn:uuid:{uid}")
@@ -299,4 +305,27 @@ async fn a_wiped_group_comes_back_from_the_trash_with_its_members() {
         assert_eq!(mac.group_cards().await.len(), 1);
         nodes::close(vec![node]).await;
     }
+}
+
+#[tokio::test]
+async fn the_edit_of_a_group_changes_no_other_card_of_a_program_that_copies_cards() {
+    let world = World::with_nodes(1).await;
+    let token = world.first().await;
+    let call = async |method, name: &str, text: String| {
+        let request = world.request(0, &token, method, &format!("/dav/contacts/{name}"));
+        let request = request.header("User-Agent", VDIRSYNCER).body(text);
+        let is_put = method == "PUT";
+        etag(
+            &send(if is_put {
+                request.header("If-None-Match", "*")
+            } else {
+                request
+            })
+            .await,
+        )
+    };
+    let tag = call("PUT", "ada.vcf", card("ada", "Ada", "")).await;
+    call("PUT", "g1.vcf", group("Crew", &["ada"])).await;
+    assert_eq!(call("GET", "ada.vcf", String::new()).await, tag);
+    world.close().await;
 }
