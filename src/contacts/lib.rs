@@ -54,7 +54,7 @@ pub use grapevine_model::Region;
 pub use history::{ChangeKind, ContactVersion, FieldChange};
 pub use identity::{CardIdentity, Source};
 pub use index::{ContactTerms, IndexList, IndexRow};
-pub use merge::{has_merged, merge_into, unmerge};
+pub use merge::{has_merged, is_alias, merge_into, release_merged, unmerge};
 pub use name_parts::NameParts;
 pub use order::{ContactOrder, OrderRow, SortBy, SortLocale};
 pub use photo::image_type::sniffed as sniffed_image;

@@ -12,12 +12,13 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    attributes::{ADDED_PREFIX, Attributes, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SOURCE, TOUCHED},
+    attributes::{ADDED_PREFIX, Attributes, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SOURCE, TOUCHED},
     contact::Contact,
     draft::ContactDraft,
     edits::{WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
     fold::fold,
+    identity::id_of_uid,
     membership::Membership,
     phone_digits::PhoneDigits,
     raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
@@ -157,13 +158,31 @@ pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<Fi
     cells
 }
 
+/// Returns the cells after which the cards of the contact `other_id` no longer belong to `entity`.
+/// The values of the merge stay, and it can still be undone.
+#[must_use]
+pub fn release_merged(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
+    if is_alias(entity, other_id) {
+        return Vec::new();
+    }
+    LwwMap::new(entity).unset(&format!("{MERGED_PREFIX}{other_id}"), stamp.dot, stamp.time)
+}
+
+/// Whether `id` follows from the `UID` of the contact. It is stored like the id of a merged contact.
+#[must_use]
+pub fn is_alias(entity: &Entity, id: &str) -> bool {
+    let uid = LwwMap::new(entity).get(CARD_UID);
+    uid.is_some_and(|uid| id_of_uid(&String::from_utf8_lossy(uid)) == id)
+}
+
 /// Whether `other` was merged into the contact that `entity` shows.
 #[must_use]
 pub fn has_merged(entity: &Entity, other: &str) -> bool {
-    merged_into(entity).any(|id| id == other)
+    let record = LwwMap::new(entity).get(&format!("{ADDED_PREFIX}{other}"));
+    record.is_some() || merged_into(entity).any(|id| id == other)
 }
 
-fn merged_into(entity: &Entity) -> impl Iterator<Item = &str> {
+pub(super) fn merged_into(entity: &Entity) -> impl Iterator<Item = &str> {
     LwwMap::new(entity)
         .iter()
         .filter_map(|(name, _)| name.strip_prefix(MERGED_PREFIX))

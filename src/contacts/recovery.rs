@@ -8,6 +8,7 @@ use super::{
     attributes::{GROUP_PREFIX, is_bookkeeping, visible},
     edits::{WriteStamp, diff},
     membership::Membership,
+    merge::{has_merged, merged_into, release_merged},
 };
 
 /// Returns true if both entities show the same to users.
@@ -33,5 +34,12 @@ fn groups(entity: &Entity) -> (BTreeSet<String>, BTreeSet<String>) {
 /// Returns the cells of the write `stamp` after which `entity` shows what `backup` shows.
 #[must_use]
 pub fn recover(entity: &Entity, backup: &Entity, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
-    diff(entity, visible(backup), stamp).0
+    let mut cells = diff(entity, visible(backup), stamp).0;
+    // The values of later merges are gone now, so those contacts count as missing.
+    for other in merged_into(entity).filter(|other| !has_merged(backup, other)) {
+        let released = release_merged(entity, other, stamp);
+        cells.retain(|cell| released.iter().all(|it| it.field != cell.field));
+        cells.extend(released);
+    }
+    cells
 }

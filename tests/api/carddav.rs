@@ -16,6 +16,7 @@ mod device;
 mod edits;
 mod groups;
 mod refusals;
+mod restores;
 mod stale;
 
 const BOOK: &str = "/dav/contacts/";

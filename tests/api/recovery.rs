@@ -381,3 +381,28 @@ async fn a_deleted_group_is_recovered_with_its_members() {
     assert_eq!(counts(&again), [0, 0, 2, 0, 0]);
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_contact_that_was_merged_into_a_recovered_one_is_recovered_too() {
+    let server = TestServer::start().await;
+    for (id, number) in [("a", "501"), ("b", "502")] {
+        let contact = json!({"name": id, "phones": [{"number": number}]});
+        call(&server, "PUT", &format!("/v1/contacts/{id}"), contact).await;
+    }
+    let file = backup(&server).await;
+    call(&server, "POST", "/v1/contacts/a/merge/b", json!({})).await;
+    delete(&server, "/v1/contacts/a").await;
+    // Two chunks of one backup are like two recoveries.
+    for (id, number) in [("a", "501"), ("b", "502")] {
+        let report = recover(&server, &file, &format!("prefix={id}")).await;
+        assert_eq!(keys(&report["differing"]), [format!("recovered {id}")]);
+        let contact = get(&server, &format!("/v1/contacts/{id}")).await;
+        assert_eq!(contact["phones"][0]["number"], number);
+    }
+    call(&server, "POST", "/v1/contacts/a/merge/b", json!({})).await;
+    call(&server, "POST", "/v1/contacts/b/restore", json!({})).await;
+    delete(&server, "/v1/contacts/b").await;
+    let report = recover(&server, &file, "prefix=b").await;
+    assert_eq!(keys(&report["differing"]), ["recovered b"]);
+    server.stop().await;
+}

@@ -180,9 +180,6 @@ impl Service {
             written => written?,
         };
         let is_new = reply == Reply::Card { is_new: true };
-        if let (true, Some(uid)) = (is_new, write.sent.uid()) {
-            self.join_groups(caller, id.key(), uid).await?;
-        }
         let snapshot = self.store.snapshot();
         let stored = snapshot.entity(&id)?.unwrap_or_default();
         let stored = view(&snapshot, &self.viewer(&write.sender.program), &stored)?;

@@ -17,10 +17,10 @@ use grapevine_store::Snapshot;
 use super::cards::{CardWritten, card_write};
 use crate::{
     Caller, ContactCommand, Preconditions, Service, ServiceError, Session, Write, Writes,
-    commands::{CardOperation, header_tag},
+    commands::{CardOperation, header_tag, waiting_groups},
     long_read,
     search::{
-        awaiting_groups, contact_with_uid, derived_group, load_group, outdated_members,
+        contact_with_uid, derived_group, load_group, outdated_members,
         renamed_groups,
     },
 };
@@ -177,29 +177,31 @@ impl Service {
         Ok(())
     }
 
-    /// Adds a new contact to the groups whose cards wait for its `UID`.
+    /// Adds imported contacts to the groups whose cards wait for their `UID`s.
     pub(super) async fn join_groups(
         &self,
         caller: &Caller,
-        contact: &str,
-        uid: &str,
+        contacts: Vec<(EntityId, String)>,
+        written: &mut Writes,
     ) -> Result<(), ServiceError> {
-        let groups = awaiting_groups(&*self.store.snapshot(), uid)?;
-        for group in groups {
-            let id = contact_id(group)?;
-            let entity = self.store.snapshot().entity(&id)?;
-            let Some(name) = entity.as_ref().and_then(group_of_card) else {
-                continue;
-            };
-            let enter = MembershipChange::Enter(name);
-            self.change_members(caller, id.key(), vec![contact.to_owned()], &enter)
-                .await?;
-            if caller.may_see(&id) {
-                let write = card_write(id, CardOperation::StopAwaiting(uid.to_owned()));
-                self.write(caller, Session::default(), write).await?;
+        let (snapshot, mut writes) = (self.store.snapshot(), Vec::new());
+        for (id, uid) in contacts {
+            if !waiting_groups(&*snapshot, &uid)?.is_empty() {
+                writes.push(Write {
+                    id,
+                    command: ContactCommand::JoinGroups.into(),
+                    preconditions: Preconditions::default(),
+                });
             }
         }
-        Ok(())
+        drop(snapshot);
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let session = Session::default();
+        let replies = self.write_in_commits(caller, &session, writes, written);
+        let mut replies = replies.await?.into_iter();
+        replies.try_for_each(|reply| reply.map(drop))
     }
 
     /// Writes the card of a group, and returns its name afterwards.

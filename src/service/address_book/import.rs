@@ -368,6 +368,7 @@ impl Import {
         reports: &mut Vec<CardReport>,
     ) -> Result<(), ServiceError> {
         let _writing = self.service.begin_writing()?;
+        let mut created = Vec::new();
         let region = self.service.region;
         let author = self.permit.caller.grant().map(|grant| author(grant));
         // `pop` takes the last card first.
@@ -398,10 +399,15 @@ impl Import {
                     Err(WriteError::Rejected(invalid)) => Err(invalid),
                     Err(WriteError::Store(error)) => return Err(error.into()),
                 };
+                if let (Ok(Change::Created), Some(uid)) = (&change, &card.card.uid) {
+                    created.push((card.id.clone(), uid.clone()));
+                }
                 reports.push(card.report(change));
             }
         }
-        Ok(())
+        let caller = &self.permit.caller;
+        let joining = self.service.join_groups(caller, created, &mut self.written);
+        joining.await
     }
 
     fn count(&mut self, card: &CardReport) {

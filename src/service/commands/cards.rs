@@ -2,7 +2,7 @@
 
 use grapevine_contacts::{
     Change, Region,
-    cards::{CardTag, CardWrite, GroupWrite, group_of_card, has_uid, stop_awaiting},
+    cards::{CardTag, CardWrite, GroupWrite, has_uid},
     membership::{MembershipChange, assign_groups},
 };
 use grapevine_crdt::{Entity, FieldCell, Timestamp};
@@ -29,17 +29,13 @@ pub(crate) enum CardOperation {
     PutGroup(Box<GroupWrite>),
     /// Changes the membership of the contact in the group with this id.
     Membership(String, MembershipChange),
-    /// Lets the group no longer wait for the member with this `UID`.
-    StopAwaiting(String),
 }
 
 impl CardCommand {
     pub(super) const fn name(&self) -> &'static str {
         match self.0 {
             CardOperation::Put(..) => "contacts put card",
-            CardOperation::PutGroup(_) | CardOperation::StopAwaiting(_) => {
-                "contacts put group card"
-            }
+            CardOperation::PutGroup(_) => "contacts put group card",
             CardOperation::Membership(..) => "contacts set group",
         }
     }
@@ -65,10 +61,6 @@ impl CardCommand {
             CardOperation::Membership(group, change) => {
                 let cells = change.cells(entity, group, edit.dot, edit.time);
                 (cells, Change::Updated)
-            }
-            CardOperation::StopAwaiting(uid) => {
-                let cells = group_of_card(entity).map(|_| stop_awaiting(entity, uid, stamp));
-                (cells.unwrap_or_default(), Change::Updated)
             }
         };
         let is_new = change == Change::Created;

@@ -184,9 +184,7 @@ pub(super) fn undo_merge(
         return Ok(None);
     };
     let other = EntityId::new(id.collection(), other).map_err(ServiceError::internal)?;
-    let grant = writer.context.grant.as_deref();
-    let limit = grant.and_then(|grant| grant.limit());
-    if limit.is_some_and(|limit| !limit.allows(&other)) {
+    if !writer.may_write(&other) {
         let detail = "the last change is a merge with a contact that this token does not allow";
         return Err(ServiceError::Forbidden(detail.to_owned()));
     }

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::{
     CardCommand, Reply, Writer,
+    arrivals::Arrival,
     cards::{assign_stale_groups, card_tag},
     contact_merges::{OtherContact, run_merge, run_unmerge, undo_merge},
     trash,
@@ -55,6 +56,8 @@ pub enum ContactCommand {
     DeletePhoto,
     /// A change by an address book program.
     Card(CardCommand),
+    /// Adds an imported contact to the groups whose cards wait for it.
+    JoinGroups,
     /// Deletes the contact of a card.
     DeleteCard,
     /// Gives the address book a name, or takes it away.
@@ -79,6 +82,7 @@ impl ContactCommand {
             Self::SetPhoto(_) => "contacts put photo",
             Self::DeletePhoto => "contacts delete photo",
             Self::Card(command) => command.name(),
+            Self::JoinGroups => "contacts set group",
             Self::DeleteCard => "contacts delete card",
             Self::NameBook(_) => "contacts name book",
             Self::Merge(_) => "contacts merge",
@@ -158,6 +162,11 @@ impl ContactCommand {
             }),
             Self::Card(command) => {
                 writer.write(id, |edit| command.run(id, edit, preconditions, region))
+            }
+            Self::JoinGroups => {
+                let (id, was_merged) = (id.clone(), false);
+                writer.arrivals.push(Arrival { id, was_merged });
+                Ok(Reply::Card { is_new: false })
             }
             Self::DeleteCard => writer.write(id, |edit| {
                 preconditions.check_write(|| Ok(card_tag(edit.entity)))?;

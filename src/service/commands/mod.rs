@@ -5,6 +5,7 @@
 //! thread, so it sees the stored data as it is, and its preconditions hold at the moment of the
 //! write.
 
+mod arrivals;
 mod cards;
 mod command;
 mod commit;
@@ -44,6 +45,7 @@ pub use self::{
     topics::{TopicCommand, message_tag},
 };
 pub(super) use self::{
+    arrivals::waiting_groups,
     cards::{CardOperation, assign_current_groups, header_tag, sent_tag},
     topics::no_message,
 };

@@ -69,8 +69,15 @@ impl Write {
                 read_bytes: 0,
                 deleted_members: 0,
                 not_found: None,
+                arrivals: Vec::new(),
             };
             let reply = self.command.run(&self.id, &self.preconditions, &mut writer);
+            let reply = reply.and_then(|reply| {
+                for arrival in std::mem::take(&mut writer.arrivals) {
+                    arrival.complete(&mut writer)?;
+                }
+                Ok(reply)
+            });
             *read_bytes += writer.read_bytes;
             reply.map(|reply| writer.not_found.map_or(Ok((reply, writer.written)), Err))
         })?

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use grapevine_contacts::{Region, add_author};
+use grapevine_contacts::{Region, add_author, trash::Deletion};
 use grapevine_crdt::{Entity, Fence, FieldCell, FieldKey, Value};
 use grapevine_model::{Collection, EntityId, Grant, register_cell};
 use grapevine_store::{BatchWriter, Edit};
 
-use super::{assign_current_groups, maps::write_of};
+use super::{arrivals::Arrival, assign_current_groups, maps::write_of};
 use crate::{ServiceError, WriteReceipt, caller::author, fencing};
 
 /// The approximate size limit for all entities that one request reads to change them. All other
@@ -44,6 +44,8 @@ pub(super) struct Writer<'c, 'b, 'a, 'w> {
     pub(super) deleted_members: u64,
     /// The error for a deletion of expired data. Its write stays, because a renewal may arrive.
     pub(super) not_found: Option<ServiceError>,
+    /// The contacts that the command has created or brought back.
+    pub(super) arrivals: Vec<Arrival>,
 }
 
 /// Refuses a write under a lease that has a later holder, and remembers the holder for all keys.
@@ -75,6 +77,7 @@ impl Writer<'_, '_, '_, '_> {
         self.check_reads()?;
         let (read_bytes, now_ms) = (&mut self.read_bytes, self.context.now_ms);
         let (fence, grant) = (self.fence.as_ref(), self.context.grant.as_deref());
+        let arrivals = &mut self.arrivals;
         let (value, written) = self.batch.write_under(fence, id, |context| {
             *read_bytes += bytes_of(context.entity);
             fencing::check(fence, context.entity)?;
@@ -84,6 +87,13 @@ impl Writer<'_, '_, '_, '_> {
             }
             if id.collection() == Collection::Contacts {
                 assign_current_groups(&context, &mut cells)?;
+                if !cells.is_empty() && !context.entity.is_visible() {
+                    let deletion = Deletion::from_entity(context.entity);
+                    arrivals.push(Arrival {
+                        id: id.clone(),
+                        was_merged: deletion.is_some_and(|it| it.merged_into.is_some()),
+                    });
+                }
                 if let Some(grant) = grant {
                     add_author(context.entity, &mut cells, &author(grant));
                 }
@@ -101,6 +111,12 @@ impl Writer<'_, '_, '_, '_> {
         let entity = self.batch.entity(id)?;
         self.read_bytes += bytes_of(&entity);
         Ok(entity)
+    }
+
+    /// Returns true if the access token is not limited to other entities.
+    pub(super) fn may_write(&self, id: &EntityId) -> bool {
+        let limit = self.context.grant.as_deref().and_then(Grant::limit);
+        limit.is_none_or(|limit| limit.allows(id))
     }
 
     fn check_reads(&self) -> Result<(), ServiceError> {

@@ -7,7 +7,8 @@ use grapevine_contacts::{
     Card, IndexList,
     cards::is_group_card,
     identity::{id_of_uid, is_same_person},
-    read_contact,
+    is_alias, read_contact,
+    trash::Deletion,
     vcard::edit::CardOwner,
 };
 use grapevine_crdt::Entity;
@@ -84,14 +85,29 @@ pub(crate) fn merged_into(
     let start = IndexList::Merged.start(id, false);
     let end = after_prefix(&start);
     walk(rows, &start, &end, &mut |_, row| {
-        let found = visible(rows, row.id)?.map(|entity| (row.id.to_owned(), entity));
+        let mut found = visible(rows, row.id)?;
+        if found.as_ref().is_some_and(|it| !is_alias(it, id)) && is_deleted_alone(rows, id)? {
+            found = None;
+        }
+        let found = found.map(|entity| (row.id.to_owned(), entity));
         Ok(found.map_or(ControlFlow::Continue(()), ControlFlow::Break))
     })
 }
 
+/// Returns true if the last deletion of the contact was no merge. An edit may have brought it back
+/// after a merge, and the other contact does not know of that.
+fn is_deleted_alone(rows: &dyn Rows, id: &str) -> Result<bool, StoreError> {
+    let deletion = stored(rows, id)?.as_ref().and_then(Deletion::from_entity);
+    Ok(deletion.is_some_and(|it| it.merged_into.is_none()))
+}
+
 fn visible(rows: &dyn Rows, id: &str) -> Result<Option<Entity>, StoreError> {
+    Ok(stored(rows, id)?.filter(Entity::is_visible))
+}
+
+fn stored(rows: &dyn Rows, id: &str) -> Result<Option<Entity>, StoreError> {
     let Ok(id) = EntityId::new(Collection::Contacts, id) else {
         return Ok(None);
     };
-    Ok(read_entity(rows, &id)?.filter(Entity::is_visible))
+    read_entity(rows, &id)
 }

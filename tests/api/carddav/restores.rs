@@ -1,0 +1,66 @@
+//! Cards and groups of contacts that were deleted, merged or restored.
+
+use serde_json::{Value, json};
+
+use super::{
+    card,
+    device::{Device, IPHONE, MAC, each},
+    edits::group,
+};
+use crate::support::{responses::send, server::TestServer};
+
+async fn post(device: &Device, path: &str) -> Value {
+    device.api("POST", path, Value::Null).await
+}
+
+/// Adds a contact, and returns its id.
+async fn add(device: &Device, uid: &str, name: &str, more: &str) -> String {
+    device.create(uid, card(uid, name, more)).await;
+    let (contact, _) = device.contact(name).await;
+    contact["id"].as_str().expect("an id").to_owned()
+}
+
+#[tokio::test]
+async fn a_contact_that_came_back_after_a_merge_has_its_own_card_again() {
+    let server = TestServer::start().await;
+    let phone = Device::new(&server, IPHONE);
+    let anna = add(&phone, "a", "Anna", "").await;
+    let bert = add(&phone, "b", "Bert", "").await;
+    post(&phone, &format!("contacts/{anna}/merge/{bert}")).await;
+    let path = format!("contacts/{bert}");
+    post(&phone, &format!("{path}/restore")).await;
+    let old = phone.fetch("b.vcf").await;
+    phone.api("DELETE", &path, Value::Null).await;
+    phone.save(old.adding("TITLE:Cook")).await;
+    let titles = each(&phone.contacts().await.into(), "title");
+    assert_eq!(titles, json!([null, "Cook"]));
+}
+
+#[tokio::test]
+async fn an_awaited_member_joins_its_group_however_it_arrives() {
+    let server = TestServer::start().await;
+    let mac = Device::new(&server, MAC);
+    let (ada, bo) = (
+        add(&mac, "ada", "Ada", "").await,
+        add(&mac, "bo", "Bo", "").await,
+    );
+    for id in [&ada, &bo] {
+        mac.api("DELETE", &format!("contacts/{id}"), Value::Null)
+            .await;
+    }
+    let crew = group("Crew", &["ada", "bo", "cy", super::UID]);
+    mac.create("g1", crew).await;
+    post(&mac, &format!("contacts/{ada}/restore")).await;
+    mac.api("POST", "trash/restore", json!({"ids": [bo]})).await;
+    let import = mac.request("POST", "/v1/contacts/import");
+    let import = import.header("Content-Type", "text/vcard");
+    let report = send(import.body(card("cy", "Cy", ""))).await.text().await;
+    assert!(report.is_ok());
+    let path = format!("contacts/{}", super::UID.to_lowercase());
+    mac.api("PUT", &path, json!({"name": "Di"})).await;
+    let groups = json!({"Ada": ["Crew"], "Bo": ["Crew"], "Cy": ["Crew"], "Di": ["Crew"]});
+    assert_eq!(mac.groups().await, groups);
+    mac.patch("Cy", json!({"groups": []})).await;
+    let text = mac.fetch("g1.vcf").await.text;
+    assert_eq!(text.matches("MEMBER").count(), 3, "{text}");
+}
