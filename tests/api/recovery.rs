@@ -406,3 +406,25 @@ async fn a_contact_that_was_merged_into_a_recovered_one_is_recovered_too() {
     assert_eq!(keys(&report["differing"]), ["recovered b"]);
     server.stop().await;
 }
+
+#[tokio::test]
+async fn two_nodes_that_recover_a_counter_at_the_same_time_count_once() {
+    let (one, two) = (TestServer::start().await, TestServer::start().await);
+    let copy = async |from: &TestServer, to: &TestServer| {
+        let request = to.request("POST", "/v1/bundle").body(backup(from).await);
+        expect(send(request).await, 200).await;
+    };
+    call(&one, "POST", "/v1/counters/a/increment", json!({"by": 12})).await;
+    let file = backup(&one).await;
+    for _again in 0..2 {
+        delete(&one, "/v1/counters/a").await;
+        copy(&one, &two).await;
+        for server in [&one, &two] {
+            assert_eq!(counts(&recover(server, &file, "").await)[0], 1);
+        }
+        copy(&two, &one).await;
+        assert_eq!(get(&one, "/v1/counters/a").await["value"], 12);
+    }
+    one.stop().await;
+    two.stop().await;
+}

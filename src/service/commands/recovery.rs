@@ -2,7 +2,7 @@
 
 use grapevine_api::RecoveryOutcome;
 use grapevine_contacts::recovery::recover;
-use grapevine_crdt::{Cell, Dot, Entity, FieldCell, LwwMap, PnCounter, Rank};
+use grapevine_crdt::{Cell, Dot, Entity, FieldCell, KeyedCount, LwwMap, PnCounter, Rank, RequestKey, Timestamp, Value};
 use grapevine_model::{
     Collection, Direction, EntityId, counter,
     kv::{self, KeyValue},
@@ -64,7 +64,7 @@ impl RecoverCommand {
                 assign_stale_groups(edit, &mut cells)?;
                 cells
             }
-            Collection::Counters => return Ok(counter_cells(backup, current, dot)),
+            Collection::Counters => return Ok(counter_cells(backup, current, dot, time)),
             Collection::Kv => {
                 let value = KeyValue::read(backup, now_ms).ok_or_else(no_value)?;
                 let value = kv::encode(value.content_type, &value.bytes, value.expires_ms)?;
@@ -109,7 +109,7 @@ impl RecoverCommand {
 
 /// Returns the cells after which the counter `current` has the value of `backup`; `None` if this
 /// replica cannot count so far.
-fn counter_cells(backup: &Entity, current: &Entity, dot: Dot) -> Option<Vec<FieldCell>> {
+fn counter_cells(backup: &Entity, current: &Entity, dot: Dot, time: Timestamp) -> Option<Vec<FieldCell>> {
     // Without its external count, a writer that repeats it would count twice.
     let mut cells = Vec::new();
     for tally in PnCounter::new(backup).tallies() {
@@ -125,6 +125,28 @@ fn counter_cells(backup: &Entity, current: &Entity, dot: Dot) -> Option<Vec<Fiel
     };
     // A count of 0 is written too, because it makes a deleted counter visible.
     let by = u64::try_from(difference.unsigned_abs()).ok()?;
-    cells.extend(counter::count(&raised, direction, by, dot).ok()?);
+    let until = Timestamp::MAX;
+    let count = KeyedCount { direction, by, until };
+    let request = request_key(current, difference);
+    let counted = match PnCounter::new(&raised).count_once(request, count, dot, time) {
+        Ok(counted) if by > 0 => counted,
+        // The counter may have no room for another key.
+        Ok(_) | Err(_) => counter::count(&raised, direction, by, dot).ok()?,
+    };
+    cells.extend(counted);
     Some(cells)
+}
+
+/// Returns the idempotency key for changing `counter` by `difference`. Nodes that have the same
+/// counts get the same key, so their recoveries count once.
+fn request_key(counter: &Entity, difference: i128) -> RequestKey {
+    let mut hasher = blake3::Hasher::new_derive_key("grapevine 2025 recovered count");
+    hasher.update(&difference.to_be_bytes());
+    for (_, cell) in counter.cells().filter(|(_, it)| it.value == Value::Counted) {
+        hasher.update(cell.dot.replica.as_bytes());
+        hasher.update(&cell.rank.get().to_be_bytes());
+    }
+    let hash = hasher.finalize();
+    let name = hash.as_bytes().first_chunk();
+    RequestKey::new(*name.expect("a hash has 32 bytes"), [0; 2])
 }
