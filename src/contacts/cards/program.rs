@@ -7,10 +7,11 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use grapevine_crdt::{Dot, Entity, FieldCell, FieldKey, LwwMap};
+use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use super::tag::{CardTag, Fact, hash};
+use super::tag::{CardTag, Fact, Facts, hash};
 use crate::{
     attributes::{AUTHORS, RECEIPT_PREFIX, TOUCHED, is_contact},
     edits::WriteStamp,
@@ -34,6 +35,9 @@ pub struct Program {
     user: String,
     /// A digest of its access token; zero if it has none.
     token: [u8; 2],
+    /// The id of the card that it sends, if that is written to another contact. Each such card has
+    /// a receipt of its own.
+    foreign_card: String,
 }
 
 impl Program {
@@ -45,6 +49,7 @@ impl Program {
             agent: agent.collect::<String>().to_lowercase(),
             user: user.to_owned(),
             token,
+            foreign_card: String::new(),
         }
     }
 
@@ -103,7 +108,7 @@ impl Program {
 
     fn receipt_attribute(&self) -> String {
         let token = u16::from_be_bytes(self.token).to_string();
-        let id = u32::from_be_bytes(hash(&[&self.agent, &self.user, &token]));
+        let id = u32::from_be_bytes(hash(&[&self.agent, &self.user, &token, &self.foreign_card]));
         format!("{RECEIPT_PREFIX}{id:08x}")
     }
 }
@@ -179,6 +184,39 @@ impl CardSender {
             CardCondition::Adds => CardRead::Nothing,
             CardCondition::Replaces(_) | CardCondition::Missing => CardRead::Unknown,
         }
+    }
+
+    /// Returns the card that the program sent before, if it sends an edit of that card although its
+    /// precondition is older: it got no response, or one without a tag. `typed` are the facts on
+    /// the card `sent` that the program does not generate.
+    pub(super) fn resent(&self, entity: &Entity, sent: &Facts, typed: &Facts) -> Option<CardTag> {
+        let (receipt, dot) = self.receipt(entity)?;
+        if self.program.is_anonymous() || receipt.returned != self.returned_hash() {
+            return None;
+        }
+        let last = receipt.sent;
+        let is_resent = match &self.condition {
+            CardCondition::Adds => !entity.is_visible() || last.version == EntityVersion::default(),
+            // An edit may come from a second device with the same identity, and must not revert the
+            // edit of the first. But no program sends a card without edits, unless it undoes one.
+            CardCondition::Replaces(tag) => {
+                let mut kept = tag.facts.keys().filter(|it| last.facts.contains_key(*it));
+                !tag.version.covers(dot)
+                    && (self.returned.is_some() || last.version == tag.version)
+                    && typed.keys().all(|it| tag.facts.contains_key(it))
+                    && kept.all(|it| sent.contains_key(it))
+            }
+            CardCondition::Missing => false,
+        };
+        is_resent.then_some(last)
+    }
+
+    /// Prepares the write of the card `id` to another contact. That is like adding the card there.
+    pub(super) fn redirect(&mut self, id: &str) {
+        let named = self.tags().next().cloned();
+        self.returned = named;
+        self.condition = CardCondition::Adds;
+        id.clone_into(&mut self.program.foreign_card);
     }
 
     /// Returns all tags that the program sent.

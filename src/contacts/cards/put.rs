@@ -25,6 +25,7 @@ use crate::{
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::is_photo,
     raw_property::RawProperty,
+    trash::before_deletion,
     vcard::address_label,
 };
 
@@ -73,6 +74,7 @@ impl CardWrite {
             facts.clear();
         }
         self.name = None;
+        self.sender.redirect(id);
         // The dots of one contact say nothing about another.
         self.foreign_read = Some(CardRead::Version(CardTag {
             facts,
@@ -89,9 +91,10 @@ impl CardWrite {
         entity: &Entity,
         stamp: WriteStamp<'_>,
     ) -> (Vec<FieldCell>, Change) {
-        let read = self.foreign_read.clone();
-        let read = read.unwrap_or_else(|| self.sender.read(entity));
         let stored = last_values(entity);
+        let resent = self.resent(id, entity, &stored).map(CardRead::Version);
+        let read = resent.or_else(|| self.foreign_read.clone());
+        let read = read.unwrap_or_else(|| self.sender.read(entity));
         let is_new = !entity.is_visible()
             && (matches!(read, CardRead::Nothing) || !stored.contains_key(NAME));
         let keeps_parts = is_new || stored.contains_key(NameParts::FIELD);
@@ -119,11 +122,24 @@ impl CardWrite {
         for cell in cells.iter_mut().filter(|_| !is_new) {
             self.keep_conflicts(entity, cell, &read, &last_sent);
         }
-        if self.name.is_some() {
-            self.sender
-                .add_receipt(entity, (&read, sent), &mut cells, stamp);
-        }
+        self.sender
+            .add_receipt(entity, (&read, sent), &mut cells, stamp);
         (cells, change)
+    }
+
+    /// Returns the card that the program sent before, if this is the same card or an edit of it.
+    fn resent(&self, id: &str, entity: &Entity, stored: &Attributes) -> Option<CardTag> {
+        let is_other = |uid| self.name.is_some() && !has_uid(id, &before_deletion(entity), uid);
+        if !stored.contains_key(NAME) || self.sent.uid().is_some_and(is_other) {
+            return None;
+        }
+        let has_parts = stored.contains_key(NameParts::FIELD);
+        let mut attributes = self.sent.attributes(id, has_parts, None);
+        let sent = facts(&attributes);
+        attributes.retain(|name, bytes| {
+            !RawProperty::from_attribute(name, bytes).is_some_and(|raw| is_derived(&raw))
+        });
+        self.sender.resent(entity, &sent, &facts(&attributes))
     }
 
     /// Adds the name and the `UID` of the card to the attributes of a new contact. They stay,

@@ -64,3 +64,43 @@ async fn an_awaited_member_joins_its_group_however_it_arrives() {
     let text = mac.fetch("g1.vcf").await.text;
     assert_eq!(text.matches("MEMBER").count(), 3, "{text}");
 }
+
+#[tokio::test]
+async fn a_repeated_creation_of_a_deleted_contact_keeps_the_edits_of_others() {
+    let server = TestServer::start().await;
+    let (phone, mac) = (Device::new(&server, "DAVx5/4.4"), Device::new(&server, MAC));
+    let path = format!("contacts/{}", add(&phone, "a", "Ada", "").await);
+    mac.save(mac.fetch("a.vcf").await.adding("NOTE:tall")).await;
+    for (uid, note) in [("a", json!("tall")), ("other", Value::Null)] {
+        mac.api("DELETE", &path, Value::Null).await;
+        phone.create("a", card(uid, "Ada", "")).await;
+        assert_eq!(mac.contact("Ada").await.0["note"], note);
+    }
+}
+
+#[tokio::test]
+async fn a_program_that_got_no_new_tag_does_not_conflict_with_itself() {
+    let server = TestServer::start().await;
+    let phone = Device::new(&server, IPHONE);
+    let state = async |name| {
+        let (it, _) = phone.contact(name).await;
+        json!([it["title"], each(&it["phones"], "number"), it["conflicts"]])
+    };
+    add(&phone, "b", "Bo", "TITLE:Zero\r\nTEL:8\r\n").await;
+    let bo = add(&phone, "b", "Bo", "TITLE:One\r\nTEL:9\r\n").await;
+    assert_eq!(state("Bo").await, json!(["One", ["9"], 0]));
+
+    let old = phone.fetch("b.vcf").await;
+    phone.save(old.with("TITLE:One", "TITLE:Two")).await;
+    phone.save(old.adding("REV:2025-01-01T00:00:00Z")).await;
+    assert_eq!(state("Bo").await, json!(["One", ["9"], 0]));
+
+    let old = phone.fetch("b.vcf").await;
+    let ann = add(&phone, "a", "Ann", "").await;
+    post(&phone, &format!("contacts/{ann}/merge/{bo}")).await;
+    phone
+        .save(old.with("TITLE:One", "TITLE:Two").adding("TEL:1"))
+        .await;
+    phone.save(old.adding("TEL:2")).await;
+    assert_eq!(state("Ann").await, json!(["One", ["9", "2"], 0]));
+}
