@@ -17,6 +17,7 @@ use super::{
     authors::author_of,
     conflicts::{json_value, split_named},
     edits::{WriteStamp, delete, diff},
+    membership::Membership,
     merge::MergeRecord,
     photo::view::{self as photo, PHOTO},
     trash::is_deleted_group,
@@ -47,6 +48,8 @@ impl ContactVersion {
         let changed: BTreeMap<String, Option<Vec<u8>>> = names
             .into_iter()
             .filter(|name| *name != AUTHORS && old.get(name) != new.get(name))
+            // The name belongs to the group. After an undo, it would be written again.
+            .filter(|name| !Membership::is_rename(name, old.get(name), new.get(name)))
             .map(|name| (name.to_owned(), old.get(name).map(<[u8]>::to_vec)))
             .collect();
         let is_hidden = |name: &String| is_bookkeeping(name) && !name.starts_with(ADDED_PREFIX);

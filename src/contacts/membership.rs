@@ -146,6 +146,12 @@ impl Membership {
         Self::new(used.or(by_name).unwrap_or_else(|| id_key(group)), name)
     }
 
+    /// Returns true if the change from `old` to `new` only updates the copy of the name of a group.
+    pub(crate) fn is_rename(attribute: &str, old: Option<&[u8]>, new: Option<&[u8]>) -> bool {
+        let new = new.and_then(|bytes| Self::decode(attribute, bytes));
+        old.is_some() && new.is_some_and(|it| it.former.is_some())
+    }
+
     pub(crate) fn has_name(&self, name: &str) -> bool {
         self.name.text.as_deref() == Some(name)
     }
@@ -226,6 +232,29 @@ pub fn assign_groups<E>(
         added.cell.value = Value::Bytes(bytes);
         cells.retain(|cell| cell.field != field);
         cells.push(FieldCell { field, ..added });
+    }
+    Ok(())
+}
+
+/// Hides the groups that were deleted after the contact, in the `cells` that bring it back.
+/// `deleted_at` returns the time when a group was deleted; `None` if it is not in the trash.
+pub fn hide_deleted_groups<E>(
+    entity: &Entity,
+    cells: &mut [FieldCell],
+    mut deleted_at: impl FnMut(String) -> Result<Option<Timestamp>, E>,
+) -> Result<(), E> {
+    for FieldCell { field, cell } in cells.iter_mut().filter(|_| !entity.is_visible()) {
+        let stored = entity.field(field).and_then(|it| it.winner().bytes());
+        let stored = stored.filter(|bytes| cell.bytes() == Some(*bytes));
+        let Some(mut it) = stored.and_then(|bytes| Membership::decode(field.attribute()?, bytes))
+        else {
+            continue;
+        };
+        let name = deleted_at(it.group())?.map(|since| GroupName { text: None, since });
+        if let Some(name) = name.filter(|name| name.replaces(&it.name)) {
+            it.former = core::mem::replace(&mut it.name, name).text;
+            cell.value = Value::Bytes(it.encode().1);
+        }
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use grapevine_crdt::{Entity, FieldCell, Timestamp};
 use grapevine_model::EntityId;
 use grapevine_store::{Edit, StoreError};
 
-use super::{Reply, contacts::stamp};
+use super::{Reply, contacts::stamp, trash::hide_deleted_groups};
 use crate::{Preconditions, ServiceError, Tag, Tags, search::find_group};
 
 /// How long a former name of a group still stands for it, in the edits of a client that may not
@@ -54,6 +54,10 @@ impl CardCommand {
                     check_strictly(key, entity, write, preconditions)?;
                 }
                 let (mut cells, change) = write.cells(key, entity, stamp);
+                // The groups on a new card are meant, also if deleted ones have these names.
+                if write.sender.tags().next().is_some() {
+                    hide_deleted_groups(edit, &mut cells)?;
+                }
                 assign_stale_groups(edit, &mut cells)?;
                 (cells, change)
             }

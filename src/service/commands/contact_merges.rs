@@ -167,6 +167,7 @@ pub(super) fn run_unmerge(
             field: "other",
             detail: "the other contact was not merged into this one, or is forgotten".to_owned(),
         })?;
+        trash::hide_deleted_groups(edit, &mut cells)?;
         assign_stale_groups(edit, &mut cells)?;
         Ok((cells, ()))
     })?;

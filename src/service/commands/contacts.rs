@@ -295,6 +295,7 @@ fn revert(
         let detail = "this node has no earlier version of this contact";
         ServiceError::NotFound(detail.to_owned())
     })?;
+    trash::hide_deleted_groups(edit, &mut cells)?;
     assign_stale_groups(edit, &mut cells)?;
     let contact = edits::after(id.key(), edit.entity, &cells);
     let reply = contact.map_or(Reply::Deleted, |contact| reply(contact, false));

@@ -3,11 +3,12 @@
 use grapevine_contacts::{
     cards::group_of_card,
     edits, history,
-    membership::{MembershipChange, left_groups},
-    trash::{before_deletion, is_deleted_group},
+    membership::{self, MembershipChange, left_groups},
+    trash::{Deletion, before_deletion, is_deleted_group},
 };
-use grapevine_crdt::Timestamp;
+use grapevine_crdt::{FieldCell, Timestamp};
 use grapevine_model::EntityId;
+use grapevine_store::{Edit, read_entity};
 
 use super::{Reply, Writer, contacts::stamp};
 use crate::{ServiceError, address_book::group_cards::contact_id};
@@ -24,7 +25,20 @@ pub(super) fn restore(
             contacts: u64::from(cells.is_some() && !is_group),
             groups: u64::from(cells.is_some() && is_group),
         };
-        Ok((cells.unwrap_or_default(), reply))
+        let mut cells = cells.unwrap_or_default();
+        hide_deleted_groups(edit, &mut cells)?;
+        Ok((cells, reply))
+    })
+}
+
+/// Keeps a contact that `cells` bring back from showing groups that are in the trash.
+pub(super) fn hide_deleted_groups(
+    edit: &Edit<'_>,
+    cells: &mut [FieldCell],
+) -> Result<(), ServiceError> {
+    membership::hide_deleted_groups(edit.entity, cells, |group| {
+        let card = read_entity(edit.rows, &contact_id(group)?)?;
+        Ok(card.as_ref().and_then(Deletion::from_entity).map(|it| it.at))
     })
 }
 

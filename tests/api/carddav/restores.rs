@@ -104,3 +104,51 @@ async fn a_program_that_got_no_new_tag_does_not_conflict_with_itself() {
     phone.save(old.adding("TEL:2")).await;
     assert_eq!(state("Ann").await, json!(["One", ["9", "2"], 0]));
 }
+
+#[tokio::test]
+async fn an_undo_after_a_rename_of_a_group_reverts_the_last_edit_of_the_contact() {
+    let server = TestServer::start().await;
+    let mac = Device::new(&server, MAC);
+    let ada = add(&mac, "ada", "Ada", "TITLE:Cook\r\n").await;
+    let crew = mac.create("g1", group("Crew", &["ada"])).await;
+    mac.patch("Ada", json!({"title": "Wrong"})).await;
+    mac.save(crew.with("Crew", "Sailors")).await;
+    let ada = post(&mac, &format!("contacts/{ada}/undo")).await;
+    let values = json!([ada["title"], ada["groups"]]);
+    assert_eq!(values, json!(["Cook", ["Sailors"]]));
+}
+
+#[tokio::test]
+async fn a_group_stays_in_the_trash_when_a_member_comes_back() {
+    for way in ["restore", "undo", "trash", "card"] {
+        let server = TestServer::start().await;
+        let mac = Device::new(&server, MAC);
+        let id = add(&mac, "ada", "Ada", "").await;
+        let crew = mac.create("g1", group("Crew", &["ada"])).await;
+        let ada = mac.fetch("ada.vcf").await;
+        assert_eq!([mac.delete(&ada).await, mac.delete(&crew).await], [204; 2]);
+        match way {
+            "trash" => drop(mac.api("POST", "trash/restore", json!({"ids": [id]})).await),
+            "card" => drop(mac.save(ada.adding("TITLE:Cook")).await),
+            _ => drop(post(&mac, &format!("contacts/{id}/{way}")).await),
+        }
+        assert_eq!(mac.groups().await, json!({"Ada": []}), "{way}");
+        assert!(mac.group_cards().await.is_empty(), "{way}");
+        let since = json!({"since": "2020-01-01T00:00:00Z"});
+        mac.api("POST", "trash/restore", since).await;
+        assert_eq!(mac.groups().await, json!({"Ada": ["Crew"]}), "{way}");
+    }
+}
+
+#[tokio::test]
+async fn a_group_that_was_emptied_before_its_members_were_deleted_gets_them_back() {
+    let server = TestServer::start().await;
+    let mac = Device::new(&server, MAC);
+    add(&mac, "ada", "Ada", "").await;
+    let crew = mac.create("g1", group("Crew", &["ada"])).await;
+    mac.save(crew.without(&["MEMBER"])).await;
+    assert_eq!(mac.delete(&mac.fetch("ada.vcf").await).await, 204);
+    let since = json!({"since": "2020-01-01T00:00:00Z"});
+    mac.api("POST", "trash/restore", since).await;
+    assert_eq!(mac.groups().await, json!({"Ada": ["Crew"]}));
+}
