@@ -12,7 +12,9 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    attributes::{ADDED_PREFIX, Attributes, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SOURCE, TOUCHED},
+    attributes::{
+        ADDED_PREFIX, Attributes, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, REQUEST, SOURCE, TOUCHED,
+    },
     contact::Contact,
     draft::ContactDraft,
     edits::{WriteStamp, diff, draft_attributes, keep},

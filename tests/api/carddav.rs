@@ -362,6 +362,8 @@ async fn an_access_token_is_the_password_and_its_rights_apply() {
             response.text().await.expect("text")
         );
     }
+    let refused = call(&read, "PUT", "/dav/contacts/a.vcf").await.text().await;
+    assert!(refused.expect("text").contains("with the role write"));
     let privileges = call(&read, "PROPFIND", BOOK)
         .await
         .text()

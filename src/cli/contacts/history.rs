@@ -1,7 +1,7 @@
 //! `grapevine contacts history` and `undo`: lists the changes of a contact, and undoes the last
 //! one.
 
-use grapevine_client::{Client, Condition};
+use grapevine_client::{ChangeKind, Client, Condition};
 use serde_json::{Value, json};
 
 use super::{described, photo};
@@ -55,10 +55,17 @@ pub(crate) fn text(value: &Value) -> String {
 
 /// Undoes the last change and prints the contact.
 pub(crate) async fn undo(client: &Client, output: &mut Output, id: &str) -> anyhow::Result<()> {
-    match client.contacts().undo(id, &Condition::None).await? {
-        Some(contact) => output.emit(&contact.value, described),
-        None => output.emit(&json!({ "id": id, "deleted": true }), |_| {
-            format!("{} is deleted again", printable(id))
-        }),
+    if let Some(contact) = client.contacts().undo(id, &Condition::None).await? {
+        return output.emit(&contact.value, described);
     }
+    // A group is not returned either.
+    let last = client.contacts().history(id).next().await?;
+    let is_deleted = last.is_none_or(|it| it.change == ChangeKind::Removed);
+    output.emit(&json!({ "id": id, "deleted": is_deleted }), |_| {
+        if is_deleted {
+            format!("{} is deleted again", printable(id))
+        } else {
+            format!("the last change of the group {} is undone", printable(id))
+        }
+    })
 }

@@ -11,7 +11,7 @@ use super::{
     changes::{CardChanges, is_derived, link_lines},
     name::own_name,
     program::{CardRead, CardSender},
-    sent::SentCard,
+    sent::{OMITTED, SentCard},
     tag::{CardTag, fact, facts},
 };
 use crate::{
@@ -177,6 +177,7 @@ impl CardWrite {
         raw.is_none_or(|raw| {
             sent.keeps_unknown
                 || raw.field.is_some()
+                || raw.property == OMITTED
                 || is_photo(&raw)
                 || card.raw.iter().any(|sent| sent.property == raw.property)
         })

@@ -34,7 +34,7 @@ pub(super) const NO_NAME: &str = "(no name)";
 /// The property that holds a line which is not a property.
 const UNREADABLE: &str = "X-GRAPEVINE-UNREADABLE";
 /// The property that says which property was not stored, and why.
-const OMITTED: &str = "X-GRAPEVINE-OMITTED";
+pub(super) const OMITTED: &str = "X-GRAPEVINE-OMITTED";
 
 /// A card that a program sent.
 #[derive(Clone, Debug)]
@@ -66,6 +66,8 @@ impl SentCard {
             let (_, text) = raw.line.split_once(':')?;
             CardTag::from_text(text.trim())
         });
+        // The notice is about an earlier card.
+        card.raw.retain(|raw| raw.property != OMITTED);
         let rejected = core::mem::take(&mut card.rejected);
         let mut sent = Self {
             card,

@@ -415,3 +415,17 @@ fn a_number_that_a_program_edited_keeps_its_parameters_in_a_later_edit() {
     let served = fixture.served(CardVersion::V3);
     assert!(served.contains("type=pref:+44 2\r\n"), "{served}");
 }
+
+#[test]
+fn an_address_that_is_only_a_label_keeps_its_type_in_an_edit() {
+    let card = CARD.replace("ORG:Engines;", "LABEL;TYPE=work:Old Street 1");
+    let mut fixture = Fixture::from_card(&card);
+    fixture.edit(|draft| draft.address = Some("New Street 2\nLondon".to_owned()));
+    for (version, line) in [
+        (CardVersion::V3, "LABEL;TYPE=work:New Street 2\\nLondon"),
+        (CardVersion::V4, "ADR;TYPE=work;LABEL=\"New Street 2"),
+    ] {
+        let served = fixture.served(version);
+        assert!(served.contains(line) && !served.contains("Old"), "{served}");
+    }
+}

@@ -358,9 +358,22 @@ impl<'a> Export<'a> {
         match field {
             "name" => self.field_line(field, "FN", &value),
             "birthday" => self.line(&day_line("BDAY", text, self.version)),
-            "address" => self.line(&format!("{WHOLE_ADDRESS};;{value};;;;")),
+            "address" => {
+                let whole = || format!("{WHOLE_ADDRESS};;{value};;;;");
+                self.line(&self.label_line(text).unwrap_or_else(whole));
+            }
             _ => self.field_line(field, &field.to_ascii_uppercase(), &value),
         }
+    }
+
+    /// Returns the `LABEL` that the address was read from, with the edited `text`. `None` if there
+    /// is none, or if an import would not read the text back.
+    fn label_line(&self, text: &str) -> Option<String> {
+        let source = self.raw.iter().find(|raw| address_label::is_source(raw))?;
+        let edited = address_label::with_text(source, text)?;
+        let is_read = !address_label::is_shadowed(&edited, &self.contact.addresses)
+            && reread(&edited, &[])?.address.as_deref() == Some(text);
+        is_read.then(|| line_in(&edited, self.version))
     }
 
     fn raw_line(&mut self, index: usize, raw: &RawProperty) {

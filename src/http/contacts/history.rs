@@ -71,7 +71,7 @@ pub(crate) async fn history(
     request_body(content = Option<Nothing>),
     responses(
         (status = 200, description = "The contact after the undo", body = Contact),
-        (status = 204, description = "The contact is removed again"),
+        (status = 204, description = "The contact is removed again, or the id is that of a group"),
         (status = 404, description = "This node has no change to undo")
     )
 )]

@@ -120,7 +120,8 @@ impl Authorization {
             || method == Method::HEAD
             || READ_BY_POST.contains(&path)
             || (is_dav && carddav::is_read(method.as_str()));
-        caller.require(if is_read { Role::Read } else { Role::Add })?;
+        let writing = if is_dav { Role::Write } else { Role::Add };
+        caller.require(if is_read { Role::Read } else { writing })?;
         request.extensions_mut().insert(caller.clone());
         Ok(Some(caller))
     }

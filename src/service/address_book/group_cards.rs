@@ -19,10 +19,7 @@ use crate::{
     Caller, ContactCommand, Preconditions, Service, ServiceError, Session, Write, Writes,
     commands::{CardOperation, header_tag, waiting_groups},
     long_read,
-    search::{
-        contact_with_uid, derived_group, load_group, outdated_members,
-        renamed_groups,
-    },
+    search::{contact_with_uid, derived_group, load_group, outdated_members, renamed_groups},
 };
 
 /// How many contacts enter or leave a group in one commit.

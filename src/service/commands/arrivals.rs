@@ -50,7 +50,10 @@ impl Arrival {
             };
             let enter = MembershipChange::Enter(name);
             writer.write(&self.id, |edit| {
-                Ok((enter.cells(edit.entity, card.key(), edit.dot, edit.time), ()))
+                Ok((
+                    enter.cells(edit.entity, card.key(), edit.dot, edit.time),
+                    (),
+                ))
             })?;
             if writer.may_write(&card) {
                 writer.write(&card, |edit| {

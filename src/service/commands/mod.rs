@@ -28,6 +28,11 @@ mod trash;
 mod writer;
 
 use self::writer::Writer;
+pub(super) use self::{
+    arrivals::waiting_groups,
+    cards::{CardOperation, assign_current_groups, header_tag, sent_tag},
+    topics::no_message,
+};
 pub use self::{
     cards::CardCommand,
     command::{Command, Write},
@@ -43,11 +48,6 @@ pub use self::{
     reply::Reply,
     sets::SetCommand,
     topics::{TopicCommand, message_tag},
-};
-pub(super) use self::{
-    arrivals::waiting_groups,
-    cards::{CardOperation, assign_current_groups, header_tag, sent_tag},
-    topics::no_message,
 };
 pub use offline::OfflineCommand;
 pub(super) use shared_commits::SharedCommits;

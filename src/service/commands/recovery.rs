@@ -2,7 +2,9 @@
 
 use grapevine_api::RecoveryOutcome;
 use grapevine_contacts::recovery::recover;
-use grapevine_crdt::{Cell, Dot, Entity, FieldCell, KeyedCount, LwwMap, PnCounter, Rank, RequestKey, Timestamp, Value};
+use grapevine_crdt::{
+    Cell, Dot, Entity, FieldCell, KeyedCount, LwwMap, PnCounter, Rank, RequestKey, Timestamp, Value,
+};
 use grapevine_model::{
     Collection, Direction, EntityId, counter,
     kv::{self, KeyValue},
@@ -109,7 +111,12 @@ impl RecoverCommand {
 
 /// Returns the cells after which the counter `current` has the value of `backup`; `None` if this
 /// replica cannot count so far.
-fn counter_cells(backup: &Entity, current: &Entity, dot: Dot, time: Timestamp) -> Option<Vec<FieldCell>> {
+fn counter_cells(
+    backup: &Entity,
+    current: &Entity,
+    dot: Dot,
+    time: Timestamp,
+) -> Option<Vec<FieldCell>> {
     // Without its external count, a writer that repeats it would count twice.
     let mut cells = Vec::new();
     for tally in PnCounter::new(backup).tallies() {
@@ -126,7 +133,11 @@ fn counter_cells(backup: &Entity, current: &Entity, dot: Dot, time: Timestamp) -
     // A count of 0 is written too, because it makes a deleted counter visible.
     let by = u64::try_from(difference.unsigned_abs()).ok()?;
     let until = Timestamp::MAX;
-    let count = KeyedCount { direction, by, until };
+    let count = KeyedCount {
+        direction,
+        by,
+        until,
+    };
     let request = request_key(current, difference);
     let counted = match PnCounter::new(&raised).count_once(request, count, dot, time) {
         Ok(counted) if by > 0 => counted,

@@ -38,7 +38,10 @@ pub(super) fn hide_deleted_groups(
 ) -> Result<(), ServiceError> {
     membership::hide_deleted_groups(edit.entity, cells, |group| {
         let card = read_entity(edit.rows, &contact_id(group)?)?;
-        Ok(card.as_ref().and_then(Deletion::from_entity).map(|it| it.at))
+        Ok(card
+            .as_ref()
+            .and_then(Deletion::from_entity)
+            .map(|it| it.at))
     })
 }
 

@@ -141,3 +141,19 @@ async fn a_repeated_deletion_and_a_list_without_a_depth_succeed() {
         [204; 2]
     );
 }
+
+#[tokio::test]
+async fn the_notice_of_an_omitted_photo_goes_when_a_smaller_one_is_stored() {
+    let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 8 << 20).await;
+    let phone = Device::new(&server, IPHONE);
+    let huge = format!("{}\r\n", photo(1, MAX_RAW_PROPERTY_BYTES));
+    phone.create("a", card("a", "Ada", &huge)).await;
+    let noticed = phone.fetch("a.vcf").await;
+    assert!(noticed.text.contains("X-GRAPEVINE-OMITTED:PHOTO"));
+    phone.save(noticed.adding(&photo(2, 30))).await;
+    let text = phone.fetch("a.vcf").await.text;
+    assert!(
+        text.contains("PHOTO;") && !text.contains("OMITTED"),
+        "{text}"
+    );
+}

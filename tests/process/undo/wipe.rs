@@ -178,3 +178,17 @@ async fn a_contact_or_a_group_is_restored_by_its_name() {
         assert!(refused.contains(expected), "{refused}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_undo_of_a_rename_of_a_group_says_so() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let node = NodeProcess::start(Start::new("ann", directory.path(), &[]));
+    let phone = NodeClient::new(node.url());
+    for name in ["Crew", "Sailors"] {
+        each_card(&phone, Method::PUT, 0..1, |_| Some(card(0, name, KIND))).await;
+    }
+    let printed = text_of(&node.url(), &["contacts", "undo", &uid(0).to_lowercase()]);
+    assert!(printed.ends_with("is undone\n"), "{printed}");
+    let cards = each_card(&phone, Method::GET, 0..1, |_| None).await;
+    assert!(cards[0].contains("FN:Crew"), "{cards:?}");
+}
