@@ -170,7 +170,7 @@ pub fn release_merged(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) ->
     LwwMap::new(entity).unset(&format!("{MERGED_PREFIX}{other_id}"), stamp.dot, stamp.time)
 }
 
-/// Whether `id` follows from the `UID` of the contact. It is stored like the id of a merged contact.
+/// Whether `id` follows from the `UID` of the contact. It is stored like that of a merged one.
 #[must_use]
 pub fn is_alias(entity: &Entity, id: &str) -> bool {
     let uid = LwwMap::new(entity).get(CARD_UID);

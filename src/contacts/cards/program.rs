@@ -187,9 +187,13 @@ impl CardSender {
     }
 
     /// Returns the card that the program sent before, if it sends an edit of that card although its
-    /// precondition is older: it got no response, or one without a tag. `typed` are the facts on
-    /// the card `sent` that the program does not generate.
-    pub(super) fn resent(&self, entity: &Entity, sent: &Facts, typed: &Facts) -> Option<CardTag> {
+    /// precondition is older: it got no response, or one without a tag. `facts` returns all facts
+    /// on the card, and those that the program does not generate.
+    pub(super) fn resent(
+        &self,
+        entity: &Entity,
+        facts: impl FnOnce() -> [Facts; 2],
+    ) -> Option<CardTag> {
         let (receipt, dot) = self.receipt(entity)?;
         if self.program.is_anonymous() || receipt.returned != self.returned_hash() {
             return None;
@@ -199,14 +203,14 @@ impl CardSender {
             CardCondition::Adds => !entity.is_visible() || last.version == EntityVersion::default(),
             // An edit may come from a second device with the same identity, and must not revert the
             // edit of the first. But no program sends a card without edits, unless it undoes one.
-            CardCondition::Replaces(tag) => {
+            CardCondition::Replaces(tag) if !tag.version.covers(dot) => {
+                let [sent, typed] = facts();
                 let mut kept = tag.facts.keys().filter(|it| last.facts.contains_key(*it));
-                !tag.version.covers(dot)
-                    && (self.returned.is_some() || last.version == tag.version)
+                (self.returned.is_some() || last.version == tag.version)
                     && typed.keys().all(|it| tag.facts.contains_key(it))
                     && kept.all(|it| sent.contains_key(it))
             }
-            CardCondition::Missing => false,
+            CardCondition::Replaces(_) | CardCondition::Missing => false,
         };
         is_resent.then_some(last)
     }

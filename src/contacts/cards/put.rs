@@ -133,13 +133,15 @@ impl CardWrite {
         if !stored.contains_key(NAME) || self.sent.uid().is_some_and(is_other) {
             return None;
         }
-        let has_parts = stored.contains_key(NameParts::FIELD);
-        let mut attributes = self.sent.attributes(id, has_parts, None);
-        let sent = facts(&attributes);
-        attributes.retain(|name, bytes| {
-            !RawProperty::from_attribute(name, bytes).is_some_and(|raw| is_derived(&raw))
-        });
-        self.sender.resent(entity, &sent, &facts(&attributes))
+        self.sender.resent(entity, || {
+            let has_parts = stored.contains_key(NameParts::FIELD);
+            let mut attributes = self.sent.attributes(id, has_parts, None);
+            let sent = facts(&attributes);
+            attributes.retain(|name, bytes| {
+                !RawProperty::from_attribute(name, bytes).is_some_and(|raw| is_derived(&raw))
+            });
+            [sent, facts(&attributes)]
+        })
     }
 
     /// Adds the name and the `UID` of the card to the attributes of a new contact. They stay,
