@@ -41,8 +41,8 @@ enum Action {
     },
     /// Take a lease away from its holder, so that the next one can start
     ///
-    /// The holder notices at its next renewal. Until then, two may work at the same time. Use this
-    /// for a holder that is dead and whose lease lasts long.
+    /// The holder notices at its next renewal. Until then, the old and the new holder may both run.
+    /// Use this if the holder is dead and the lease has a long TTL.
     #[command(after_help = "Example:\n  grapevine lease release nightly-report")]
     Release {
         /// Name of the lease

@@ -84,12 +84,12 @@ impl BundleLink {
             let ours = self.member_list().read()?.known_evictions();
             match ours.relation(us, &theirs.evictions, header.store) {
                 BundleRelation::Normal => Ok(Admission::Merge),
-                BundleRelation::ReaderRejoins(evictions) => {
+                BundleRelation::ImporterRejoins(evictions) => {
                     returned = Some(evictions);
                     Ok(Admission::Rejoin)
                 }
-                BundleRelation::ReaderWaits => Err(BundleError::ReaderEvicted),
-                BundleRelation::WriterRejoins => Err(BundleError::WriterEvicted),
+                BundleRelation::ImporterWaits => Err(BundleError::ReaderEvicted),
+                BundleRelation::ExporterRejoins => Err(BundleError::WriterEvicted),
             }
         })?;
         if let Some(evictions) = returned {

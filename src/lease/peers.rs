@@ -135,7 +135,7 @@ impl Peers {
                     .as_ref()
                     .is_none_or(BTreeMap::is_empty)
             {
-                connection.sender.break_off();
+                connection.sender.abort();
                 return false;
             }
             !has_ended(dialed)
@@ -181,7 +181,7 @@ impl Peers {
         let dialed = dialed.map_err(|_| CallError("connecting took too long".to_owned()))?;
         let (info, opened) = dialed.map_err(CallError)?;
         if info.store != node.store {
-            opened.sender.break_off();
+            opened.sender.abort();
             let (name, other) = (&node.name, &info.name);
             return Err(CallError(format!(
                 "{other} listens at {address}, not {name}"
@@ -274,7 +274,7 @@ async fn read_responses(connection: Arc<PeerConnection>, mut receiver: LinkRecei
         }
     }
     lock(&connection.waiting).take();
-    connection.sender.break_off();
+    connection.sender.abort();
 }
 
 /// Queues a message on a connection.
@@ -284,7 +284,7 @@ pub(super) fn send(link: &LinkSender, envelope: &Envelope) -> Result<(), CallErr
     let message = encoded.into();
     let frame = Frame::encode(&Message::Lease { message });
     let frame = frame.map_err(|error: FrameError| CallError(error.to_string()))?;
-    if link.reply(frame) {
+    if link.send_control(frame) {
         Ok(())
     } else {
         Err(CallError(

@@ -40,7 +40,7 @@ pub(super) async fn run(leasing: Leasing, mut incoming: mpsc::Receiver<Link>) {
     let stopping = leasing.0.stopping.clone();
     while let Some(Some(link)) = stopping.run_until_cancelled(incoming.recv()).await {
         let Ok(permit) = permits.clone().try_acquire_owned() else {
-            link.sender.break_off();
+            link.sender.abort();
             continue;
         };
         let leasing = leasing.clone();
@@ -90,7 +90,7 @@ async fn serve(leasing: Leasing, mut link: Link) {
     for (_, running) in std::mem::take(&mut *lock(&running)) {
         running.abort();
     }
-    link.sender.break_off();
+    link.sender.abort();
 }
 
 fn read(received: &Received) -> Option<Envelope> {

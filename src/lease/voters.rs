@@ -228,7 +228,7 @@ impl Leasing {
         // The seed may be a proxy, or another address of a member.
         let dialled = timeout(ASK_TIMEOUT, self.0.driver.dial_for_leases(seed)).await;
         let (peer, link) = dialled.ok()?.ok()?;
-        link.sender.break_off();
+        link.sender.abort();
         members.contains_key(&peer.store).then_some(peer.store)
     }
 

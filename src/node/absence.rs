@@ -13,7 +13,7 @@ use std::{
 };
 
 use grapevine_crdt::ReplicaId;
-use grapevine_sync::engine::BundleSighting;
+use grapevine_sync::engine::BundleLiveness;
 use uuid::Uuid;
 
 /// When each member was last alive. For a member that was never seen alive, this is the start of
@@ -81,7 +81,7 @@ impl Absence {
     /// Records what bundles show of the members that are not alive. Each comes with its store.
     pub(super) fn note_bundles(
         &mut self,
-        absent: impl Iterator<Item = (ReplicaId, Uuid, Option<BundleSighting>)>,
+        absent: impl Iterator<Item = (ReplicaId, Uuid, Option<BundleLiveness>)>,
         now: Present,
     ) {
         let sighted = std::mem::take(&mut self.sighted);
@@ -156,7 +156,7 @@ mod tests {
         (0..100).find(|day| {
             let (incarnation, exported, acknowledged) = bundle(*day);
             let member = ReplicaId::from_bytes([incarnation; 16]);
-            let sighting = BundleSighting {
+            let sighting = BundleLiveness {
                 exported_unix_ms: unix_ms(exported),
                 acknowledged: acknowledged.into(),
             };

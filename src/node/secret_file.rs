@@ -25,7 +25,7 @@ pub(super) struct SecretFile {
     cluster: String,
     keys: KeyringWriter,
     /// The error of the last read.
-    complaint: Option<String>,
+    last_error: Option<String>,
 }
 
 impl SecretFile {
@@ -37,7 +37,7 @@ impl SecretFile {
         stopping: &CancellationToken,
     ) -> JoinHandle<()> {
         let stopping = stopping.clone();
-        tell(&config.cluster_secrets, &config.cluster);
+        log_fingerprints(&config.cluster_secrets, &config.cluster);
         config.cluster_secret_file.as_deref().map(warn_if_shared);
         let Some(path) = config.cluster_secret_file.clone() else {
             return tokio::spawn(async move {
@@ -50,7 +50,7 @@ impl SecretFile {
             secrets: config.cluster_secrets.clone(),
             cluster: config.cluster.clone(),
             keys,
-            complaint: None,
+            last_error: None,
         };
         tokio::spawn(file.run(stopping))
     }
@@ -69,19 +69,19 @@ impl SecretFile {
             };
             match read {
                 Ok(secrets) => {
-                    self.complaint = None;
+                    self.last_error = None;
                     if secrets != self.secrets {
                         self.keys.replace(&secrets);
-                        tell(&secrets, &self.cluster);
+                        log_fingerprints(&secrets, &self.cluster);
                         warn_if_shared(&self.path);
                         self.secrets = secrets;
                     }
                 }
                 Err(error) => {
-                    let complaint = Some(error.to_string());
-                    if complaint != self.complaint {
+                    let last_error = Some(error.to_string());
+                    if last_error != self.last_error {
                         tracing::error!("{error}; the previous secrets stay in use");
-                        self.complaint = complaint;
+                        self.last_error = last_error;
                     }
                 }
             }
@@ -90,7 +90,7 @@ impl SecretFile {
 }
 
 /// Logs the fingerprints of the secrets.
-fn tell(secrets: &Secrets, cluster: &str) {
+fn log_fingerprints(secrets: &Secrets, cluster: &str) {
     let keys = secrets.keys(cluster);
     let Some((first, others)) = keys.split_first() else {
         return;

@@ -32,7 +32,7 @@ impl Keyring {
 
     /// Creates a keyring without keys that never changes.
     #[must_use]
-    pub fn open() -> Self {
+    pub fn without_secret() -> Self {
         Self::new(&Secrets::default(), "").0
     }
 

@@ -67,13 +67,13 @@ impl PeerInfo {
     }
 }
 
-/// What the requester already knows, so that the response can be short.
+/// The state of the requester, so that the response can be short.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms {
+pub struct EncodingHints {
     /// The hash of its GC frontier of the partition.
     pub frontier: u128,
     /// True if it holds the vector of an earlier page of the same transfer.
-    pub seen: bool,
+    pub has_earlier_vector: bool,
     /// True if it could not decode a response. The next response then encodes its vector relative
     /// to the vector in the request, and contains the whole GC frontier.
     pub whole: bool,
@@ -122,14 +122,14 @@ pub struct CompactState {
 pub enum Message {
     /// Introduces the sender. It is the first message in each direction.
     Hello(PeerInfo),
-    /// Asks whether the receiver has the same root digest. Answered by [`Self::InStep`] or
+    /// Asks whether the receiver has the same root digest. Answered by [`Self::InSync`] or
     /// [`Self::Summaries`].
     Probe {
         /// The sender's root digest.
         root: Root,
     },
     /// The root digests are equal.
-    InStep {
+    InSync {
         /// The common root digest.
         root: Root,
     },
@@ -163,7 +163,7 @@ pub enum Message {
         /// The position in the log after which the page starts.
         cursor: Option<Cursor>,
         /// What the sender knows already, so that the response can be short.
-        terms: Terms,
+        hints: EncodingHints,
     },
     /// A page of a delta.
     Delta {
@@ -207,7 +207,7 @@ pub enum Message {
         /// The entity after which the page starts.
         cursor: Option<EntityId>,
         /// What the sender knows already, so that the response can be short.
-        terms: Terms,
+        hints: EncodingHints,
     },
     /// The sender knows no vector with the hash in the request. The request must be repeated,
     /// relative to `table`.

@@ -124,7 +124,7 @@ impl CompactCut {
 
     /// Names these replicas too, with their entries in `known`. This changes only the encoding: the
     /// hash still decides whether the result is what the origin had.
-    pub(crate) fn name(&mut self, replicas: &BTreeSet<ReplicaId>, known: &Cut) {
+    pub(crate) fn add_explicit(&mut self, replicas: &BTreeSet<ReplicaId>, known: &Cut) {
         for replica in replicas {
             let found = self.named.binary_search_by_key(replica, |named| named.0);
             if let (Err(index), true) = (found, self.named.len() < MAX_REPORTED) {

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 /// Returns the IPv4 address, or the first 64 bits of the IPv6 address.
 #[must_use]
-pub fn customer(address: IpAddr) -> IpAddr {
+pub fn client_prefix(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
         IpAddr::V6(address) => {

@@ -131,7 +131,7 @@ async fn a_second_hello_ends_the_link() {
 async fn a_peer_whose_clock_is_far_off_is_refused() {
     let site = Site::new();
     let ann = site.start("ann", &[]).await;
-    let connection = admitted(&ann, &Keyring::open()).await;
+    let connection = admitted(&ann, &Keyring::without_secret()).await;
     let mut link = Link::open(
         connection,
         &LinkConfig::default(),
@@ -150,7 +150,7 @@ async fn a_peer_whose_clock_is_far_off_is_refused() {
         clock: Timestamp::ZERO,
     };
     let frame = Frame::encode(&Message::Hello(hello)).expect("the message is small");
-    assert!(link.sender.reply(frame));
+    assert!(link.sender.send_control(frame));
     while let Ok(Ok(Some(received))) = timeout(DEADLINE, link.receiver.receive()).await {
         assert!(matches!(received.message, Message::Hello(_)));
     }
@@ -180,7 +180,7 @@ async fn a_third_link_to_a_peer_is_closed_and_the_first_goes_on() {
     let result = async {
         loop {
             match first.next().await {
-                Some(Message::InStep { .. }) => return,
+                Some(Message::InSync { .. }) => return,
                 Some(_) => {}
                 None => panic!("the first link is closed"),
             }

@@ -13,7 +13,7 @@ use grapevine_model::{
 };
 use grapevine_node::Node;
 use grapevine_sync::{
-    CompactDelta, CompactFrontier, MAX_FRAME_BYTES, Message, PROTOCOL_VERSION, Terms,
+    CompactDelta, CompactFrontier, EncodingHints, MAX_FRAME_BYTES, Message, PROTOCOL_VERSION,
     engine::MAX_CLOCK_AHEAD_MS,
 };
 use tokio::{
@@ -89,7 +89,7 @@ fn pull(vector: &VersionVector) -> Message {
         fresh: false,
         base: CompactVector::whole(vector),
         vector: CompactVector::whole(vector),
-        terms: Terms::default(),
+        hints: EncodingHints::default(),
         open: false,
         cursor: None,
     }
@@ -342,7 +342,7 @@ async fn frames_that_come_twice_late_or_out_of_order_change_nothing() {
     eve.say(&Message::Probe { root: settled });
     loop {
         match eve.next().await {
-            Some(Message::InStep { root }) => {
+            Some(Message::InSync { root }) => {
                 assert_eq!(root, settled);
                 break;
             }

@@ -536,7 +536,7 @@ async fn a_running_cluster_gets_its_first_secret_without_an_interruption() {
         (handshakes(&ann) >= 3).then_some(())
     })
     .await;
-    let unsealed = Keyring::open();
+    let unsealed = Keyring::without_secret();
     let connection = TcpConnector.connect(&ann.peer_addr().to_string()).await;
     let connection = connection.expect("the node listens");
     let role = Role::Dialled { attempt: 0 };

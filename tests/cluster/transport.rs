@@ -123,8 +123,8 @@ async fn next(link: &mut Link) -> Result<Option<Message>, FrameError> {
 async fn frames_keep_their_order_in_both_directions((left, right): (Connection, Connection)) {
     let (mut left, mut right) = (open(left), open(right));
     for number in 0..1_000 {
-        assert!(left.sender.reply(frame(&probe(number))));
-        assert!(right.sender.reply(frame(&probe(number + 1_000))));
+        assert!(left.sender.send_control(frame(&probe(number))));
+        assert!(right.sender.send_control(frame(&probe(number + 1_000))));
     }
     for number in 0..1_000 {
         assert_eq!(
@@ -139,7 +139,7 @@ async fn frames_keep_their_order_in_both_directions((left, right): (Connection, 
 async fn a_push_overtakes_a_long_page((left, right): (Connection, Connection)) {
     let (mut left, mut right) = (open(left), open(right));
     let sender = left.sender.clone();
-    assert!(sender.page(frame(&probe(1))) && sender.page(noise(2_000_000)));
+    assert!(sender.send_page(frame(&probe(1))) && sender.send_page(noise(2_000_000)));
     let receiving = async {
         assert_eq!(next(&mut right).await.expect("a frame"), Some(probe(1)));
         assert!(sender.push(frame(&probe(7))));
@@ -238,7 +238,7 @@ async fn a_peer_that_does_not_read_takes_bounded_memory((left, right): (Connecti
     let mut accepted = 0;
     for _ in 0..200 {
         accepted += u64::from(left.sender.push(noise(9_000)));
-        accepted += u64::from(left.sender.reply(noise(9_000)));
+        accepted += u64::from(left.sender.send_control(noise(9_000)));
         tokio::task::yield_now().await;
     }
     let dropped = traffic.totals();
@@ -268,7 +268,7 @@ async fn a_link_to_a_peer_that_reads_nothing_is_closed((left, right): (Connectio
         ..LinkConfig::default()
     };
     let mut left = open_with(left, &config);
-    assert!(left.sender.page(noise(1_000_000)));
+    assert!(left.sender.send_page(noise(1_000_000)));
     let ended = next(&mut left).await.expect("our side closed the link");
     assert_eq!(ended, None);
     drop(right);
@@ -299,7 +299,7 @@ async fn an_idle_link_stays_open((left, right): (Connection, Connection)) {
         .expect("the connection is open");
     assert_eq!(seen, [0; 400]);
     let mut right = open_with(right, &config);
-    assert!(left.sender.reply(frame(&probe(3))));
+    assert!(left.sender.send_control(frame(&probe(3))));
     assert_eq!(
         next(&mut right).await.expect("the frame is complete"),
         Some(probe(3))
@@ -308,15 +308,15 @@ async fn an_idle_link_stays_open((left, right): (Connection, Connection)) {
 
 async fn one_side_can_finish_while_the_other_goes_on((left, right): (Connection, Connection)) {
     let (mut left, mut right) = (open(left), open(right));
-    assert!(left.sender.reply(frame(&probe(1))));
+    assert!(left.sender.send_control(frame(&probe(1))));
     left.sender.finish();
-    assert!(!left.sender.reply(frame(&probe(2))));
+    assert!(!left.sender.send_control(frame(&probe(2))));
     assert_eq!(
         next(&mut right).await.expect("the frame is complete"),
         Some(probe(1))
     );
     assert_eq!(next(&mut right).await.expect("the end is clean"), None);
-    assert!(right.sender.reply(frame(&probe(3))));
+    assert!(right.sender.send_control(frame(&probe(3))));
     assert_eq!(
         next(&mut left).await.expect("the frame is complete"),
         Some(probe(3))
@@ -325,7 +325,7 @@ async fn one_side_can_finish_while_the_other_goes_on((left, right): (Connection,
 
 async fn an_abort_closes_both_sides((left, right): (Connection, Connection)) {
     let (mut left, mut right) = (open(left), open(right));
-    left.sender.break_off();
+    left.sender.abort();
     assert_eq!(
         next(&mut left).await.expect("our side closed the link"),
         None
@@ -337,7 +337,7 @@ async fn an_abort_closes_both_sides((left, right): (Connection, Connection)) {
 async fn a_frame_of_several_megabytes_arrives_complete((left, right): (Connection, Connection)) {
     let (mut left, mut right) = (open(left), open(right));
     let large = long_summaries(300_000);
-    assert!(left.sender.reply(frame(&large)));
+    assert!(left.sender.send_control(frame(&large)));
     let received = sending(&mut left, next(&mut right)).await;
     assert!(received.expect("the frame is complete") == Some(large));
 }
@@ -413,9 +413,9 @@ async fn a_page_goes_on_where_its_connection_broke() {
             right.receiver.offer(partial);
         }
         let mut left = open(left);
-        assert!(right.sender.page(frame(&probe(1))));
+        assert!(right.sender.send_page(frame(&probe(1))));
         assert_eq!(next(&mut left).await.expect("a request"), Some(probe(1)));
-        assert!(left.sender.page(page.clone()));
+        assert!(left.sender.send_page(page.clone()));
         if let Ok(Some(message)) = sending(&mut left, next(&mut right)).await {
             assert!(frame(&message) == page && connections > 6);
             assert!(traffic.totals().bytes_in < BYTES as u64 * 3 / 2);

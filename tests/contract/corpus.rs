@@ -23,7 +23,9 @@ use grapevine_model::{
 use grapevine_node::Node;
 use grapevine_secret::{Keyring, Secret, Secrets};
 use grapevine_store::CommitGroup;
-use grapevine_sync::{CompactDelta, CompactFrontier, Message, PROTOCOL_VERSION, PeerInfo, Terms};
+use grapevine_sync::{
+    CompactDelta, CompactFrontier, EncodingHints, Message, PROTOCOL_VERSION, PeerInfo,
+};
 use grapevine_util::codec;
 use tokio::{
     io::AsyncReadExt as _,
@@ -231,7 +233,7 @@ async fn write_the_seeds() {
         fresh: false,
         base: CompactVector::default(),
         cursor: None,
-        terms: Terms::default(),
+        hints: EncodingHints::default(),
     };
     put("message", "pull-and-delta", stream(&[pull, delta(0)]));
     let unknown = Message::Unknown {
@@ -292,7 +294,7 @@ async fn the_seeds_are_valid_input() {
     let keys = secrets().keys("grapevine");
     assert!(is_sealed_datagram(&keys[0], &seed("datagram/sealed")));
     let (keyring, _keys) = Keyring::new(&secrets(), "grapevine");
-    for (name, keyring) in [("first", keyring), ("open", Keyring::open())] {
+    for (name, keyring) in [("first", keyring), ("open", Keyring::without_secret())] {
         let connection = Connection {
             reading: Box::new(std::io::Cursor::new(seed(&format!("handshake/{name}")))),
             writing: Box::new(tokio::io::sink()),

@@ -149,10 +149,10 @@ impl World {
         let returned = match ours.relation(store_id(node.store), theirs, store_id(bundle.store)) {
             _ if self.fault == Some(Fault::ImportsFromTheEvicted) => BTreeSet::new(),
             BundleRelation::Normal => BTreeSet::new(),
-            BundleRelation::ReaderRejoins(evictions) if bundle.is_full => evictions,
-            BundleRelation::ReaderRejoins(_)
-            | BundleRelation::ReaderWaits
-            | BundleRelation::WriterRejoins => return None,
+            BundleRelation::ImporterRejoins(evictions) if bundle.is_full => evictions,
+            BundleRelation::ImporterRejoins(_)
+            | BundleRelation::ImporterWaits
+            | BundleRelation::ExporterRejoins => return None,
         };
         let is_returning = !returned.is_empty();
         let mut partitions: Vec<_> = bundle.partitions.iter().collect();

@@ -139,7 +139,7 @@ impl World {
         self.come_together();
         self.check(&Observation::Everything);
         assert_eq!(self.violations, []);
-        assert_eq!(self.complaints, [""; 0]);
+        assert_eq!(self.errors, [""; 0]);
         assert!(self.converged(), "the nodes do not agree");
         self.compare().expect("the nodes hold all durable writes");
     }

@@ -45,7 +45,7 @@ fn apart(bandwidth: u64, ids: &[EntityId], fault: Option<Fault>) -> World {
 /// Returns true if the nodes agree within `limit_ms`.
 fn catches_up(world: &mut World, limit_ms: u64) -> bool {
     while !world.converged() && world.step(limit_ms) {}
-    assert_eq!(world.complaints, [""; 0]);
+    assert_eq!(world.errors, [""; 0]);
     world.converged()
 }
 

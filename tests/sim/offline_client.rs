@@ -306,7 +306,7 @@ impl World {
             return;
         }
         if matches!(fate, EditOutcome::Applied(_)) && !self.history.decided.contains_key(&edit) {
-            self.complaints
+            self.errors
                 .push(format!("{edit} was reported as applied, and is on no disk"));
         }
         if let Some(offline_client) = self.offline_clients.get_mut(client) {
@@ -398,7 +398,7 @@ impl World {
                     let error_message = format!(
                         "at {now_ms} client {client} has to start again at node {number}, with the position {since:?} of {oldest_ms}; {horizon:?}"
                     );
-                    self.complaints.push(error_message);
+                    self.errors.push(error_message);
                 }
                 true
             }

@@ -65,7 +65,7 @@ impl World {
         if self.nodes[number].checkpointed.steps != steps {
             self.nodes[number].checkpointed.steps = steps;
             self.nodes[number].checkpointed.horizon = self.horizon(number);
-            self.feed(number, Event::HorizonRose);
+            self.feed(number, Event::HorizonAdvanced);
         }
         // Only one of all nodes does this, now and then.
         let nodes = u32::try_from(self.nodes.len()).expect("few nodes");

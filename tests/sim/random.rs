@@ -69,7 +69,7 @@ pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     if let Some((invariant, what)) = world.violations.first() {
         return Err(format!("invariant {invariant:?}: {what}"));
     }
-    if let Some(error_message) = world.complaints.first() {
+    if let Some(error_message) = world.errors.first() {
         return Err(error_message.clone());
     }
     if !world.converged() {
@@ -104,7 +104,7 @@ fn collect_all(world: &mut World) -> Result<(), String> {
     if let Some((invariant, what)) = world.violations.first() {
         return Err(format!("invariant {invariant:?}: {what}"));
     }
-    if let Some(error_message) = world.complaints.first() {
+    if let Some(error_message) = world.errors.first() {
         return Err(error_message.clone());
     }
     world.compare_garbage()?;

@@ -80,7 +80,7 @@ pub(crate) struct World {
     pub(crate) checked: Vec<Invariant>,
     pub(crate) violations: Vec<(Invariant, String)>,
     /// The complaints of engines. Honest nodes cause none.
-    pub(crate) complaints: Vec<String>,
+    pub(crate) errors: Vec<String>,
     pending_events: BTreeMap<(u64, u64), SimEvent>,
     serial: u64,
     /// How often a repair was due.
@@ -115,7 +115,7 @@ impl World {
             chaos: true,
             checked: Invariant::ALL.to_vec(),
             violations: Vec::new(),
-            complaints: Vec::new(),
+            errors: Vec::new(),
             pending_events: BTreeMap::new(),
             serial: 0,
             repairs: 0,
@@ -196,7 +196,7 @@ impl World {
 
     /// Returns true if a check has failed.
     pub(crate) fn is_broken(&self) -> bool {
-        !self.violations.is_empty() || !self.complaints.is_empty()
+        !self.violations.is_empty() || !self.errors.is_empty()
     }
 
     /// For directed schedules: runs the first event that `choose` accepts, whatever its time.
@@ -355,7 +355,7 @@ impl World {
             }
             Command::NewIncarnation => {
                 if !self.nodes[number].rolled_back {
-                    self.complaints.push(format!(
+                    self.errors.push(format!(
                         "node {number} is told of writes that it never made"
                     ));
                 }
@@ -375,14 +375,14 @@ impl World {
                     // It now holds less than when it was asked.
                     self.disconnect(other, incarnation);
                 } else {
-                    self.complaints
+                    self.errors
                         .push(format!("node {number} disconnects {peer}: {reason}"));
                 }
             }
             Command::Diverged(peer, partition) => {
                 self.repairs += 1;
                 if !self.disturbed {
-                    self.complaints
+                    self.errors
                         .push(format!("node {number} and {peer} diverged in {partition}"));
                 }
             }
@@ -403,7 +403,7 @@ impl World {
                 let run = self.nodes[number].run;
                 self.after(1, SimEvent::Compares(number, run, comparison));
             }
-            Command::Warn(warning) => self.complaints.push(warning),
+            Command::Warn(warning) => self.errors.push(warning),
         }
     }
 

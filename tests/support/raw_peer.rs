@@ -23,7 +23,7 @@ pub(crate) struct RawPeer {
 
 impl RawPeer {
     pub(crate) async fn connect(node: &Node, name: &str, number: u8) -> Self {
-        Self::connect_with(node, name, number, &Keyring::open()).await
+        Self::connect_with(node, name, number, &Keyring::without_secret()).await
     }
 
     /// Connects with the keys of `keyring`.
@@ -63,7 +63,7 @@ impl RawPeer {
     pub(crate) fn say(&self, message: &Message) {
         assert!(
             self.sender
-                .reply(Frame::encode(message).expect("the message is small"))
+                .send_control(Frame::encode(message).expect("the message is small"))
         );
     }
 

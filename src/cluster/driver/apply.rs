@@ -15,10 +15,10 @@ use super::shared::{MemoryPermits, Shared};
 
 /// Maximum number of operations that wait for the store's queue. If there are more, the event loop
 /// stops reading from the links.
-const MAX_STEPS_WAITING: usize = 1_024;
+const MAX_QUEUED_OPS: usize = 1_024;
 
 /// Maximum number of operations in the store's queue or being committed.
-const MAX_STEPS_COMMITTING: usize = 1_024;
+const MAX_COMMITTING_OPS: usize = 1_024;
 
 /// An operation for the store.
 #[derive(Debug)]
@@ -43,43 +43,43 @@ pub(super) fn start(
     shared: &Arc<Shared>,
     tasks: &TaskTracker,
 ) -> (mpsc::Sender<PendingOp>, mpsc::Receiver<Event>) {
-    let (steps, waiting) = mpsc::channel(MAX_STEPS_WAITING);
-    let (entered, committing) = mpsc::channel(MAX_STEPS_COMMITTING);
-    let (applied, outcomes) = mpsc::channel(MAX_STEPS_COMMITTING);
-    tasks.spawn(enqueue(Arc::clone(shared), waiting, entered));
-    tasks.spawn(collect(Arc::clone(shared), committing, applied));
-    (steps, outcomes)
+    let (op_tx, op_rx) = mpsc::channel(MAX_QUEUED_OPS);
+    let (commit_tx, commit_rx) = mpsc::channel(MAX_COMMITTING_OPS);
+    let (event_tx, event_rx) = mpsc::channel(MAX_COMMITTING_OPS);
+    tasks.spawn(enqueue(Arc::clone(shared), op_rx, commit_tx));
+    tasks.spawn(report_outcomes(Arc::clone(shared), commit_rx, event_tx));
+    (op_tx, event_rx)
 }
 
 async fn enqueue(
     shared: Arc<Shared>,
-    mut waiting: mpsc::Receiver<PendingOp>,
-    entered: mpsc::Sender<PendingCommit>,
+    mut op_rx: mpsc::Receiver<PendingOp>,
+    commit_tx: mpsc::Sender<PendingCommit>,
 ) {
-    while let Some(step) = waiting.recv().await {
-        let committing = PendingCommit {
-            spans: ApplySpans::begin(&step.op),
-            ticket: step.ticket,
-            outcome: shared.store.enqueue(step.op, step.announced).await,
-            memory: step.memory,
+    while let Some(pending) = op_rx.recv().await {
+        let commit = PendingCommit {
+            spans: ApplySpans::begin(&pending.op),
+            ticket: pending.ticket,
+            outcome: shared.store.enqueue(pending.op, pending.announced).await,
+            memory: pending.memory,
         };
-        if entered.send(committing).await.is_err() {
+        if commit_tx.send(commit).await.is_err() {
             return;
         }
     }
 }
 
-async fn collect(
+async fn report_outcomes(
     shared: Arc<Shared>,
-    mut committing: mpsc::Receiver<PendingCommit>,
-    applied: mpsc::Sender<Event>,
+    mut commit_rx: mpsc::Receiver<PendingCommit>,
+    event_tx: mpsc::Sender<Event>,
 ) {
     while let Some(PendingCommit {
         ticket,
         outcome,
         memory,
         spans,
-    }) = committing.recv().await
+    }) = commit_rx.recv().await
     {
         let outcome = match outcome {
             Ok(outcome) => outcome.await.unwrap_or(Err(StoreError::Closed)),
@@ -100,7 +100,7 @@ async fn collect(
                 Event::ApplyFailed(ticket)
             }
         };
-        if applied.send(event).await.is_err() {
+        if event_tx.send(event).await.is_err() {
             return;
         }
     }

@@ -29,7 +29,7 @@ impl EventLoop {
         };
         match Frame::encode(&Message::Gossip { message }) {
             Ok(frame) => {
-                if sender.reply(frame) {
+                if sender.send_control(frame) {
                     self.shared.counters().carried += 1;
                 }
             }

@@ -36,15 +36,15 @@ pub struct DriverConfig {
     /// The limits of each link.
     pub link: LinkConfig,
     /// The time between two keep-alives on a link with a metered end. It is shorter than the time
-    /// after which NAT routers forget a connection. Such a link ends after three times this silence.
+    /// after which NAT routers forget a connection. Such a link ends after three silent periods.
     pub metered_keep_alive_period: Duration,
     /// The timeout for connecting.
     pub connect_timeout: Duration,
     /// The timeout for each part of the handshake: proving the secret, and introducing oneself.
     pub handshake_timeout: Duration,
-    /// The longest wait before the first retry of an address. It doubles with each retry.
+    /// Upper limit of the delay before the first retry of an address. It doubles with each retry.
     pub min_redial_period: Duration,
-    /// The longest wait before any retry of an address.
+    /// Upper limit of the delay before any retry of an address.
     pub max_redial_period: Duration,
     /// The pause of the scrub after each partition; `None` turns the scrub off.
     pub scrub_pause: Option<Duration>,
@@ -56,7 +56,7 @@ impl DriverConfig {
     pub fn new(local: LocalPeer, max_clock_skew_ms: u64) -> Self {
         Self {
             local,
-            keyring: Keyring::open(),
+            keyring: Keyring::without_secret(),
             max_clock_skew_ms,
             engine: EngineConfig::default(),
             link: LinkConfig::default(),

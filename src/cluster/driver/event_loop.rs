@@ -58,7 +58,7 @@ pub(super) enum Control {
     ImportReports(Vec<Report>),
     Carry(SocketAddr, Bytes),
     MemberList(MemberListRead),
-    HorizonRose,
+    HorizonAdvanced,
     Health(oneshot::Sender<DriverHealth>),
 }
 
@@ -270,7 +270,7 @@ impl EventLoop {
             Control::Reachable(reply) => {
                 let _receiver_gone = reply.send(self.engine.reachable().collect());
             }
-            Control::HorizonRose => self.step(Event::HorizonRose, None),
+            Control::HorizonAdvanced => self.step(Event::HorizonAdvanced, None),
             Control::Carry(to, message) => self.carry(to, message),
             Control::ProbeAll => self.step(Event::ProbeAll, None),
             Control::ExportReports(reply) => {
@@ -339,7 +339,7 @@ impl EventLoop {
                     }
                     return;
                 }
-                if matches!(message, Message::Pull { .. } | Message::InStep { .. })
+                if matches!(message, Message::Pull { .. } | Message::InSync { .. })
                     && let Some(sender) = self.peers.sender(replica)
                 {
                     sender.resume_pushes();
@@ -356,7 +356,7 @@ impl EventLoop {
                     self.step(Event::PeerDown(replica), None);
                     self.peers_changed();
                 }
-                Some(Closed::SendingLink(replica)) => self.step(Event::Lost(replica), None),
+                Some(Closed::SendingLink(replica)) => self.step(Event::MessagesLost(replica), None),
                 None => {}
             },
         }
@@ -448,7 +448,7 @@ impl EventLoop {
             return;
         };
         match Frame::encode(message) {
-            Ok(frame) => _ = sender.reply(frame),
+            Ok(frame) => _ = sender.send_control(frame),
             Err(error) => self.shared.warn(&format!("cannot send a message: {error}")),
         }
         if let Message::Pull { .. } = message {

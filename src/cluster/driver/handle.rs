@@ -322,7 +322,7 @@ impl Driver {
     pub async fn set_horizon(&self, horizon: Arc<Horizon>) {
         if !Arc::ptr_eq(&self.shared.horizon.load(), &horizon) {
             self.shared.horizon.store(horizon);
-            let _stopped = self.control.send(Control::HorizonRose).await;
+            let _stopped = self.control.send(Control::HorizonAdvanced).await;
         }
     }
 

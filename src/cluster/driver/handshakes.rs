@@ -13,7 +13,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use grapevine_util::network::customer;
+use grapevine_util::network::client_prefix;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of accepted connections that have not passed the handshake. As many again may
@@ -105,7 +105,7 @@ pub(super) fn counted_as(remote: &str) -> String {
     let address: Option<IpAddr> = address.ok();
     address.map_or_else(
         || remote.to_owned(),
-        |address| customer(address).to_string(),
+        |address| client_prefix(address).to_string(),
     )
 }
 

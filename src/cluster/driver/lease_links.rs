@@ -66,7 +66,7 @@ pub(super) async fn hand_over(shared: &Shared, handshake: Handshake) {
     let sender = link.sender.clone();
     if shared.lease_links.try_send(link).is_err() {
         tracing::debug!("closed a connection for leases: too many wait, or nobody takes them");
-        sender.break_off();
+        sender.abort();
         return;
     }
     guard(shared, sealed_with, &sender).await;
@@ -80,7 +80,7 @@ async fn guard(shared: &Shared, sealed_with: Option<Fingerprint>, sender: &LinkS
             () = shared.stopping.cancelled() => break,
             () = sleep(KEEP_ALIVE_PERIOD) => {}
         }
-        sender.reply(Frame::keep_alive());
+        sender.send_control(Frame::keep_alive());
     }
-    sender.break_off();
+    sender.abort();
 }

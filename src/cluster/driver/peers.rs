@@ -61,7 +61,7 @@ impl Peers {
             links: Vec::new(),
         });
         if peer.links.len() >= MAX_LINKS_PER_PEER {
-            sender.break_off();
+            sender.abort();
             return false;
         }
         peer.links.push(link);
@@ -110,7 +110,7 @@ impl Peers {
             (
                 open.peer,
                 open.sender.take_activity(),
-                open.sender.take_behind(),
+                open.sender.take_lagged(),
             )
         };
         self.links.values().map(take).collect()
@@ -121,7 +121,7 @@ impl Peers {
         let peer = self.peers.remove(&replica);
         for link in peer.into_iter().flat_map(|peer| peer.links) {
             if let Some(open) = self.links.remove(&link) {
-                open.sender.break_off();
+                open.sender.abort();
             }
         }
     }
@@ -131,7 +131,7 @@ impl Peers {
     pub(super) fn break_off_outdated(&self, ours: ReplicaId) {
         for open in self.links.values() {
             if open.ours != ours {
-                open.sender.break_off();
+                open.sender.abort();
             }
         }
     }
@@ -140,7 +140,7 @@ impl Peers {
     pub(super) fn break_off_unaccepted(&self, keyring: &Keyring) {
         for open in self.links.values() {
             if !keyring.accepts(open.sealed_with) {
-                open.sender.break_off();
+                open.sender.abort();
             }
         }
     }
@@ -156,7 +156,7 @@ impl Peers {
             .peekable();
         let any = moved.peek().is_some();
         for open in moved {
-            open.sender.break_off();
+            open.sender.abort();
         }
         any
     }

@@ -77,7 +77,7 @@ fn respond(shared: &Shared, page_request: PageRequest) -> Option<(PartitionId, V
     match read_page(shared, request, &mut damaged) {
         Ok(frame) => {
             shared.counters().pages_served += 1;
-            sender.page(frame);
+            sender.send_page(frame);
         }
         Err(error) => {
             shared.counters().pages_dropped += 1;

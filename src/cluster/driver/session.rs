@@ -175,7 +175,7 @@ pub(super) async fn run(
             }
         }
     }
-    sender.break_off();
+    sender.abort();
     if let Some(partial) = receiver.into_partial() {
         shared.partials.insert(store, partial);
     }
@@ -319,7 +319,7 @@ async fn exchange_hello(
         Purpose::Data => Message::Hello(local_hello.clone()),
         Purpose::Leases => Message::LeaseHello(local_hello.clone()),
     };
-    sender.reply(Frame::encode(&hello)?);
+    sender.send_control(Frame::encode(&hello)?);
     let first = timeout(shared.config.handshake_timeout, receiver.receive())
         .await
         .map_err(|_| HandshakeError::Silent)??;

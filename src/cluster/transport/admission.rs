@@ -115,7 +115,7 @@ pub async fn admit(
             if sealed {
                 respond(connection, &keys, cluster).await
             } else {
-                let response = Preface::ours(false, Reply::Welcome).encode();
+                let response = Preface::ours(false, Reply::Accepted).encode();
                 send(&mut connection, &response).await?;
                 Ok(open(connection))
             }
@@ -148,7 +148,7 @@ async fn dial(
     keys: Option<&SecretKeys>,
     cluster: &str,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    let preface = Preface::ours(keys.is_some(), Reply::Welcome).encode();
+    let preface = Preface::ours(keys.is_some(), Reply::Accepted).encode();
     let mut outgoing = preface.to_vec();
     let mut noise = None;
     if let Some(keys) = keys {
@@ -164,8 +164,8 @@ async fn dial(
     let theirs = Preface::decode(preface).ok_or(AdmissionError::Foreign)?;
     check(theirs, noise.is_some())?;
     match theirs.reply {
-        Reply::Welcome => {}
-        Reply::Incompatible | Reply::Closed => return Err(AdmissionError::Unwelcome),
+        Reply::Accepted => {}
+        Reply::Incompatible | Reply::Undecryptable => return Err(AdmissionError::Unwelcome),
     }
     let Some((mut state, fingerprint)) = noise else {
         return Ok(open(connection));
@@ -191,14 +191,14 @@ async fn respond(
         if state.read_message(&message, &mut []).is_err() {
             continue;
         }
-        let mut outgoing = Preface::ours(true, Reply::Welcome).encode().to_vec();
+        let mut outgoing = Preface::ours(true, Reply::Accepted).encode().to_vec();
         let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
         let written = state.write_message(&[], &mut message).map_err(failed)?;
         outgoing.extend_from_slice(&message[..written]);
         send(&mut connection, &outgoing).await?;
         return seal(connection, state, keys.fingerprint);
     }
-    let refusal = Preface::ours(true, Reply::Closed).encode();
+    let refusal = Preface::ours(true, Reply::Undecryptable).encode();
     send(&mut connection, &refusal).await?;
     Err(AdmissionError::Stranger)
 }
@@ -216,7 +216,7 @@ fn seal(
 }
 
 fn handshake(key: &Key, cluster: &str, initiator: bool) -> Result<HandshakeState, AdmissionError> {
-    let preface = Preface::ours(true, Reply::Welcome).encode();
+    let preface = Preface::ours(true, Reply::Accepted).encode();
     let prologue = [&preface[..], cluster.as_bytes()].concat();
     let parameters = PATTERN.parse().map_err(failed)?;
     let builder = Builder::new(parameters)
@@ -241,16 +241,16 @@ fn failed(error: snow::Error) -> AdmissionError {
 
 async fn read(connection: &mut Connection, bytes: &mut [u8]) -> Result<(), AdmissionError> {
     let read = connection.reading.read_exact(bytes).await;
-    read.map(|_| ()).map_err(broken)
+    read.map(|_| ()).map_err(closed)
 }
 
 async fn send(connection: &mut Connection, bytes: &[u8]) -> Result<(), AdmissionError> {
     let sent = connection.writing.write_all(bytes).await;
-    sent.map_err(broken)?;
-    connection.writing.flush().await.map_err(broken)
+    sent.map_err(closed)?;
+    connection.writing.flush().await.map_err(closed)
 }
 
-fn broken(error: io::Error) -> AdmissionError {
+fn closed(error: io::Error) -> AdmissionError {
     match error.kind() {
         io::ErrorKind::UnexpectedEof
         | io::ErrorKind::ConnectionReset

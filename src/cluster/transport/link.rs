@@ -65,7 +65,7 @@ pub struct Link {
 #[derive(Debug)]
 pub(super) struct LinkState {
     pub(super) outbox: Outbox,
-    pub(super) broken: CancellationToken,
+    pub(super) closed: CancellationToken,
     pub(super) traffic: Arc<Traffic>,
     pub(super) stalled_after: Duration,
     activity: Mutex<Activity>,
@@ -88,7 +88,7 @@ impl Link {
     pub fn open(connection: Connection, config: &LinkConfig, traffic: Arc<Traffic>) -> Self {
         let state = Arc::new(LinkState {
             outbox: Outbox::new(config),
-            broken: CancellationToken::new(),
+            closed: CancellationToken::new(),
             traffic,
             stalled_after: config.stalled_after,
             activity: Mutex::default(),
@@ -114,19 +114,19 @@ impl LinkSender {
     }
 
     /// Queues a control message. Returns false if its lane was full and it was dropped.
-    pub fn reply(&self, frame: Frame) -> bool {
+    pub fn send_control(&self, frame: Frame) -> bool {
         self.put(Lane::Control, frame)
     }
 
     /// Queues a page. Returns false if its lane was full and it was dropped.
-    pub fn page(&self, frame: Frame) -> bool {
+    pub fn send_page(&self, frame: Frame) -> bool {
         self.put(Lane::Page, frame)
     }
 
     fn put(&self, lane: Lane, frame: Frame) -> bool {
-        let taken = self.0.outbox.put(lane, frame);
-        self.0.traffic.counts().replies_dropped += u64::from(!taken);
-        taken
+        let is_queued = self.0.outbox.put(lane, frame);
+        self.0.traffic.counts().replies_dropped += u64::from(!is_queued);
+        is_queued
     }
 
     /// Notes that the peer has asked for what it lacks, or has the same data. It gets pushes again
@@ -136,8 +136,8 @@ impl LinkSender {
     }
 
     /// Returns true once each time the peer has missed pushes and does not know it yet.
-    pub fn take_behind(&self) -> bool {
-        self.0.outbox.take_behind()
+    pub fn take_lagged(&self) -> bool {
+        self.0.outbox.take_lagged()
     }
 
     /// Returns what the link has done since the last call.
@@ -171,12 +171,12 @@ impl LinkSender {
 
     /// Waits until the link has ended.
     pub async fn ended(&self) {
-        self.0.broken.cancelled().await;
+        self.0.closed.cancelled().await;
     }
 
     /// Closes both directions at once.
-    pub fn break_off(&self) {
+    pub fn abort(&self) {
         self.0.outbox.finish();
-        self.0.broken.cancel();
+        self.0.closed.cancel();
     }
 }

@@ -107,7 +107,7 @@ enum Pushes {
     Sent,
     /// The peer missed a push. It has to ask for what it lacks, and pushes are useless until then.
     Behind,
-    /// The same, and [`Outbox::take_behind`] has reported it.
+    /// The same, and [`Outbox::take_lagged`] has reported it.
     BehindReported,
 }
 
@@ -201,7 +201,7 @@ impl Outbox {
     }
 
     /// Returns true once each time the peer has fallen behind, when the queued pushes are sent.
-    pub(super) fn take_behind(&self) -> bool {
+    pub(super) fn take_lagged(&self) -> bool {
         let mut state = self.state();
         let is_due =
             state.pushes == Pushes::Behind && state.queues[Lane::Push as usize].frames.is_empty();
@@ -413,10 +413,10 @@ mod tests {
         assert_eq!([push(), push(), push()], [true, true, false]);
         // A request that the peer sent before it received all pushes does not count.
         outbox.resume_pushes();
-        assert!(!push() && !outbox.take_behind());
+        assert!(!push() && !outbox.take_lagged());
         outbox.next(&mut Vec::new(), &traffic);
         assert!(!push());
-        assert!(outbox.take_behind() && !outbox.take_behind());
+        assert!(outbox.take_lagged() && !outbox.take_lagged());
         outbox.resume_pushes();
         assert!(push());
         assert_eq!(traffic.totals().fell_behind, 1);

@@ -11,7 +11,7 @@ use grapevine_sync::PROTOCOL_VERSION;
 pub const PREFACE_BYTES: usize = 8;
 
 const MAGIC: [u8; 4] = *b"GRPV";
-const OPEN: u8 = 0;
+const PLAINTEXT: u8 = 0;
 const SEALED: u8 = 1;
 
 /// The preface: four bytes of magic, the version (2 bytes, big-endian), whether the sender seals,
@@ -27,11 +27,11 @@ pub(super) struct Preface {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     /// The connection may go on.
-    Welcome,
+    Accepted,
     /// Refused: the version or the sealing differs.
     Incompatible,
     /// Refused: the handshake message could not be decrypted.
-    Closed,
+    Undecryptable,
 }
 
 impl Preface {
@@ -46,11 +46,11 @@ impl Preface {
     pub(super) const fn encode(self) -> [u8; PREFACE_BYTES] {
         let [one, two, three, four] = MAGIC;
         let [high, low] = self.version.to_be_bytes();
-        let sealed = if self.sealed { SEALED } else { OPEN };
+        let sealed = if self.sealed { SEALED } else { PLAINTEXT };
         let reply = match self.reply {
-            Reply::Welcome => 0,
+            Reply::Accepted => 0,
             Reply::Incompatible => 1,
-            Reply::Closed => 2,
+            Reply::Undecryptable => 2,
         };
         [one, two, three, four, high, low, sealed, reply]
     }
@@ -75,14 +75,14 @@ impl Preface {
         Some(Self {
             version,
             sealed: match sealed {
-                OPEN => false,
+                PLAINTEXT => false,
                 SEALED => true,
                 _ => return None,
             },
             reply: match reply {
-                0 => Reply::Welcome,
+                0 => Reply::Accepted,
                 1 => Reply::Incompatible,
-                2 => Reply::Closed,
+                2 => Reply::Undecryptable,
                 _ => return None,
             },
         })
@@ -95,10 +95,10 @@ mod tests {
 
     #[test]
     fn the_encoding_of_a_preface_stays_the_same() {
-        let bytes = Preface::ours(true, Reply::Closed).encode();
+        let bytes = Preface::ours(true, Reply::Undecryptable).encode();
         assert_eq!(bytes, *b"GRPV\x00\x07\x01\x02");
         for sealed in [true, false] {
-            for reply in [Reply::Welcome, Reply::Incompatible, Reply::Closed] {
+            for reply in [Reply::Accepted, Reply::Incompatible, Reply::Undecryptable] {
                 let preface = Preface::ours(sealed, reply);
                 assert_eq!(Preface::decode(preface.encode()), Some(preface));
             }

@@ -123,7 +123,7 @@ impl LinkReceiver {
         self.note_arriving();
         self.chunks.reserve(MAX_CHUNK_BYTES);
         let read = timeout(self.silent_after, self.reading.read_buf(&mut self.chunks));
-        let Some(read) = self.link.broken.run_until_cancelled(read).await else {
+        let Some(read) = self.link.closed.run_until_cancelled(read).await else {
             return Ok(false);
         };
         let read = read.map_err(|_| FrameError::Silent(self.silent_after))??;
@@ -222,7 +222,7 @@ impl LinkReceiver {
                 None => {
                     let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
                     let memory = Arc::clone(&self.large_memory).acquire_many_owned(bytes);
-                    let Some(Ok(memory)) = self.link.broken.run_until_cancelled(memory).await
+                    let Some(Ok(memory)) = self.link.closed.run_until_cancelled(memory).await
                     else {
                         return Ok(false);
                     };
@@ -240,7 +240,7 @@ impl LinkReceiver {
 
 impl Drop for LinkReceiver {
     fn drop(&mut self) {
-        self.link.broken.cancel();
+        self.link.closed.cancel();
     }
 }
 

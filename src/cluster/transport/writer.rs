@@ -23,11 +23,11 @@ const PARTS_OF_WINDOW: usize = 8;
 /// off the link.
 pub(super) async fn run(mut writing: WriteHalf, link: Arc<LinkState>) {
     let written = write_chunks(&mut writing, &link);
-    let result = link.broken.run_until_cancelled(written).await;
+    let result = link.closed.run_until_cancelled(written).await;
     link.outbox.finish();
     if let Some(Err(error)) = result {
         tracing::debug!(%error, "cannot write to a link");
-        link.broken.cancel();
+        link.closed.cancel();
     }
 }
 

@@ -1,5 +1,5 @@
-//! The id of a request. It is in the problem response, in log lines about the request, and in the
-//! `X-Request-Id` header of the response.
+//! The id of a request. It is in a problem response and in log lines about the request. The header
+//! `X-Request-Id` of the response has it if the request had one, or if it failed.
 //!
 //! An id from the client or a proxy is kept if it is short and plain; otherwise the node makes one.
 //! It is turned into text only when needed, so a successful request pays almost nothing for it.

@@ -23,7 +23,7 @@ pub enum RejoinCause {
     Evicted,
     /// Two halves of the cluster evicted each other, and the peer is in the other half. It is about
     /// to rejoin too.
-    Halves,
+    MutualEviction,
     /// This node was evicted, and the state is from a bundle. Its writer has gone on for days, and
     /// may have removed an entity since. So cells that only the writer has are written again only in
     /// entities of which this node has collected a part: the new cells would undo such a removal.
@@ -121,7 +121,7 @@ impl RejoinBuilder {
         let rejoin = Rejoin {
             refresh_theirs: match self.cause {
                 RejoinCause::Frontier | RejoinCause::Evicted => !vector.includes(&ours.vector),
-                RejoinCause::Halves => true,
+                RejoinCause::MutualEviction => true,
                 RejoinCause::EvictedByBundle => false,
             },
             frontier: Frontier {

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_util::network::customer;
+use grapevine_util::network::client_prefix;
 
 /// How many attempts of an address may fail in a row.
 pub(crate) const ATTEMPTS_BURST: u32 = 20;
@@ -29,7 +29,7 @@ pub(super) struct Attempts {
 impl Attempts {
     /// Returns how long `address` must wait before its next attempt, or `None` if it need not wait.
     pub(super) fn wait(&self, address: IpAddr, now: Instant) -> Option<Duration> {
-        let forgotten_at = *self.by_address.get(&customer(address))?;
+        let forgotten_at = *self.by_address.get(&client_prefix(address))?;
         let max_debt = ATTEMPT_PERIOD * (ATTEMPTS_BURST - 1);
         let wait = forgotten_at
             .saturating_duration_since(now)
@@ -39,7 +39,7 @@ impl Attempts {
 
     /// Records a failed attempt.
     pub(super) fn failed(&mut self, address: IpAddr, now: Instant) {
-        let address = customer(address);
+        let address = client_prefix(address);
         if self.by_address.len() >= MAX_ADDRESSES && !self.by_address.contains_key(&address) {
             self.by_address
                 .retain(|_, forgotten_at| *forgotten_at > now);
@@ -98,7 +98,7 @@ mod tests {
         assert!(attempts.wait(far, now).is_none());
         let mapped = "::ffff:192.0.2.1".parse().expect("an address");
         assert_eq!(
-            customer(mapped),
+            client_prefix(mapped),
             "192.0.2.1".parse::<IpAddr>().expect("one")
         );
     }

@@ -114,7 +114,7 @@ impl Guard {
             open_at,
             known: RwLock::default(),
             attempts: Mutex::default(),
-            tickets: Tickets::new(Keyring::open()),
+            tickets: Tickets::new(Keyring::without_secret()),
         }
     }
 

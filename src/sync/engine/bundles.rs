@@ -1,6 +1,6 @@
 //! Bundles as a link: what a bundle says of the members, and what follows from it.
 //!
-//! A bundle carries the reports that its writer had, and the evictions that it knew. Its reader
+//! A bundle carries the reports that its exporter had, and the evictions that it knew. Its importer
 //! cannot ask back. So it computes the evictions that both would know after an exchange of their
 //! member lists, and applies the rules of [`super::evictions`] to them.
 
@@ -17,26 +17,26 @@ use super::{
 };
 use crate::Report;
 
-/// The knowledge that the writer of a bundle had of the members.
+/// The knowledge that the exporter of a bundle had of the members.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BundleMembership {
     /// The reports that it had before it read any data.
     pub reports: Vec<Report>,
-    /// Its writes at that time. The reports leave out what they have in common with them.
+    /// Its cut at that time. The reports omit the entries that equal it.
     pub cut: Cut,
     /// The evictions on its member list.
     pub evictions: KnownEvictions,
 }
 
 impl BundleMembership {
-    /// Returns the reports in a form that a node with the writes `ours` can decode, although it has
-    /// incarnations of which their origins have not heard. They name all `members`.
+    /// Encodes the reports so that a node with the cut `ours` can decode them. That node may know
+    /// incarnations that the reporting nodes do not. The reports name all `members`.
     #[must_use]
     pub fn into_reports(mut self, ours: &Cut, members: &BTreeSet<ReplicaId>) -> Vec<Report> {
-        let mut named = self.cut.differing_replicas(ours);
-        named.extend(members);
+        let mut explicit = self.cut.differing_replicas(ours);
+        explicit.extend(members);
         for report in self.reports.iter_mut().filter(|report| report.is_valid()) {
-            report.cut.name(&named, &self.cut);
+            report.cut.add_explicit(&explicit, &self.cut);
         }
         self.reports
     }
@@ -51,39 +51,41 @@ pub struct KnownEvictions {
     pub vector: VersionVector,
 }
 
-/// How the reader of a bundle takes its data.
+/// How the importer of a bundle takes its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BundleRelation {
     /// It merges the data.
     Normal,
     /// It rejoins from the bundle, and then clears these evictions.
-    ReaderRejoins(BTreeSet<EvictionId>),
+    ImporterRejoins(BTreeSet<EvictionId>),
     /// Not at all: it has to rejoin from a newer bundle, or from that of another member.
-    ReaderWaits,
-    /// Not at all: the writer has to rejoin first.
-    WriterRejoins,
+    ImporterWaits,
+    /// Not at all: the exporter has to rejoin first.
+    ExporterRejoins,
 }
 
 impl KnownEvictions {
-    /// Returns how the store `reader`, which knows these evictions, takes a bundle of `writer`.
+    /// Returns how the store `importer`, which knows these evictions, takes a bundle of `exporter`.
     #[must_use]
-    pub fn relation(&self, reader: Uuid, theirs: &Self, writer: Uuid) -> BundleRelation {
+    pub fn relation(&self, importer: Uuid, theirs: &Self, exporter: Uuid) -> BundleRelation {
         let mut evicted = EvictedStores::new();
         for (store, eviction) in self.uncleared(theirs).chain(theirs.uncleared(self)) {
             evicted.entry(store).or_default().insert(eviction);
         }
-        let ours = evicted.get(&reader).cloned().unwrap_or_default();
+        let ours = evicted.get(&importer).cloned().unwrap_or_default();
         // Of two sites that evicted each other, the one with the smallest store goes first. The
         // result must not depend on which of their nodes write and read the bundles.
-        let first = theirs.least_unknown(self).unwrap_or(reader)
-            < self.least_unknown(theirs).unwrap_or(writer);
-        // A bundle from before the eviction may lack what was collected without the reader.
-        let is_known = |eviction: &EvictionId| theirs.records.contains_key(&(reader, *eviction));
-        match Evictions::new(evicted).between(reader, writer, first) {
+        let first = theirs.least_unknown(self).unwrap_or(importer)
+            < self.least_unknown(theirs).unwrap_or(exporter);
+        // A bundle from before the eviction may lack what was collected without the importer.
+        let is_known = |eviction: &EvictionId| theirs.records.contains_key(&(importer, *eviction));
+        match Evictions::new(evicted).between(importer, exporter, first) {
             Relation::Normal => BundleRelation::Normal,
-            Relation::WeRejoin if ours.iter().all(is_known) => BundleRelation::ReaderRejoins(ours),
-            Relation::WeRejoin | Relation::BothRejoin => BundleRelation::ReaderWaits,
-            Relation::PeerRejoins => BundleRelation::WriterRejoins,
+            Relation::WeRejoin if ours.iter().all(is_known) => {
+                BundleRelation::ImporterRejoins(ours)
+            }
+            Relation::WeRejoin | Relation::BothRejoin => BundleRelation::ImporterWaits,
+            Relation::PeerRejoins => BundleRelation::ExporterRejoins,
         }
     }
 
@@ -106,9 +108,9 @@ impl KnownEvictions {
 
 /// The state of a member according to bundles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BundleSighting {
-    /// When the newest bundle was made whose writer was this member, or could reach it
-    /// (milliseconds since 1970-01-01T00:00:00Z, by the clock of the writer).
+pub struct BundleLiveness {
+    /// The export time of the newest bundle from this member, or from a node that could reach it
+    /// (milliseconds since 1970-01-01T00:00:00Z, by the clock of the exporter).
     pub exported_unix_ms: u64,
     /// How many writes of our incarnation the member had, by its last report.
     pub acknowledged: u64,
@@ -117,29 +119,34 @@ pub struct BundleSighting {
 impl Engine {
     /// Returns the members that were alive when a bundle was made. Every node of a site finds the
     /// same, whichever of them imported the bundle, because the reports are relayed.
-    pub(super) fn sightings(&self, view: &dyn View) -> BTreeMap<ReplicaId, BundleSighting> {
+    pub(super) fn liveness_by_bundles(
+        &self,
+        view: &dyn View,
+    ) -> BTreeMap<ReplicaId, BundleLiveness> {
         let report = |origin: &ReplicaId| Some(&self.reports.stored.get(origin)?.report);
         let reports = self.reports.stored.values().map(|stored| &stored.report);
         let mut exported: Vec<&Report> = reports.filter(|report| report.exported).collect();
         exported.sort_by_key(|report| std::cmp::Reverse(report.serial));
-        let mut sightings = BTreeMap::new();
-        for writer in exported {
-            let mut reached = vec![writer];
+        let mut liveness_by_bundles = BTreeMap::new();
+        for exporter in exported {
+            let mut reached = vec![exporter];
             while let Some(member) = reached.pop() {
-                if sightings.contains_key(&member.origin) || Some(member.origin) == view.replica() {
+                if liveness_by_bundles.contains_key(&member.origin)
+                    || Some(member.origin) == view.replica()
+                {
                     continue;
                 }
                 let ours = view.replica().and_then(|us| member.cut.entries(us));
                 let writes = ours.into_iter().flatten().map(|(_, seq)| seq.get());
-                let sighting = BundleSighting {
-                    exported_unix_ms: writer.serial,
+                let liveness = BundleLiveness {
+                    exported_unix_ms: exporter.serial,
                     acknowledged: writes.fold(0, u64::saturating_add),
                 };
-                sightings.insert(member.origin, sighting);
+                liveness_by_bundles.insert(member.origin, liveness);
                 reached.extend(member.links.iter().filter_map(report));
             }
         }
-        sightings
+        liveness_by_bundles
     }
 }
 
@@ -175,10 +182,10 @@ mod tests {
     #[test]
     fn an_evicted_store_rejoins_from_a_bundle_that_knows_of_the_eviction() {
         let (unaware, aware, returned) = (known(&[], &[]), known(&[(2, 1)], &[]), known(&[], &[1]));
-        assert_eq!(aware.relation(id(1), &unaware, id(2)), WriterRejoins);
-        let rejoins = ReaderRejoins(BTreeSet::from([eviction(1)]));
+        assert_eq!(aware.relation(id(1), &unaware, id(2)), ExporterRejoins);
+        let rejoins = ImporterRejoins(BTreeSet::from([eviction(1)]));
         assert_eq!(unaware.relation(id(2), &aware, id(1)), rejoins);
-        assert_eq!(aware.relation(id(2), &unaware, id(1)), ReaderWaits);
+        assert_eq!(aware.relation(id(2), &unaware, id(1)), ImporterWaits);
         assert_eq!(aware.relation(id(1), &returned, id(2)), Normal);
         assert_eq!(returned.relation(id(2), &aware, id(1)), Normal);
     }
@@ -189,8 +196,8 @@ mod tests {
         let (one, other) = (known(&[(2, 1), (3, 4)], &[]), known(&[(1, 2), (4, 3)], &[]));
         for (ours, theirs) in [(1, 2), (1, 3), (4, 2), (4, 3)] {
             let first = one.relation(id(ours), &other, id(theirs));
-            assert!(matches!(first, ReaderRejoins(_)), "{first:?}");
-            assert_eq!(other.relation(id(theirs), &one, id(ours)), WriterRejoins);
+            assert!(matches!(first, ImporterRejoins(_)), "{first:?}");
+            assert_eq!(other.relation(id(theirs), &one, id(ours)), ExporterRejoins);
         }
     }
 }

@@ -20,9 +20,10 @@ use super::{
     reports::Reports,
     tickets::Tickets,
     topology::Topology,
+    types::PageId,
     validate::{self, Violation},
 };
-use crate::{Message, PeerInfo, Terms};
+use crate::{EncodingHints, Message, PeerInfo};
 
 /// The state of sync between this node and its peers.
 #[derive(Debug)]
@@ -34,12 +35,12 @@ pub struct Engine {
     pub(super) reports: Reports,
     pub(super) topology: Topology,
     pub(super) gc: GcState,
-    pub(super) rejoining: Option<RejoinSession>,
+    pub(super) rejoin: Option<RejoinSession>,
     /// The rejoin whose connection was lost. It goes on unless other data arrives before.
     pub(super) interrupted_rejoin: Option<RejoinSession>,
     /// After a failed rejoin, none begins before this time.
     pub(super) rejoin_not_before_ms: u64,
-    pub(super) repairing: Option<RepairSession>,
+    pub(super) repair: Option<RepairSession>,
     pub(super) divergences: Divergences,
     pub(super) evictions: Evictions,
     pub(super) tickets: Tickets,
@@ -64,7 +65,7 @@ struct PullFields {
     base: CompactVector,
     open: bool,
     fresh: bool,
-    terms: Terms,
+    hints: EncodingHints,
 }
 
 impl Engine {
@@ -79,10 +80,10 @@ impl Engine {
             reports: Reports::default(),
             topology: Topology::default(),
             gc: GcState::default(),
-            rejoining: None,
+            rejoin: None,
             interrupted_rejoin: None,
             rejoin_not_before_ms: 0,
-            repairing: None,
+            repair: None,
             divergences: Divergences::default(),
             evictions: Evictions::default(),
             tickets: Tickets::default(),
@@ -106,17 +107,17 @@ impl Engine {
         match event {
             Event::PeerUp(info) => self.peer_up(step, &info),
             Event::PeerDown(peer) => self.peer_down(step, peer),
-            Event::Received(peer, message) => self.received(step, peer, message),
+            Event::Received(peer, message) => self.on_message(step, peer, message),
             Event::Committed(records) => {
                 let peers = self.peers.all_up();
                 if !peers.is_empty() && !records.is_empty() {
                     step.commands.push(Command::Push(peers, records));
                 }
             }
-            Event::Applied(ticket, outcome) => self.applied(step, ticket, outcome),
-            Event::ApplyFailed(ticket) => self.apply_failed(step, ticket),
+            Event::Applied(ticket, outcome) => self.on_applied(step, ticket, outcome),
+            Event::ApplyFailed(ticket) => self.on_apply_failed(step, ticket),
             Event::Activity(peer, activity) => self.record_activity(now, peer, activity),
-            Event::Lost(replica) => {
+            Event::MessagesLost(replica) => {
                 if let Some(peer) = self.peers.up(replica) {
                     peer.relay = RelayState::new(now);
                 }
@@ -144,11 +145,11 @@ impl Engine {
                 {
                     self.gc.require_member_list(step.view);
                 }
-                self.member_list(members, read, alone);
+                self.on_member_list(members, read, alone);
             }
-            Event::HorizonRose => self.gc.rescan(),
-            Event::Collected(partition, whole) => self.collected(step, partition, whole),
-            Event::Compared(repair, ids) => self.compared(step, repair, ids),
+            Event::HorizonAdvanced => self.gc.rescan(),
+            Event::Collected(partition, succeeded) => self.on_collected(step, partition, succeeded),
+            Event::Compared(repair, ids) => self.on_comparison(step, repair, ids),
             Event::Tick => self.tick(step, rng),
         }
     }
@@ -184,13 +185,13 @@ impl Engine {
         }
         self.links_changed(step);
         self.probe(step, peer);
-        self.fill(step);
+        self.start_transfers(step);
     }
 
     fn peer_down(&mut self, step: &mut Step<'_>, peer: ReplicaId) {
         self.forget_work(step.now, peer);
         self.links_changed(step);
-        self.fill(step);
+        self.start_transfers(step);
     }
 
     /// Drops all work with a peer, because its frames may have been lost with the connection.
@@ -218,14 +219,14 @@ impl Engine {
         }
     }
 
-    fn received(&mut self, step: &mut Step<'_>, sender: ReplicaId, message: Message) {
+    fn on_message(&mut self, step: &mut Step<'_>, sender: ReplicaId, message: Message) {
         let Some(peer) = self.peers.up(sender) else {
             return;
         };
         peer.last_heard_ms = step.now.monotonic_ms;
         peer.is_unresponsive = false;
-        let taken = self.take(step, sender, message);
-        if let Err(violation) = taken {
+        let result = self.dispatch(step, sender, message);
+        if let Err(violation) = result {
             self.forget_work(step.now, sender);
             self.links_changed(step);
             self.pulls.forget_interrupted_from(sender);
@@ -236,14 +237,14 @@ impl Engine {
             let reason = violation.to_string();
             step.commands.push(Command::Disconnect(sender, reason));
         }
-        self.fill(step);
+        self.start_transfers(step);
     }
 
     #[expect(
         clippy::too_many_lines,
         reason = "there is one arm for each message, which only calls its handler"
     )]
-    fn take(
+    fn dispatch(
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
@@ -252,13 +253,13 @@ impl Engine {
         match message {
             Message::Hello(_) | Message::LeaseHello(_) => return Err(Violation::Hello),
             Message::Gossip { .. } | Message::Lease { .. } => {}
-            Message::Probe { root } => self.probed(step, sender, root),
-            Message::InStep { root } => {
+            Message::Probe { root } => self.on_probe(step, sender, root),
+            Message::InSync { root } => {
                 self.record_comparison(step, sender, root);
             }
             Message::Reports(reports) => self.receive_reports(step, sender, reports)?,
             Message::Summaries { root, partitions } => {
-                self.summaries(step, sender, root, &partitions)?;
+                self.on_summaries(step, sender, root, &partitions)?;
             }
             Message::Pull {
                 pull,
@@ -269,14 +270,14 @@ impl Engine {
                 fresh,
                 base,
                 cursor,
-                terms,
+                hints,
             } => {
                 let reported = PullFields {
                     vector,
                     base,
                     open,
                     fresh,
-                    terms,
+                    hints,
                 };
                 self.serve(step, sender, (pull, page, partition), cursor, &reported)?;
             }
@@ -287,27 +288,27 @@ impl Engine {
                 clock,
                 delta,
             } => {
-                let name = (pull, page, partition);
-                self.page(step, sender, name, clock, delta)?;
+                let page_id = (pull, page, partition);
+                self.on_delta(step, sender, page_id, clock, delta)?;
             }
-            Message::Push { clock, records } => push::take(self, step, sender, clock, records)?,
+            Message::Push { clock, records } => push::receive(self, step, sender, clock, records)?,
             Message::Behind {
                 pull,
                 page,
                 partition,
                 vector,
                 frontier,
-            } => self.behind(step, sender, (pull, page, partition), &vector, &frontier)?,
+            } => self.on_behind(step, sender, (pull, page, partition), &vector, &frontier)?,
             Message::RejoinPull {
                 pull,
                 page,
                 partition,
                 vector,
                 cursor,
-                terms,
+                hints,
             } => {
-                let name = (pull, page, partition);
-                self.serve_state(step, sender, name, (&vector, terms), cursor)?;
+                let page_id = (pull, page, partition);
+                self.serve_state(step, sender, page_id, (&vector, hints), cursor)?;
             }
             Message::Unknown {
                 pull,
@@ -315,14 +316,14 @@ impl Engine {
                 partition,
                 unclaimed,
                 table,
-            } => self.unknown(step, sender, (pull, page, partition), unclaimed, table)?,
+            } => self.on_unknown_vector(step, sender, (pull, page, partition), unclaimed, table)?,
             Message::State {
                 pull,
                 page,
                 partition,
                 clock,
                 state,
-            } => self.state_page(step, sender, (pull, page, partition), clock, state)?,
+            } => self.on_state_page(step, sender, (pull, page, partition), clock, state)?,
             Message::List {
                 pull,
                 page,
@@ -342,7 +343,7 @@ impl Engine {
                 page,
                 partition,
                 listing,
-            } => self.listed(step, sender, (pull, page, partition), listing)?,
+            } => self.on_listing(step, sender, (pull, page, partition), listing)?,
             Message::Fetch {
                 pull,
                 page,
@@ -365,8 +366,8 @@ impl Engine {
                 handled,
                 entities,
             } => {
-                let name = (pull, page, partition);
-                self.fetched(step, sender, name, clock, (handled, entities))?;
+                let page_id = (pull, page, partition);
+                self.on_cells(step, sender, page_id, clock, (handled, entities))?;
             }
         }
         Ok(())
@@ -384,7 +385,7 @@ impl Engine {
         };
         let agrees = peer.record_root(root, step.view);
         if agrees {
-            self.met();
+            self.record_member_contact();
             self.divergences.forget_peer(sender);
             self.agrees_while_evicted(step, sender);
         }
@@ -404,13 +405,13 @@ impl Engine {
     }
 
     /// Answers a probe.
-    fn probed(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) {
+    fn on_probe(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) {
         if let Some(peer) = self.peers.up(sender) {
             peer.served_ms = None;
         }
         let ours = step.view.root();
         let response = if self.record_root(step, sender, root) {
-            Message::InStep { root: ours }
+            Message::InSync { root: ours }
         } else {
             let summary = |partition| step.view.summary(partition);
             Message::Summaries {
@@ -423,7 +424,7 @@ impl Engine {
 
     /// Handles the summaries of a peer whose root digest differs from ours. Pulls the partitions
     /// that differ.
-    fn summaries(
+    fn on_summaries(
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
@@ -462,7 +463,7 @@ impl Engine {
                 peer.schedule_pull(partition, PullReason::Differs(*theirs));
             }
         }
-        if self.repairing.is_none()
+        if self.repair.is_none()
             && let Some(partition) = self.divergences.due(step, sender)
         {
             self.begin_repair(step, sender, partition);
@@ -475,11 +476,11 @@ impl Engine {
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        name: (u64, u32, PartitionId),
+        page_id: PageId,
         cursor: Option<Cursor>,
         reported: &PullFields,
     ) -> Result<(), Violation> {
-        let (pull, page, partition) = name;
+        let (pull, page, partition) = page_id;
         let peer_partition = (sender, partition);
         validate::compact_vector(partition, &reported.base)?;
         let vector = self.decode_vector(step.view, peer_partition, &reported.vector)?;
@@ -489,7 +490,7 @@ impl Engine {
             base.or_else(|| reported.base.resolve(&ours.hashed()))
         });
         let (Some(vector), Some(base)) = (vector, base) else {
-            self.send_unknown(step, sender, name);
+            self.send_unknown(step, sender, page_id);
             if ours.vector.is_empty()
                 && let Some(peer) = self.peers.up(sender)
             {
@@ -505,7 +506,7 @@ impl Engine {
             return Ok(());
         };
         peer.served_ms = Some(step.now.monotonic_ms);
-        if !reported.terms.seen {
+        if !reported.hints.has_earlier_vector {
             if !ours.vector.includes(vector.vector()) {
                 peer.schedule_pull(partition, PullReason::Ahead);
             } else if reported.open {
@@ -522,15 +523,15 @@ impl Engine {
                 step.view,
                 peer_partition,
                 vector.clone(),
-                reported.terms,
+                reported.hints,
             ),
         };
         let fresh = reported.fresh && vector.vector().is_empty();
-        let lacks = Self::lacks_our_frontier(step.view, partition, vector.vector());
+        let is_behind_frontier = Self::lacks_our_frontier(step.view, partition, vector.vector());
         self.record_vector(step, sender, partition, vector);
-        let checks = self.config.rules.checks_frontier_of_pulls;
-        let apart = !self.exchanges(sender, partition);
-        if !fresh && (apart || (lacks && checks)) {
+        let checks_frontier = self.config.rules.checks_frontier_of_pulls;
+        let is_suspended = !self.exchanges(sender, partition);
+        if !fresh && (is_suspended || (is_behind_frontier && checks_frontier)) {
             Self::send_behind(step, sender, &request);
         } else {
             let request = Request::Page(request);
@@ -543,7 +544,7 @@ impl Engine {
         self.interrupt_stalled(step);
         self.report(step);
         self.reconcile(step);
-        self.fill(step);
+        self.start_transfers(step);
         self.recheck(step);
         self.collect(step);
         self.probe_random(step, rng);

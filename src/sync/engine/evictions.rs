@@ -285,7 +285,7 @@ impl Engine {
     }
 
     /// Returns true if a partition counts as rejoined since this node learned of its eviction.
-    pub(super) fn has_returned(&self, partition: PartitionId) -> bool {
+    pub(super) fn has_rejoined_since_eviction(&self, partition: PartitionId) -> bool {
         self.evictions.done.contains(&partition)
     }
 

@@ -158,7 +158,7 @@ impl GcState {
 impl Engine {
     /// Takes the content of the member list. `read` is the version vector of its partition at the
     /// time of reading. `alone` is true if this node has no seeds.
-    pub(super) fn member_list(
+    pub(super) fn on_member_list(
         &mut self,
         members: Arc<BTreeSet<ReplicaId>>,
         read: VersionVector,
@@ -209,13 +209,13 @@ impl Engine {
     /// node has met a member.
     pub(super) fn met_by(&mut self, partition: PartitionId) {
         if partition == self.gc.member_list {
-            self.met();
+            self.record_member_contact();
         }
     }
 
     /// Records that this node has met a member: it has agreed with a peer, or received the whole
     /// member list. Only then may it collect.
-    pub(super) const fn met(&mut self) {
+    pub(super) const fn record_member_contact(&mut self) {
         if !self.gc.met {
             self.gc.met = true;
             // Earlier cycles could collect nothing, so the next one begins at once.
@@ -225,7 +225,12 @@ impl Engine {
 
     /// Handles the end of a [`Command::Collect`]. If it failed (`whole` is false), the next cycle
     /// tries the partition again.
-    pub(super) fn collected(&mut self, step: &mut Step<'_>, partition: PartitionId, whole: bool) {
+    pub(super) fn on_collected(
+        &mut self,
+        step: &mut Step<'_>,
+        partition: PartitionId,
+        whole: bool,
+    ) {
         if self.gc.in_flight == Some(partition) {
             self.gc.in_flight = None;
             if !whole {

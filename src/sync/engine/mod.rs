@@ -50,7 +50,7 @@ mod vector_encoding;
 mod tests;
 
 pub use self::core::Engine;
-pub use bundles::{BundleMembership, BundleRelation, BundleSighting, KnownEvictions};
+pub use bundles::{BundleLiveness, BundleMembership, BundleRelation, KnownEvictions};
 #[cfg(test)]
 pub(crate) use divergence::MIN_REPAIR_RETRY_MS;
 pub use evictions::{EvictedStores, EvictionId};

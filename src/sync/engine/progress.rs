@@ -3,7 +3,7 @@
 use grapevine_crdt::ReplicaId;
 
 use super::{
-    Backlog, BundleSighting, Now, PeerStatus, View,
+    Backlog, BundleLiveness, Now, PeerStatus, View,
     core::{Engine, Step},
 };
 
@@ -102,20 +102,20 @@ impl Engine {
         known.sort_unstable();
         known.dedup();
         known.retain(|replica| Some(*replica) != view.replica());
-        let sightings = self.sightings(view);
+        let liveness_by_bundles = self.liveness_by_bundles(view);
         let status = |replica| {
             let mut status = self.status(view, now, replica);
             // A connection shows more than an older bundle.
-            let is_newer = |sighting: &_| {
-                let BundleSighting {
+            let is_newer = |liveness: &_| {
+                let BundleLiveness {
                     exported_unix_ms, ..
-                } = *sighting;
+                } = *liveness;
                 let age_ms = now.unix_ms.saturating_sub(exported_unix_ms);
                 status
                     .last_heard_ms
                     .is_none_or(|heard_ms| age_ms < heard_ms)
             };
-            status.bundle = sightings.get(&replica).copied().filter(is_newer);
+            status.bundle = liveness_by_bundles.get(&replica).copied().filter(is_newer);
             status
         };
         known.into_iter().map(status).collect()

@@ -207,7 +207,7 @@ impl Pull {
     }
 
     /// Records that a page is durable.
-    pub(super) const fn applied(&mut self) {
+    pub(super) const fn on_applied(&mut self) {
         self.applying = self.applying.saturating_sub(1);
     }
 

@@ -24,6 +24,7 @@ use super::{
     pull::{Action, Pull},
     push,
     tickets::Purpose,
+    types::PageId,
     validate::{self, Violation},
     vector_encoding,
 };
@@ -66,7 +67,7 @@ impl Pulls {
     }
 
     /// Returns a new id for a transfer of any kind.
-    pub(super) const fn name(&mut self) -> u64 {
+    pub(super) const fn next_id(&mut self) -> u64 {
         let name = self.next;
         self.next += 1;
         name
@@ -76,7 +77,7 @@ impl Pulls {
     pub(super) fn awaited(
         &mut self,
         peer: ReplicaId,
-        (id, page, partition): (u64, u32, PartitionId),
+        (id, page, partition): PageId,
     ) -> Option<&mut Pull> {
         let pull = self.in_flight.get_mut(&id);
         pull.filter(|pull| pull.awaits(peer, partition, page))
@@ -124,11 +125,11 @@ impl Pulls {
 impl Engine {
     /// Returns true if a pull or a rejoin is running.
     pub(super) fn is_fetching(&self) -> bool {
-        !self.pulls.in_flight.is_empty() || self.rejoining.is_some()
+        !self.pulls.in_flight.is_empty() || self.rejoin.is_some()
     }
 
     /// Begins as many of the pending transfers as the limits allow. The peers take turns.
-    pub(super) fn fill(&mut self, step: &mut Step<'_>) {
+    pub(super) fn start_transfers(&mut self, step: &mut Step<'_>) {
         self.begin_rejoin(step);
         let mut order = self.peers.all_up();
         let served = self.pulls.last_served;
@@ -179,9 +180,9 @@ impl Engine {
             let Some(peer) = self.peers.up(replica) else {
                 return false;
             };
-            let rejoining = self.rejoining.as_ref();
+            let rejoin = self.rejoin.as_ref();
             let rejoins = peer.rejoins.contains_key(&partition)
-                || rejoining.is_some_and(|rejoining| rejoining.partition == partition);
+                || rejoin.is_some_and(|rejoin| rejoin.partition == partition);
             if rejoins {
                 peer.recheck = true;
                 continue;
@@ -210,7 +211,7 @@ impl Engine {
                 return true;
             }
             let fresh = self.holds_nothing(step.view, partition);
-            let id = self.pulls.name();
+            let id = self.pulls.next_id();
             let mut pull = Pull::new(id, replica, partition, fresh, &ours, step.now);
             let Some(peer) = self.peers.up(replica) else {
                 return false;
@@ -227,11 +228,11 @@ impl Engine {
     }
 
     /// Handles a page of a delta.
-    pub(super) fn page(
+    pub(super) fn on_delta(
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        (id, number, partition): (u64, u32, PartitionId),
+        (id, number, partition): PageId,
         announced: Timestamp,
         compact: CompactDelta,
     ) -> Result<(), Violation> {
@@ -303,7 +304,7 @@ impl Engine {
     /// Records that a page of a pull is durable.
     pub(super) fn page_applied(&mut self, step: &mut Step<'_>, id: u64) {
         if let Some(pull) = self.pulls.in_flight.get_mut(&id) {
-            pull.applied();
+            pull.on_applied();
             self.advance_pull(step, id);
         } else if let Some(pull) = self
             .pulls
@@ -311,7 +312,7 @@ impl Engine {
             .values_mut()
             .find(|pull| pull.id == id)
         {
-            pull.applied();
+            pull.on_applied();
         }
     }
 
@@ -349,7 +350,7 @@ impl Engine {
         let mut encoding = std::mem::take(&mut pull.encoding);
         let (base, cursor, fresh) = (pull.base().clone(), pull.cursor(), pull.fresh);
         let seen = !pull.newest().vector().is_empty();
-        let (vector, terms) = self.encode_request(step.view, peer_partition, &mut encoding, seen);
+        let (vector, hints) = self.encode_request(step.view, peer_partition, &mut encoding, seen);
         let base = self.base(step.view, peer_partition, &encoding, &base);
         let ours = step.view.partition(peer_partition.1);
         let message = Message::Pull {
@@ -361,7 +362,7 @@ impl Engine {
             fresh: fresh && ours.vector.is_empty(),
             base,
             cursor,
-            terms,
+            hints,
         };
         if let Some(pull) = self.pulls.in_flight.get_mut(&id) {
             pull.encoding = encoding;
@@ -445,8 +446,12 @@ impl Engine {
         let pulls = self.pulls.in_flight.values();
         let pulls = pulls.filter(|pull| waits(pull).is_some_and(is_stalled));
         let pulls: Vec<_> = pulls.map(|pull| (pull.peer, pull.partition)).collect();
-        let rejoin = self.rejoin_waits().filter(|waits| is_stalled(*waits));
-        let repair = self.repair_waits().filter(|waits| is_stalled(*waits));
+        let rejoin = self
+            .pending_rejoin_request()
+            .filter(|waits| is_stalled(*waits));
+        let repair = self
+            .pending_repair_request()
+            .filter(|waits| is_stalled(*waits));
         let mut stalled = BTreeSet::new();
         self.pulls
             .interrupt(|pull| pulls.contains(&(pull.peer, pull.partition)));

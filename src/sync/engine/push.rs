@@ -24,7 +24,7 @@ use super::{
     validate::{self, Violation},
 };
 
-pub(super) fn take(
+pub(super) fn receive(
     engine: &mut Engine,
     step: &mut Step<'_>,
     sender: ReplicaId,
@@ -41,7 +41,7 @@ pub(super) fn take(
             && peer.pending.contains_key(&partition)
         {
             peer.schedule_pull(partition, PullReason::Gap);
-            engine.fill(step);
+            engine.start_transfers(step);
         }
         let peer = engine.peers.up(sender);
         if !peer.is_some_and(|peer| peer.pulls.contains_key(&partition)) {
@@ -157,7 +157,7 @@ pub(super) fn forward(
 }
 
 /// Handles the result of a pushed record.
-pub(super) fn applied(
+pub(super) fn on_applied(
     engine: &mut Engine,
     sender: ReplicaId,
     partition: PartitionId,

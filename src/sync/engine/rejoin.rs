@@ -34,10 +34,11 @@ use super::{
     frontier,
     pull::MAX_PAGES_APPLYING,
     tickets::Purpose,
+    types::PageId,
     validate::{self, Violation},
     vector_encoding::{self, RequestEncoding},
 };
-use crate::{CompactFrontier, CompactState, Message, Terms};
+use crate::{CompactFrontier, CompactState, EncodingHints, Message};
 
 /// The wait after a failed rejoin, in milliseconds.
 pub const REJOIN_RETRY_MS: u64 = 10_000;
@@ -51,7 +52,7 @@ pub(super) struct RejoinSession {
     /// The number of pages requested.
     next_page: u32,
     /// True if the page that was requested last has not arrived yet.
-    awaiting: bool,
+    is_request_in_flight: bool,
     encoding: RequestEncoding,
     /// When the last page was requested.
     requested_ms: u64,
@@ -62,13 +63,13 @@ pub(super) struct RejoinSession {
     /// The GC frontier of the last page, once it has arrived.
     frontier: Option<Frontier>,
     announced: Timestamp,
-    applying: usize,
-    claiming: bool,
+    pending_applies: usize,
+    is_finishing: bool,
 }
 
 impl RejoinSession {
-    fn awaits(&self, peer: ReplicaId, (id, page, partition): (u64, u32, PartitionId)) -> bool {
-        self.awaiting
+    fn awaits(&self, peer: ReplicaId, (id, page, partition): PageId) -> bool {
+        self.is_request_in_flight
             && self.id == id
             && self.peer == peer
             && self.partition == partition
@@ -86,8 +87,8 @@ impl RejoinSession {
         validate::clock(announced, step.now)?;
         validate::vector(partition, &page.vector, step.view)?;
         frontier::check(partition, &page.vector, &page.frontier, Some(announced))?;
-        let went_back = self.vector.as_ref();
-        if went_back.is_some_and(|first| !page.vector.includes(first.vector())) {
+        let first_vector = self.vector.as_ref();
+        if first_vector.is_some_and(|first| !page.vector.includes(first.vector())) {
             return Err(Violation::VectorWentBack(partition));
         }
         let mut after = self.cursor.as_ref();
@@ -107,13 +108,13 @@ impl RejoinSession {
     }
 
     /// Takes a page. Returns its cells.
-    fn take(
+    fn accept_page(
         &mut self,
         page: StatePage,
         vector: HashedVector,
         announced: Timestamp,
     ) -> Vec<EntityCells> {
-        self.awaiting = false;
+        self.is_request_in_flight = false;
         self.encoding.reset();
         self.announced = self.announced.max(announced);
         self.vector.get_or_insert(vector);
@@ -135,28 +136,28 @@ impl RejoinSession {
 impl Engine {
     /// Returns true if the partition is being rejoined.
     pub(super) fn is_rejoining(&self, partition: PartitionId) -> bool {
-        self.rejoining
+        self.rejoin
             .as_ref()
-            .is_some_and(|rejoining| rejoining.partition == partition)
+            .is_some_and(|rejoin| rejoin.partition == partition)
     }
 
     pub(super) fn is_rejoining_from(&self, peer: ReplicaId) -> bool {
-        (self.rejoining.as_ref()).is_some_and(|rejoining| rejoining.peer == peer)
+        (self.rejoin.as_ref()).is_some_and(|rejoin| rejoin.peer == peer)
     }
 
     /// Returns true if the rejoin with this id has an eviction as its cause.
-    pub(super) fn rejoin_returns(&self, id: u64) -> bool {
-        self.rejoining.as_ref().is_some_and(|rejoining| {
-            rejoining.id == id && rejoining.builder.cause() != RejoinCause::Frontier
+    pub(super) fn is_eviction_rejoin(&self, id: u64) -> bool {
+        self.rejoin.as_ref().is_some_and(|rejoin| {
+            rejoin.id == id && rejoin.builder.cause() != RejoinCause::Frontier
         })
     }
 
     /// Handles the news that this node is behind the peer's GC frontier.
-    pub(super) fn behind(
+    pub(super) fn on_behind(
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        (id, page, partition): (u64, u32, PartitionId),
+        (id, page, partition): PageId,
         vector: &CompactVector,
         theirs: &CompactFrontier,
     ) -> Result<(), Violation> {
@@ -187,12 +188,12 @@ impl Engine {
 
     /// Begins the next rejoin that is needed, if none is running.
     pub(super) fn begin_rejoin(&mut self, step: &mut Step<'_>) {
-        if self.rejoining.is_some() || step.now.monotonic_ms < self.rejoin_not_before_ms {
+        if self.rejoin.is_some() || step.now.monotonic_ms < self.rejoin_not_before_ms {
             return;
         }
         for replica in self.peers.all_up() {
             let relation = self.relation(replica);
-            let halves = self.is_in_other_half(replica);
+            let is_mutual = self.is_in_other_half(replica);
             while let Some((partition, frontier)) = self.next_rejoin(replica) {
                 let ours = step.view.partition(partition);
                 let (cause, is_over) = match relation {
@@ -203,12 +204,12 @@ impl Engine {
                         continue;
                     }
                     Relation::WeRejoin if partition != PartitionId::member_list() => {
-                        let cause = if halves {
-                            RejoinCause::Halves
+                        let cause = if is_mutual {
+                            RejoinCause::MutualEviction
                         } else {
                             RejoinCause::Evicted
                         };
-                        (cause, self.has_returned(partition))
+                        (cause, self.has_rejoined_since_eviction(partition))
                     }
                     Relation::Normal
                     | Relation::WeRejoin
@@ -225,17 +226,17 @@ impl Engine {
                 let is_same = |it: &mut RejoinSession| {
                     (it.peer, it.partition, it.builder.cause()) == (replica, partition, cause)
                 };
-                self.rejoining = self.interrupted_rejoin.take_if(is_same);
-                if self.rejoining.is_some() {
+                self.rejoin = self.interrupted_rejoin.take_if(is_same);
+                if self.rejoin.is_some() {
                     self.advance_rejoin(step);
                     return;
                 }
-                self.rejoining = Some(RejoinSession {
-                    id: self.pulls.name(),
+                self.rejoin = Some(RejoinSession {
+                    id: self.pulls.next_id(),
                     peer: replica,
                     partition,
                     next_page: 0,
-                    awaiting: false,
+                    is_request_in_flight: false,
                     encoding: RequestEncoding::default(),
                     requested_ms: step.now.monotonic_ms,
                     cursor: None,
@@ -243,8 +244,8 @@ impl Engine {
                     builder: RejoinBuilder::new(cause),
                     frontier: None,
                     announced: Timestamp::ZERO,
-                    applying: 0,
-                    claiming: false,
+                    pending_applies: 0,
+                    is_finishing: false,
                 });
                 self.request_state(step);
                 return;
@@ -268,63 +269,64 @@ impl Engine {
     pub(super) fn awaited_state(
         &mut self,
         sender: ReplicaId,
-        name: (u64, u32, PartitionId),
+        page_id: PageId,
     ) -> Option<&mut RequestEncoding> {
-        let rejoining = self.rejoining.as_mut()?;
-        let awaits = rejoining.awaits(sender, name);
-        awaits.then_some(&mut rejoining.encoding)
+        let rejoin = self.rejoin.as_mut()?;
+        let awaits = rejoin.awaits(sender, page_id);
+        awaits.then_some(&mut rejoin.encoding)
     }
 
     pub(super) fn request_state(&mut self, step: &mut Step<'_>) {
-        let Some(rejoining) = &mut self.rejoining else {
+        let Some(rejoin) = &mut self.rejoin else {
             return;
         };
-        let peer_partition = (rejoining.peer, rejoining.partition);
-        let mut encoding = std::mem::take(&mut rejoining.encoding);
-        let seen = rejoining.vector.is_some();
-        let (vector, terms) = self.encode_request(step.view, peer_partition, &mut encoding, seen);
-        let Some(rejoining) = &mut self.rejoining else {
+        let peer_partition = (rejoin.peer, rejoin.partition);
+        let mut encoding = std::mem::take(&mut rejoin.encoding);
+        let has_earlier_vector = rejoin.vector.is_some();
+        let (vector, hints) =
+            self.encode_request(step.view, peer_partition, &mut encoding, has_earlier_vector);
+        let Some(rejoin) = &mut self.rejoin else {
             return;
         };
-        rejoining.encoding = encoding;
-        let page = rejoining.next_page;
-        rejoining.next_page = page.saturating_add(1);
-        rejoining.awaiting = true;
-        rejoining.requested_ms = step.now.monotonic_ms;
+        rejoin.encoding = encoding;
+        let page = rejoin.next_page;
+        rejoin.next_page = page.saturating_add(1);
+        rejoin.is_request_in_flight = true;
+        rejoin.requested_ms = step.now.monotonic_ms;
         let message = Message::RejoinPull {
-            pull: rejoining.id,
+            pull: rejoin.id,
             page,
-            partition: rejoining.partition,
+            partition: rejoin.partition,
             vector,
-            cursor: rejoining.cursor.clone(),
-            terms,
+            cursor: rejoin.cursor.clone(),
+            hints,
         };
-        step.send(rejoining.peer, message);
+        step.send(rejoin.peer, message);
     }
 
     /// Handles a page of a peer's state.
-    pub(super) fn state_page(
+    pub(super) fn on_state_page(
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        name: (u64, u32, PartitionId),
+        page_id: PageId,
         announced: Timestamp,
         compact: CompactState,
     ) -> Result<(), Violation> {
-        let Some(rejoining) = &mut self.rejoining else {
+        let Some(rejoin) = &mut self.rejoin else {
             return Ok(());
         };
-        if !rejoining.awaits(sender, name) {
+        if !rejoin.awaits(sender, page_id) {
             return Ok(());
         }
-        let partition = rejoining.partition;
+        let partition = rejoin.partition;
         validate::compact_vector(partition, &compact.vector)?;
         validate::compact_vector(partition, &compact.frontier.vector)?;
-        let before = rejoining.vector.clone().unwrap_or_default();
-        let vector = rejoining.encoding.vector(&compact.vector, &before);
+        let before = rejoin.vector.clone().unwrap_or_default();
+        let vector = rejoin.encoding.vector(&compact.vector, &before);
         let theirs = vector_encoding::frontier(step.view, partition, &compact.frontier);
         let (Some(vector), Some(frontier)) = (vector, theirs) else {
-            rejoining.encoding.request_in_full(partition)?;
+            rejoin.encoding.request_in_full(partition)?;
             self.request_state(step);
             return Ok(());
         };
@@ -334,18 +336,18 @@ impl Engine {
             frontier,
             next: compact.next,
         };
-        rejoining.check(&page, announced, step)?;
-        let cells = rejoining.take(page, vector, announced);
-        if rejoining.builder.is_too_large() {
+        rejoin.check(&page, announced, step)?;
+        let cells = rejoin.accept_page(page, vector, announced);
+        if rejoin.builder.is_too_large() {
             let reason = format!("cannot rejoin partition {partition}: it is too large");
             step.commands.push(super::Command::Warn(reason));
-            self.rejoining = None;
+            self.rejoin = None;
             self.rejoin_not_before_ms = step.now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);
             return Ok(());
         }
         if !cells.is_empty() {
-            rejoining.applying += 1;
-            let id = rejoining.id;
+            rejoin.pending_applies += 1;
+            let id = rejoin.id;
             let op = Op {
                 partition,
                 entities: cells,
@@ -359,44 +361,44 @@ impl Engine {
 
     /// Records that a page of a peer's state is durable.
     pub(super) fn state_applied(&mut self, step: &mut Step<'_>, id: u64) {
-        if let Some(rejoining) = &mut self.rejoining
-            && rejoining.id == id
+        if let Some(rejoin) = &mut self.rejoin
+            && rejoin.id == id
         {
-            rejoining.applying = rejoining.applying.saturating_sub(1);
+            rejoin.pending_applies = rejoin.pending_applies.saturating_sub(1);
             self.advance_rejoin(step);
         } else if let Some(interrupted) = self.interrupted_rejoin.as_mut().filter(|it| it.id == id)
         {
-            interrupted.applying = interrupted.applying.saturating_sub(1);
+            interrupted.pending_applies = interrupted.pending_applies.saturating_sub(1);
         }
     }
 
     fn advance_rejoin(&mut self, step: &mut Step<'_>) {
-        let Some(rejoining) = &mut self.rejoining else {
+        let Some(rejoin) = &mut self.rejoin else {
             return;
         };
-        if rejoining.awaiting || rejoining.claiming {
+        if rejoin.is_request_in_flight || rejoin.is_finishing {
             return;
         }
-        if rejoining.frontier.is_none() {
-            if rejoining.applying < MAX_PAGES_APPLYING {
+        if rejoin.frontier.is_none() {
+            if rejoin.pending_applies < MAX_PAGES_APPLYING {
                 self.request_state(step);
             }
             return;
         }
-        if rejoining.applying > 0 {
+        if rejoin.pending_applies > 0 {
             return;
         }
-        let ours = step.view.partition(rejoining.partition);
-        let op = rejoining.claim(&ours.frontier);
-        rejoining.claiming = true;
-        let (id, announced) = (rejoining.id, rejoining.announced);
-        let purpose = Purpose::Rejoin(id, rejoining.partition);
+        let ours = step.view.partition(rejoin.partition);
+        let op = rejoin.claim(&ours.frontier);
+        rejoin.is_finishing = true;
+        let (id, announced) = (rejoin.id, rejoin.announced);
+        let purpose = Purpose::Rejoin(id, rejoin.partition);
         self.apply(step, purpose, op, announced);
     }
 
     /// Ends a rejoin, successful or not. The received cells stay.
     pub(super) fn end_rejoin(&mut self, step: &mut Step<'_>, id: u64) {
-        let ended = self.rejoining.take_if(|rejoining| rejoining.id == id);
+        let ended = self.rejoin.take_if(|rejoin| rejoin.id == id);
         let Some(ended) = ended else {
             return;
         };
@@ -410,7 +412,7 @@ impl Engine {
     /// Ends a rejoin after an error of the store.
     pub(super) fn fail_rejoin(&mut self, now: Now, id: u64) {
         self.interrupted_rejoin.take_if(|it| it.id == id);
-        let failed = self.rejoining.take_if(|rejoining| rejoining.id == id);
+        let failed = self.rejoin.take_if(|rejoin| rejoin.id == id);
         if failed.is_some() {
             self.rejoin_not_before_ms = now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);
         }
@@ -418,9 +420,9 @@ impl Engine {
 
     /// Stops the rejoin from a peer. Keeps it if it has made progress and lacks pages.
     pub(super) fn interrupt_rejoin(&mut self, peer: ReplicaId) {
-        let stopped = self.rejoining.take_if(|rejoining| rejoining.peer == peer);
+        let stopped = self.rejoin.take_if(|rejoin| rejoin.peer == peer);
         if let Some(mut stopped) = stopped.filter(|stopped| stopped.cursor.is_some()) {
-            stopped.awaiting = false;
+            stopped.is_request_in_flight = false;
             self.interrupted_rejoin = Some(stopped);
         }
     }
@@ -431,10 +433,10 @@ impl Engine {
     }
 
     /// Returns the peer for which the rejoin waits, and since when.
-    pub(super) fn rejoin_waits(&self) -> Option<(ReplicaId, u64)> {
-        let rejoin = self.rejoining.as_ref()?;
+    pub(super) fn pending_rejoin_request(&self) -> Option<(ReplicaId, u64)> {
+        let rejoin = self.rejoin.as_ref()?;
         rejoin
-            .awaiting
+            .is_request_in_flight
             .then_some((rejoin.peer, rejoin.requested_ms))
     }
 
@@ -443,14 +445,14 @@ impl Engine {
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        name: (u64, u32, PartitionId),
-        (compact, terms): (&CompactVector, Terms),
+        page_id: PageId,
+        (compact, hints): (&CompactVector, EncodingHints),
         cursor: Option<EntityId>,
     ) -> Result<(), Violation> {
-        let (pull, page, partition) = name;
+        let (pull, page, partition) = page_id;
         let peer_partition = (sender, partition);
         let Some(vector) = self.decode_vector(step.view, peer_partition, compact)? else {
-            self.send_unknown(step, sender, name);
+            self.send_unknown(step, sender, page_id);
             return Ok(());
         };
         validate::vector(partition, vector.vector(), step.view)?;
@@ -463,7 +465,7 @@ impl Engine {
             page,
             partition,
             cursor,
-            vector_encoding: self.vector_encoding(step.view, peer_partition, vector.clone(), terms),
+            vector_encoding: self.vector_encoding(step.view, peer_partition, vector.clone(), hints),
         };
         self.record_vector(step, sender, partition, vector);
         let request = super::Request::State(request);

@@ -18,6 +18,7 @@ use super::{
     Command, Comparison, FetchRequest, ListRequest, Now, Request,
     core::{Engine, Step},
     tickets::Purpose,
+    types::PageId,
     validate::{self, Violation},
 };
 use crate::Message;
@@ -34,7 +35,7 @@ enum RepairPhase {
     Listing,
     Comparison,
     Cells,
-    Writer,
+    Commit,
 }
 
 /// A running repair.
@@ -51,7 +52,7 @@ pub(super) struct RepairSession {
     /// The entity after which the listing goes on.
     cursor: Option<EntityId>,
     /// True if the last page of the listing has arrived.
-    listed: bool,
+    is_listing_complete: bool,
     /// The entities to fetch, in order.
     ids: Vec<EntityId>,
     /// How many of them the last request named.
@@ -59,12 +60,7 @@ pub(super) struct RepairSession {
 }
 
 impl RepairSession {
-    fn awaits(
-        &self,
-        peer: ReplicaId,
-        (id, page, partition): (u64, u32, PartitionId),
-        phase: RepairPhase,
-    ) -> bool {
+    fn awaits(&self, peer: ReplicaId, (id, page, partition): PageId, phase: RepairPhase) -> bool {
         self.phase == phase
             && self.id == id
             && self.peer == peer
@@ -153,47 +149,47 @@ impl Engine {
         peer: ReplicaId,
         partition: PartitionId,
     ) {
-        if self.repairing.is_some() {
+        if self.repair.is_some() {
             return;
         }
-        let mut repairing = RepairSession {
-            id: self.pulls.name(),
+        let mut repair = RepairSession {
+            id: self.pulls.next_id(),
             peer,
             partition,
             next_page: 0,
             phase: RepairPhase::Listing,
             progress_ms: step.now.monotonic_ms,
             cursor: None,
-            listed: false,
+            is_listing_complete: false,
             ids: Vec::new(),
             ids_requested: 0,
         };
-        let message = repairing.next_request(step.now);
-        self.repairing = Some(repairing);
+        let message = repair.next_request(step.now);
+        self.repair = Some(repair);
         step.send(peer, message);
     }
 
     /// Handles a page of a peer's visible entities.
-    pub(super) fn listed(
+    pub(super) fn on_listing(
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        name: (u64, u32, PartitionId),
+        page_id: PageId,
         listing: ListingPage,
     ) -> Result<(), Violation> {
-        let Some(repairing) = &mut self.repairing else {
+        let Some(repair) = &mut self.repair else {
             return Ok(());
         };
-        if !repairing.awaits(sender, name, RepairPhase::Listing) {
+        if !repair.awaits(sender, page_id, RepairPhase::Listing) {
             return Ok(());
         }
-        repairing.check_listing(&listing)?;
-        repairing.phase = RepairPhase::Comparison;
-        let after = std::mem::replace(&mut repairing.cursor, listing.next.clone());
-        repairing.listed = listing.next.is_none();
+        repair.check_listing(&listing)?;
+        repair.phase = RepairPhase::Comparison;
+        let after = std::mem::replace(&mut repair.cursor, listing.next.clone());
+        repair.is_listing_complete = listing.next.is_none();
         step.commands.push(Command::Compare(Comparison {
-            repair: repairing.id,
-            partition: repairing.partition,
+            repair: repair.id,
+            partition: repair.partition,
             after,
             upto: listing.next,
             theirs: listing.entries,
@@ -202,40 +198,40 @@ impl Engine {
     }
 
     /// Takes the ids of the entities that differ from a listing.
-    pub(super) fn compared(&mut self, step: &mut Step<'_>, id: u64, ids: Vec<EntityId>) {
-        if let Some(repairing) = &mut self.repairing
-            && repairing.id == id
-            && repairing.phase == RepairPhase::Comparison
+    pub(super) fn on_comparison(&mut self, step: &mut Step<'_>, id: u64, ids: Vec<EntityId>) {
+        if let Some(repair) = &mut self.repair
+            && repair.id == id
+            && repair.phase == RepairPhase::Comparison
         {
-            repairing.ids = ids;
+            repair.ids = ids;
             self.advance_repair(step);
         }
     }
 
     /// Handles entities that were fetched from a peer.
-    pub(super) fn fetched(
+    pub(super) fn on_cells(
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        name: (u64, u32, PartitionId),
+        page_id: PageId,
         announced: Timestamp,
         (handled, entities): (u32, Vec<EntityCells>),
     ) -> Result<(), Violation> {
-        let Some(repairing) = &mut self.repairing else {
+        let Some(repair) = &mut self.repair else {
             return Ok(());
         };
-        if !repairing.awaits(sender, name, RepairPhase::Cells) {
+        if !repair.awaits(sender, page_id, RepairPhase::Cells) {
             return Ok(());
         }
         let handled = usize::try_from(handled).unwrap_or(usize::MAX);
-        repairing.check_cells(handled, &entities, announced, step)?;
-        repairing.ids.drain(..handled);
+        repair.check_cells(handled, &entities, announced, step)?;
+        repair.ids.drain(..handled);
         if entities.is_empty() {
             self.advance_repair(step);
             return Ok(());
         }
-        repairing.phase = RepairPhase::Writer;
-        let (id, partition) = (repairing.id, repairing.partition);
+        repair.phase = RepairPhase::Commit;
+        let (id, partition) = (repair.id, repair.partition);
         let op = Op {
             partition,
             entities,
@@ -246,32 +242,28 @@ impl Engine {
     }
 
     /// Records that fetched entities are durable.
-    pub(super) fn repaired(&mut self, step: &mut Step<'_>, id: u64) {
-        if self
-            .repairing
-            .as_ref()
-            .is_some_and(|repairing| repairing.id == id)
-        {
+    pub(super) fn on_repair_applied(&mut self, step: &mut Step<'_>, id: u64) {
+        if self.repair.as_ref().is_some_and(|repair| repair.id == id) {
             self.advance_repair(step);
         }
     }
 
     fn advance_repair(&mut self, step: &mut Step<'_>) {
-        let Some(repairing) = &mut self.repairing else {
+        let Some(repair) = &mut self.repair else {
             return;
         };
-        if repairing.ids.is_empty() && repairing.listed {
-            let id = repairing.id;
+        if repair.ids.is_empty() && repair.is_listing_complete {
+            let id = repair.id;
             self.end_repair(step, id);
             return;
         }
-        let message = repairing.next_request(step.now);
-        step.send(repairing.peer, message);
+        let message = repair.next_request(step.now);
+        step.send(repair.peer, message);
     }
 
     /// Ends a repair, successful or not. The next probe shows whether it helped.
     pub(super) fn end_repair(&mut self, step: &mut Step<'_>, id: u64) {
-        let ended = self.repairing.take_if(|repairing| repairing.id == id);
+        let ended = self.repair.take_if(|repair| repair.id == id);
         if let Some(ended) = ended
             && let Some(peer) = self.peers.up(ended.peer)
         {
@@ -281,17 +273,17 @@ impl Engine {
     }
 
     pub(super) fn is_repairing(&self, partition: PartitionId) -> bool {
-        let repairing = self.repairing.as_ref();
-        repairing.is_some_and(|repairing| repairing.partition == partition)
+        let repair = self.repair.as_ref();
+        repair.is_some_and(|repair| repair.partition == partition)
     }
 
     pub(super) fn forget_repair(&mut self, peer: ReplicaId) {
-        self.repairing.take_if(|repairing| repairing.peer == peer);
+        self.repair.take_if(|repair| repair.peer == peer);
     }
 
     /// Returns the peer for which the repair waits, and since when.
-    pub(super) fn repair_waits(&self) -> Option<(ReplicaId, u64)> {
-        let repair = self.repairing.as_ref()?;
+    pub(super) fn pending_repair_request(&self) -> Option<(ReplicaId, u64)> {
+        let repair = self.repair.as_ref()?;
         let waits = matches!(repair.phase, RepairPhase::Listing | RepairPhase::Cells);
         waits.then_some((repair.peer, repair.progress_ms))
     }

@@ -154,7 +154,7 @@ impl Engine {
         }
         self.reports.record_pulled();
         // The bundle has brought the whole member list of its writer.
-        self.met();
+        self.record_member_contact();
     }
 
     /// Stores a report if it is the newest of its origin. Returns true if it begins a poll.

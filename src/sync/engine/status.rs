@@ -3,7 +3,7 @@
 use grapevine_crdt::ReplicaId;
 use grapevine_model::PartitionId;
 
-use super::{Backlog, BundleSighting};
+use super::{Backlog, BundleLiveness};
 
 /// The state of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub struct PeerStatus {
     /// About when it made its newest report (milliseconds since 1970-01-01T00:00:00Z).
     pub reported_unix_ms: Option<u64>,
     /// Its state in the newest bundle, unless it has been reachable since that was made.
-    pub bundle: Option<BundleSighting>,
+    pub bundle: Option<BundleLiveness>,
 }
 
 impl PeerStatus {

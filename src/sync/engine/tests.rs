@@ -25,7 +25,8 @@ use rand::{SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::*;
 use crate::{
-    CompactDelta, CompactFrontier, CompactState, Message, PROTOCOL_VERSION, PeerInfo, Report, Terms,
+    CompactDelta, CompactFrontier, CompactState, EncodingHints, Message, PROTOCOL_VERSION,
+    PeerInfo, Report,
 };
 
 const US: ReplicaId = ReplicaId::from_bytes([1; 16]);
@@ -190,7 +191,7 @@ fn hashed(entries: &[(ReplicaId, u64)]) -> HashedVector {
 fn vector_encoding(known: &[(ReplicaId, u64)]) -> VectorEncoding {
     VectorEncoding {
         known: hashed(known),
-        terms: Terms::default(),
+        hints: EncodingHints::default(),
         likely: vec![US, ANN],
         max_whole: EngineConfig::default().max_full_vector_entries,
     }
@@ -280,9 +281,9 @@ fn pull(
         fresh: ours.is_empty(),
         base: CompactVector::against(&hashed(base), &hashed(ours)),
         cursor,
-        terms: Terms {
-            seen: page > 0,
-            ..Terms::default()
+        hints: EncodingHints {
+            has_earlier_vector: page > 0,
+            ..EncodingHints::default()
         },
     }
 }
@@ -362,9 +363,9 @@ fn peers_that_agree_exchange_only_a_hash() {
     let root = bench.view.0.root();
     assert_eq!(
         bench.receive(ANN, Message::Probe { root }),
-        [Command::Send(ANN, Message::InStep { root })]
+        [Command::Send(ANN, Message::InSync { root })]
     );
-    assert_eq!(bench.receive(ANN, Message::InStep { root }), []);
+    assert_eq!(bench.receive(ANN, Message::InSync { root }), []);
     let status = &bench.statuses()[0];
     assert!(status.agrees);
     assert_eq!(status.backlog, Some(Backlog::default()));

@@ -121,7 +121,7 @@ impl Engine {
         });
     }
 
-    pub(super) fn applied(&mut self, step: &mut Step<'_>, ticket: Ticket, outcome: Outcome) {
+    pub(super) fn on_applied(&mut self, step: &mut Step<'_>, ticket: Ticket, outcome: Outcome) {
         let purpose = self.tickets.open.remove(&ticket);
         let has_gained = outcome == Outcome::Applied;
         if has_gained && !matches!(purpose, Some(Purpose::Push(..))) {
@@ -136,27 +136,27 @@ impl Engine {
             Some(Purpose::StatePage(rejoin, _)) => self.state_applied(step, rejoin),
             Some(Purpose::Rejoin(rejoin, partition)) => {
                 self.met_by(partition);
-                if self.rejoin_returns(rejoin) {
+                if self.is_eviction_rejoin(rejoin) {
                     self.returned(step, partition);
                 }
                 self.end_rejoin(step, rejoin);
             }
-            Some(Purpose::Repair(repair, _)) => self.repaired(step, repair),
+            Some(Purpose::Repair(repair, _)) => self.on_repair_applied(step, repair),
             Some(Purpose::Push(peer, partition)) => {
                 if let Some(record) = self.tickets.forwarded.remove(&ticket)
                     && has_gained
                 {
                     push::forward(self, step, peer, record);
                 }
-                push::applied(self, peer, partition, outcome);
+                push::on_applied(self, peer, partition, outcome);
             }
             Some(Purpose::EarlyPush(peer, _)) => push::ended(self, peer),
             None => {}
         }
-        self.fill(step);
+        self.start_transfers(step);
     }
 
-    pub(super) fn apply_failed(&mut self, step: &mut Step<'_>, ticket: Ticket) {
+    pub(super) fn on_apply_failed(&mut self, step: &mut Step<'_>, ticket: Ticket) {
         self.tickets.forwarded.remove(&ticket);
         match self.tickets.open.remove(&ticket) {
             Some(Purpose::Page(pull, _) | Purpose::Claim(pull, _)) => self.abandon(pull),
@@ -167,6 +167,6 @@ impl Engine {
             Some(Purpose::Push(peer, _) | Purpose::EarlyPush(peer, _)) => push::ended(self, peer),
             None => {}
         }
-        self.fill(step);
+        self.start_transfers(step);
     }
 }

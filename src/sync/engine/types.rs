@@ -11,6 +11,9 @@ use uuid::Uuid;
 use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
 use crate::{Message, PeerInfo, Report};
 
+/// Identifies a request for a page: the id of the transfer, the page number, and the partition.
+pub(super) type PageId = (u64, u32, PartitionId);
+
 /// The time of a step. Only `monotonic_ms` is used for durations. The wall clock is only used to
 /// refuse timestamps that are too far ahead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -133,7 +136,7 @@ pub enum Event {
     /// The activity of the link to a peer. It comes before a tick, unless it is the default.
     Activity(ReplicaId, Activity),
     /// Messages to a peer were lost, although it is still up.
-    Lost(ReplicaId),
+    MessagesLost(ReplicaId),
     /// The link to a peer was too slow for some pushes.
     PushesDropped(ReplicaId),
     /// Every peer has to be probed now, because a caller waits for a write.
@@ -156,7 +159,7 @@ pub enum Event {
         alone: bool,
     },
     /// More deletions by users can be garbage-collected than before.
-    HorizonRose,
+    HorizonAdvanced,
     /// A [`Command::Collect`] has ended. The flag is true if it was successful.
     Collected(PartitionId, bool),
     /// A [`Command::Compare`] of the repair with this id has ended. These entities differ.

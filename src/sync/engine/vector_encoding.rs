@@ -13,7 +13,7 @@
 //!    the whole vector is sent.
 //!
 //! The vector in a response is encoded by its difference from the vector in the request, which the
-//! requester keeps. If the requester also has the vector of an earlier page ([`Terms::seen`]), a
+//! requester keeps. If the requester also has the vector of an earlier page ([`EncodingHints::has_earlier_vector`]), a
 //! shorter encoding may be tried first. If the requester cannot decode it, it requests the page
 //! again, in full.
 //!
@@ -28,9 +28,10 @@ use grapevine_model::{
 use super::{
     KnownVector, PullRequest, StateRequest, View,
     core::{Engine, Step},
+    types::PageId,
     validate::{self, Violation},
 };
-use crate::{CompactDelta, CompactFrontier, CompactState, Message, Terms};
+use crate::{CompactDelta, CompactFrontier, CompactState, EncodingHints, Message};
 
 /// Maximum number of attempts to send a vector for one page. The last attempt sends it in full.
 pub const MAX_ATTEMPTS: u8 = 3;
@@ -44,7 +45,7 @@ pub struct VectorEncoding {
     /// The vector of the requester.
     pub(super) known: HashedVector,
     /// What else the requester knows already.
-    pub(super) terms: Terms,
+    pub(super) hints: EncodingHints,
     /// The replicas whose entries are likely to differ from what it knows.
     pub(super) likely: Vec<ReplicaId>,
     /// Vectors with at most this many entries are sent in full.
@@ -57,7 +58,8 @@ impl VectorEncoding {
             return CompactVector::whole(ours.vector());
         }
         let exact = CompactVector::against(ours, &self.known);
-        if !self.terms.seen || self.terms.whole || exact.named() <= self.likely.len() {
+        if !self.hints.has_earlier_vector || self.hints.whole || exact.named() <= self.likely.len()
+        {
             return exact;
         }
         let recent = ours.vector().recent();
@@ -67,9 +69,9 @@ impl VectorEncoding {
     fn frontier(&self, state: &PartitionState) -> CompactFrontier {
         let ours = state.hashed_frontier();
         let short = ours.vector().len() <= self.max_whole;
-        let vector = if self.terms.frontier == ours.hash() && !short && !self.terms.whole {
+        let vector = if self.hints.frontier == ours.hash() && !short && !self.hints.whole {
             CompactVector::naming(&ours, [])
-        } else if short || self.terms.whole || self.terms.frontier == 0 {
+        } else if short || self.hints.whole || self.hints.frontier == 0 {
             CompactVector::whole(ours.vector())
         } else {
             CompactVector::naming(&ours, ours.vector().recent())
@@ -199,10 +201,10 @@ impl RequestEncoding {
         Ok(())
     }
 
-    const fn terms(&self, ours: &PartitionState, seen: bool) -> Terms {
-        Terms {
+    const fn hints(&self, ours: &PartitionState, has_earlier_vector: bool) -> EncodingHints {
+        EncodingHints {
             frontier: ours.frontier_hash,
-            seen,
+            has_earlier_vector,
             whole: self.whole,
         }
     }
@@ -248,15 +250,15 @@ impl Engine {
         likely
     }
 
-    /// Returns our vector for a request, and the terms for its response. `seen` is true if this
+    /// Returns our vector for a request, and the terms for its response. `has_earlier_vector` is true if this
     /// node has a vector of an earlier page.
     pub(super) fn encode_request(
         &self,
         view: &dyn View,
         (peer, partition): (ReplicaId, PartitionId),
         encoding: &mut RequestEncoding,
-        seen: bool,
-    ) -> (CompactVector, Terms) {
+        has_earlier_vector: bool,
+    ) -> (CompactVector, EncodingHints) {
         let ours = view.partition(partition);
         encoding.sent = ours.hashed();
         let likely = self.likely(view, peer, partition);
@@ -267,7 +269,7 @@ impl Engine {
             Some(_) => CompactVector::whole(&ours.vector),
             None => self.guess(&encoding.sent, likely),
         };
-        (vector, encoding.terms(&ours, seen))
+        (vector, encoding.hints(&ours, has_earlier_vector))
     }
 
     /// Encodes the base of a pull, relative to the vector in the same message.
@@ -312,11 +314,11 @@ impl Engine {
         view: &dyn View,
         (peer, partition): (ReplicaId, PartitionId),
         known: HashedVector,
-        terms: Terms,
+        hints: EncodingHints,
     ) -> VectorEncoding {
         VectorEncoding {
             known,
-            terms,
+            hints,
             likely: self.likely(view, peer, partition),
             max_whole: self.config.max_full_vector_entries,
         }
@@ -327,7 +329,7 @@ impl Engine {
         &self,
         step: &mut Step<'_>,
         peer: ReplicaId,
-        (pull, page, partition): (u64, u32, PartitionId),
+        (pull, page, partition): PageId,
     ) {
         let ours = step.view.partition(partition);
         let message = Message::Unknown {
@@ -341,28 +343,28 @@ impl Engine {
     }
 
     /// Handles [`Message::Unknown`]: the peer could not decode our vector.
-    pub(super) fn unknown(
+    pub(super) fn on_unknown_vector(
         &mut self,
         step: &mut Step<'_>,
         sender: ReplicaId,
-        name: (u64, u32, PartitionId),
+        page_id: PageId,
         unclaimed: bool,
         table: Table,
     ) -> Result<(), Violation> {
-        let partition = name.2;
+        let partition = page_id.2;
         if table.check().is_err() {
             return Err(Violation::CompactVector(partition));
         }
-        if let Some(pull) = self.pulls.awaited(sender, name) {
+        if let Some(pull) = self.pulls.awaited(sender, page_id) {
             if table.is_empty() && !unclaimed {
                 // The peer has no data that this node lacks. It will pull from this node.
-                self.abandon(name.0);
+                self.abandon(page_id.0);
                 self.record_vector(step, sender, partition, HashedVector::default());
                 return Ok(());
             }
             pull.encoding.misunderstood(partition, table)?;
-            self.request_page(step, name.0);
-        } else if let Some(encoding) = self.awaited_state(sender, name) {
+            self.request_page(step, page_id.0);
+        } else if let Some(encoding) = self.awaited_state(sender, page_id) {
             encoding.misunderstood(partition, table)?;
             self.request_state(step);
         }

@@ -145,8 +145,8 @@ pub(crate) mod fault_test {
             world.start();
             let chaos_ms = world.settings.chaos_ms;
             // The engines may notice the fault first. Here the check itself must find it.
-            while world.step(chaos_ms) || !world.complaints.is_empty() {
-                world.complaints.clear();
+            while world.step(chaos_ms) || !world.errors.is_empty() {
+                world.errors.clear();
                 if !world.violations.is_empty() {
                     break;
                 }

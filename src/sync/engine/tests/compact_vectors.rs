@@ -164,7 +164,7 @@ fn an_answer_with_a_false_hash_is_requested_again_in_full_and_only_once() {
                 ANN,
                 Message::Pull {
                     page: 1,
-                    terms: Terms { whole: true, .. },
+                    hints: EncodingHints { whole: true, .. },
                     ..
                 }
             )]

@@ -47,7 +47,7 @@ fn met() -> Bench {
     let mut bench = Bench::with_peers(&[ANN, BOB]);
     bench.step(member_list(&[US, ANN, BOB]));
     let root = bench.view.0.root();
-    bench.receive(ANN, Message::InStep { root });
+    bench.receive(ANN, Message::InSync { root });
     bench.hold(&[(US, 5)]);
     bench.collect(&[]);
     bench

@@ -21,9 +21,9 @@ fn rejoin_pull(page: u32, ours: &[(ReplicaId, u64)], cursor: Option<EntityId>) -
         partition: partition(),
         vector: CompactVector::whole(&vector(ours)),
         cursor,
-        terms: Terms {
-            seen: page > 0,
-            ..Terms::default()
+        hints: EncodingHints {
+            has_earlier_vector: page > 0,
+            ..EncodingHints::default()
         },
     }
 }
@@ -153,8 +153,8 @@ fn of_two_nodes_behind_each_other_the_one_with_the_smaller_id_rejoins_first() {
     bench.receive(ANN, summaries(&[(ANN, 5)]));
     let began = bench.receive(ANN, behind(&[(ANN, 5)], &[(ANN, 4)]));
     let mut request = rejoin_pull(0, &[(US, 3)], None);
-    if let Message::RejoinPull { terms, .. } = &mut request {
-        terms.frontier = hashed(&[(US, 2)]).hash();
+    if let Message::RejoinPull { hints, .. } = &mut request {
+        hints.frontier = hashed(&[(US, 2)]).hash();
     }
     assert_eq!(began, [Command::Send(ANN, request)]);
     let [one, _] = two();

@@ -93,7 +93,7 @@ fn differing_entities_are_listed_compared_fetched_and_merged() {
         bench.step(Event::Applied(Ticket(0), Outcome::Applied)),
         [Command::Send(ANN, Message::Probe { root })]
     );
-    bench.receive(ANN, Message::InStep { root });
+    bench.receive(ANN, Message::InSync { root });
     assert_eq!(bench.engine.divergences(bench.now()), []);
 }
 
