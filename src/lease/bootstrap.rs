@@ -61,8 +61,7 @@ impl NodeState {
         self.proposal.take_if(|it| !is_later(it, current.id));
         let proposed = self.proposal.as_ref().and_then(Groups::current_id);
         self.seat = self.seat.filter(|seat| {
-            let is_named = current.all_voters().any(|(id, _)| *id == seat.id)
-                || current.revision <= seat.since;
+            let is_named = current.voter(&seat.id).is_some() || current.revision <= seat.since;
             Some(seat.group) == proposed || (seat.group == current.id && is_named)
         });
     }
@@ -98,9 +97,12 @@ impl NodeState {
         self.active_seat().is_some_and(|seat| seat.id == voter)
     }
 
-    /// Takes a seat that the leader of a working group offers. Returns false if it declines.
-    pub(super) fn join(&mut self, seat: Seat) -> bool {
-        let may_join = self.proposal.is_none() && self.groups.current_id() == Some(seat.group);
+    /// Takes a seat that the leader of a working group offers, in place of `expected`. Returns false
+    /// if it declines. So a late offer cannot end a seat that the node has taken since.
+    pub(super) fn join(&mut self, seat: Seat, expected: Option<Seat>) -> bool {
+        let may_join = self.proposal.is_none()
+            && self.groups.current_id() == Some(seat.group)
+            && self.seat == expected;
         if may_join {
             self.seat = Some(seat);
         }
@@ -133,6 +135,8 @@ pub(super) struct Survey {
     pub(super) states: BTreeMap<Uuid, NodeState>,
     /// The groups that give out leases now.
     pub(super) serving: BTreeSet<GroupId>,
+    /// The groups that have a voter which knows the leases of all former groups.
+    pub(super) complete: BTreeSet<GroupId>,
     /// The former voters that have not handed over their leases yet.
     pub(super) handovers: BTreeMap<VoterId, GroupId>,
     /// The greatest fence in the data that leaves room for more tokens.
@@ -178,6 +182,7 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
             } else if !is_founded && is_same && is_complete && group.above >= request.min_token {
                 known.clone()
             } else if request.anew {
+                check_survivors(survey, &known)?;
                 proposal(request, survey, &known)?
             } else {
                 let names = group.names();
@@ -190,6 +195,29 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
     };
     check_quorum(&proposal, &survey.members, &responders)?;
     Ok(Plan::Propose(proposal))
+}
+
+/// Checks that no member is missing for whose leases the current group may still wait. The group
+/// that replaces it would not wait for them.
+fn check_survivors(survey: &Survey, known: &Groups) -> Result<(), String> {
+    if known
+        .current_id()
+        .is_some_and(|id| survey.complete.contains(&id))
+    {
+        return Ok(());
+    }
+    let voters = known
+        .survivors()
+        .filter_map(|(id, group)| known.get(*group)?.voter(id));
+    let mut members = voters.filter(|voter| survey.members.contains(&voter.store));
+    match members.find(|voter| !survey.states.contains_key(&voter.store)) {
+        Some(missing) => Err(format!(
+            "the former voter {} may not have handed over its leases; start it, or if it is lost, \
+             remove it with `grapevine cluster forget`",
+            missing.name
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Makes a group that replaces all in `known`.

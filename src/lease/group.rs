@@ -74,9 +74,17 @@ impl VoterGroup {
         once(&self.voters).chain(&self.pending)
     }
 
-    /// Returns the voters, and those of a pending change. A voter can come more than once.
+    /// Returns the voters, and those of a pending change.
     pub(super) fn all_voters(&self) -> impl Iterator<Item = (&VoterId, &Voter)> {
-        self.sets().flatten()
+        self.sets()
+            .flatten()
+            .collect::<BTreeMap<_, _>>()
+            .into_iter()
+    }
+
+    /// Finds one of [`Self::all_voters`].
+    pub(super) fn voter(&self, id: &VoterId) -> Option<&Voter> {
+        self.sets().find_map(|voters| voters.get(id))
     }
 
     /// Returns the sorted names of [`Self::all_voters`].

@@ -310,9 +310,13 @@ impl Leasing {
                 let prepared = participant.update(move |it| it.state.prepare(&groups, voter));
                 Response::Accepted(prepared.await.map_err(|error| error.to_string())?)
             }
-            Call::Join(groups, seat) => {
+            Call::Join {
+                groups,
+                seat,
+                expected,
+            } => {
                 participant.learn(&groups).await;
-                let joined = participant.update(move |record| record.state.join(seat));
+                let joined = participant.update(move |record| record.state.join(seat, expected));
                 Response::Accepted(joined.await.map_err(|error| error.to_string())?)
             }
             Call::Raft {

@@ -39,23 +39,23 @@ impl Leasing {
     }
 
     /// Reads the entries of the member list.
-    pub(super) async fn listed(&self) -> Vec<Member> {
+    pub(super) async fn listed(&self) -> Option<Vec<Member>> {
         let members = self.0.members.clone();
         let listed = spawn_blocking(move || members.members()).await;
-        let listed = listed.ok().and_then(Result::ok).unwrap_or_default();
-        listed.into_iter().map(|(_, member)| member).collect()
+        let listed = listed.ok()?.ok()?;
+        Some(listed.into_iter().map(|(_, member)| member).collect())
     }
 
     /// Returns the members of the cluster by their stores, this node included. Nobody dials a
     /// metered member, so it only counts if it was named as a voter.
-    pub(super) async fn members(&self) -> BTreeMap<Uuid, Voter> {
+    pub(super) async fn members(&self, listed: Vec<Member>) -> BTreeMap<Uuid, Voter> {
         let groups = self.0.participant.groups();
         let is_voter = |store| {
             let all = groups.current().into_iter().chain(groups.former());
             all.flat_map(VoterGroup::all_voters)
                 .any(|(_, it)| it.store == store)
         };
-        let listed = self.listed().await.into_iter();
+        let listed = listed.into_iter();
         let listed = listed.filter(|member| !member.metered || is_voter(member.store_id));
         // A later incarnation of a store replaces an earlier one.
         let listed = listed.map(|member| Voter {
@@ -77,7 +77,7 @@ impl Leasing {
         // A metered node keeps only one connection.
         let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_metered());
         let refused = self.0.driver.refused();
-        let mut members = self.members().await;
+        let mut members = self.members(self.listed().await.unwrap_or_default()).await;
         members.remove(&self.0.ours.store);
         members.retain(|store, member| {
             let may_connect = (is_connecting || self.0.peers.is_open(*store))

@@ -39,7 +39,12 @@ pub(super) enum Call {
     /// Store these groups with their pending change, if you still vote under this id.
     Prepare(Groups, VoterId),
     /// Learn the log of the current one of these groups, to vote in this seat.
-    Join(Groups, Seat),
+    Join {
+        groups: Groups,
+        seat: Seat,
+        /// The seat that the node had when the leader decided this.
+        expected: Option<Seat>,
+    },
     /// A message of `openraft`.
     Raft {
         to: VoterId,
@@ -110,10 +115,15 @@ pub(super) struct Report {
 }
 
 impl Report {
+    /// Returns the group in which the node votes, if that waits for no former group.
+    pub(super) fn complete(&self) -> Option<GroupId> {
+        let is_complete = self.voter.is_some() && self.awaited.is_empty();
+        self.state.groups.current_id().filter(|_| is_complete)
+    }
+
     /// Returns the group in which the node votes, if that gives out leases now.
     pub(super) fn serving(&self) -> Option<GroupId> {
-        let is_serving = self.leader.is_some() && self.awaited.is_empty();
-        self.state.groups.current_id().filter(|_| is_serving)
+        self.leader.and(self.complete())
     }
 }
 
@@ -163,11 +173,7 @@ pub(super) enum Command {
         limit: u32,
     },
     /// Replaces the voters, and makes all later tokens greater than `above`.
-    Reconfigure {
-        /// The new voters, each with the id under which it votes now.
-        voters: Vec<(Option<VoterId>, Voter)>,
-        above: Token,
-    },
+    Reconfigure { voters: Vec<Voter>, above: Token },
     /// Takes over the leases of a former group.
     TakeOver(Handover),
 }

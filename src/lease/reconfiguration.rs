@@ -3,10 +3,7 @@
 //! Invariant: before the log names a new set of voters, most voters have stored that set as pending,
 //! and still voted then. So no bootstrap overlooks it: see rule 4 of `bootstrap`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use openraft::{ChangeMembers, Precondition};
@@ -29,16 +26,15 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLACED: &str = "other voters were set";
 
 impl RunningVoter {
-    /// Replaces the voters, and makes all later tokens greater than `above`. Each voter comes with
-    /// the id under which it votes now.
+    /// Replaces the voters, and makes all later tokens greater than `above`.
     pub(super) async fn reconfigure(
         &self,
         node: &Leasing,
-        voters: Vec<(Option<VoterId>, Voter)>,
+        voters: Vec<Voter>,
         above: Token,
     ) -> Reply {
         let changed = timeout(RECONFIGURE_TIMEOUT, async {
-            let next = self.seat_all(voters).await?;
+            let next = self.seat_all(node, voters).await?;
             self.switch_to(node, next, above).await
         });
         let changed = changed
@@ -48,7 +44,7 @@ impl RunningVoter {
     }
 
     /// Gives each node that does not vote now a new id, and lets it learn the log.
-    async fn seat_all(&self, voters: Vec<(Option<VoterId>, Voter)>) -> Result<Voters, String> {
+    async fn seat_all(&self, node: &Leasing, voters: Vec<Voter>) -> Result<Voters, String> {
         let stored = self.metrics(|metrics| metrics.membership_config.clone());
         // They are left from a change that was interrupted.
         let learners: BTreeSet<VoterId> = stored.membership().learner_ids().collect();
@@ -65,10 +61,16 @@ impl RunningVoter {
                 + 1;
         }
         let mut next = Voters::new();
-        for (id, voter) in voters {
-            let id = match id.filter(|id| stored.voter_ids().any(|voting| voting == *id)) {
+        for voter in voters {
+            // The command may be a repetition, so only a new report tells who votes.
+            let report = node.exchange(&voter).await;
+            let report = report.ok_or_else(|| format!("{} does not respond", voter.name))?;
+            let id = match report
+                .voter
+                .filter(|id| stored.voter_ids().any(|it| it == *id))
+            {
                 Some(id) => id,
-                None => self.add_learner(&voter, since).await?,
+                None => self.add_learner(&voter, report.state.seat, since).await?,
             };
             next.insert(id, voter);
         }
@@ -126,9 +128,8 @@ impl RunningVoter {
     async fn prepare(&self, node: &Leasing, pending: &VoterGroup) -> Result<(), String> {
         let mut groups = self.groups();
         groups.insert(pending);
-        let voters: BTreeMap<&VoterId, &Voter> = pending.all_voters().collect();
         let mut calls = FuturesUnordered::new();
-        for (id, voter) in voters {
+        for (id, voter) in pending.all_voters() {
             let call = node.call(voter, Call::Prepare(groups.clone(), *id), STORE_TIMEOUT);
             calls.push(call.map(move |response| (*id, response)));
         }
@@ -144,15 +145,24 @@ impl RunningVoter {
         Err("too few voters have stored the change".to_owned())
     }
 
-    /// Gives a node a seat, and waits until it has the log.
-    async fn add_learner(&self, voter: &Voter, since: u64) -> Result<VoterId, String> {
+    /// Gives a node a seat in place of `expected`, and waits until it has the log.
+    async fn add_learner(
+        &self,
+        voter: &Voter,
+        expected: Option<Seat>,
+        since: u64,
+    ) -> Result<VoterId, String> {
         let seat = Seat {
             group: self.seat().group,
             id: Uuid::now_v7(),
             since,
         };
         let failed = |why: String| format!("{} cannot become a voter: {why}", voter.name);
-        let join = Call::Join(self.groups(), seat);
+        let join = Call::Join {
+            groups: self.groups(),
+            seat,
+            expected,
+        };
         let joined = self.context.peers.call(voter, join, STORE_TIMEOUT).await;
         let Response::Accepted(true) = joined.map_err(|error| failed(error.to_string()))? else {
             return Err(failed("it has accepted other voters".to_owned()));

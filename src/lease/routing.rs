@@ -141,7 +141,7 @@ impl Leasing {
         let mut changes = self.0.participant.changes();
         let group = self.0.participant.groups().current()?.clone();
         let mut polls = Vec::new();
-        for voter in group.voters.values() {
+        for (_, voter) in group.all_voters() {
             polls.push(Box::pin(self.poll_for_leader(voter, group.id)));
         }
         tokio::select! {
@@ -155,8 +155,7 @@ impl Leasing {
             if let Some(report) = self.exchange(via).await
                 && let (Some(id), Some(group)) = (report.leader, report.state.groups.get(group))
             {
-                // The voters may be changing, so that the group does not name the leader yet.
-                let leader = group.voters.get(&id).unwrap_or(via).clone();
+                let leader = group.voter(&id).unwrap_or(via).clone();
                 let via = via.clone();
                 return Route { leader, via };
             }

@@ -64,13 +64,17 @@ impl Leasing {
         let Some(known) = self.current_group().await else {
             return GroupStatus::default();
         };
-        let mut reports = self.exchange_all(known.voters.values()).await;
+        let mut reports = self
+            .exchange_all(known.all_voters().map(|(_, it)| it))
+            .await;
         let groups = self.0.participant.groups();
         let group = groups.current().unwrap_or(&known);
         if *group != known {
-            reports = self.exchange_all(group.voters.values()).await;
+            reports = self
+                .exchange_all(group.all_voters().map(|(_, it)| it))
+                .await;
         }
-        let voters = group.voters.iter().map(|(id, voter)| {
+        let voters = group.all_voters().map(|(id, voter)| {
             let report = reports.get(&voter.store);
             let leads = |report: &Report| report.leader == Some(*id);
             VoterStatus {
@@ -110,15 +114,20 @@ impl Leasing {
             let why = format!("the least token leaves no room; it must be below {FENCE_LIMIT}");
             return Err(LeaseError::Refused(why));
         }
-        let mut listed = self.listed().await.into_iter();
-        if let Some(member) = listed.find(|it| it.metered && names.contains(&it.name)) {
+        // Without the list, every voter would count as removed.
+        let unreadable = || LeaseError::Refused("the member list cannot be read".to_owned());
+        let listed = self.listed().await.ok_or_else(unreadable)?;
+        if let Some(member) = listed
+            .iter()
+            .find(|it| it.metered && names.contains(&it.name))
+        {
             return Err(LeaseError::Refused(format!(
                 "{:?} has a metered link and cannot vote, because voters need direct links to \
                  each other; name another member",
                 member.name
             )));
         }
-        let members = self.members().await;
+        let members = self.members(listed).await;
         let voters = named(&members, names).map_err(LeaseError::Refused)?;
         let request = Request {
             voters: voters.into_iter().map(|it| (Uuid::now_v7(), it)).collect(),
@@ -268,18 +277,7 @@ impl Leasing {
     /// Lets the voters replace themselves.
     async fn reconfigure(&self, request: Request, above: Token) -> Result<(), LeaseError> {
         self.wait_for_leader().await?;
-        // Some may have begun to vote since the survey.
-        let reports = self.exchange_all(request.voters.values()).await;
-        let mut voters = Vec::new();
-        for voter in request.voters.into_values() {
-            let Some(report) = reports.get(&voter.store) else {
-                return Err(LeaseError::Refused(format!(
-                    "{} does not respond",
-                    voter.name
-                )));
-            };
-            voters.push((report.voter, voter));
-        }
+        let voters = request.voters.into_values().collect();
         let changed = self.command(Command::Reconfigure { voters, above }).await;
         match changed.map_err(|error| interrupted(&error))? {
             Reply::Voters(group) => {
@@ -338,6 +336,7 @@ fn survey(
         members: members.keys().copied().collect(),
         states: states.collect(),
         serving: reports.values().filter_map(Report::serving).collect(),
+        complete: reports.values().filter_map(Report::complete).collect(),
         handovers: handovers.map(|(id, group)| (*id, *group)).collect(),
         fence,
     }

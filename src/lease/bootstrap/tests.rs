@@ -216,11 +216,12 @@ impl Model for Bootstrap {
                 let (id, _) = group.all_voters().find(|(_, it)| it.store == store(node))?;
                 if !group.voters.contains_key(id) {
                     state.learn(groups);
-                    state.join(Seat {
+                    let seat = Seat {
                         group: group.id,
                         id: *id,
                         since: 1,
-                    });
+                    };
+                    state.join(seat, None);
                 }
                 if state.prepare(groups, *id) {
                     prepared.insert(*id);
@@ -310,4 +311,33 @@ fn the_model_finds_two_groups_if_a_bootstrap_can_overlook_a_change_of_the_voters
         let checker = model.checker().finish_when(violated).spawn_dfs().join();
         checker.assert_any_discovery(ONE_GROUP);
     }
+}
+
+#[test]
+fn anew_is_refused_while_a_member_that_still_has_to_hand_over_its_leases_is_away() {
+    let mut nodes: [NodeState; NODES] = Default::default();
+    let mut survey = Survey::default();
+    for (number, command) in [(&[0][..], false), (&[1], true)].into_iter().enumerate() {
+        let world = World {
+            nodes: nodes.clone(),
+            commands: Vec::new(),
+        };
+        survey = world.survey(u8::MAX);
+        let Ok(Plan::Propose(proposal)) = plan(&request(number, command), &survey) else {
+            panic!("all members respond");
+        };
+        for (node, state) in nodes.iter_mut().enumerate() {
+            assert!(state.accept(store(node), &proposal));
+            state.learn(&found(&proposal));
+        }
+    }
+    survey.states = [1, 2].map(|it| (store(it), nodes[it].clone())).into();
+    let again = request(2, (&[1], true));
+    let refused = plan(&again, &survey).expect_err("node 0 is away");
+    assert!(refused.contains("handed over"), "{refused}");
+
+    let mut has_taken_over = survey.clone();
+    has_taken_over.complete.extend(nodes[1].groups.current_id());
+    survey.members.remove(&store(0));
+    assert!(plan(&again, &has_taken_over).is_ok() && plan(&again, &survey).is_ok());
 }

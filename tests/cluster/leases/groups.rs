@@ -269,3 +269,16 @@ async fn leases_pause_until_most_voters_of_a_rival_have_handed_over() {
     assert_eq!(winner.acquire("job", 3, 0).await.status, 409);
     assert!(winner.acquire("other", 3, 0).await.token() > token);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_same_change_of_the_voters_twice_at_once_keeps_the_majority() {
+    let sites = Sites::start(3, 1).await;
+    let nodes = &sites.nodes;
+    let token = nodes[0].acquire("job", 3_600, 0).await.token();
+    sites.set_round_trip(&[0], &[1, 2], 20);
+    let grow = || nodes[0].set_voters(&NAMES[..3], false);
+    let (one, other) = tokio::join!(grow(), grow());
+    one.ok();
+    other.ok();
+    nodes[2].renew(token).await.ok();
+}
