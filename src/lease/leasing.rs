@@ -80,42 +80,45 @@ pub(super) struct Inner {
 
 impl Leasing {
     /// Starts to take requests, and to vote if this node is a voter.
-    pub async fn start(options: LeaseOptions) -> Result<Self, LeaseFileError> {
-        let context = VoterContext {
-            peers: Peers::new(
-                options.driver.clone(),
-                options.members.clone(),
-                options.metered,
-            ),
-            clock: options.clock,
-            totals: Arc::default(),
-        };
-        let leasing = Self(Arc::new(Inner {
-            ours: Voter {
-                name: options.name,
-                store: options.store,
-                peer: options.peer,
-            },
-            seeds: options.seeds,
-            members: options.members,
-            driver: options.driver,
-            participant: Participant::start(options.file, context.clone()).await?,
-            peers: context.peers,
-            data: OnceLock::new(),
-            totals: context.totals,
-            route: Mutex::default(),
-            searching: tokio::sync::Mutex::default(),
-            started: Instant::now(),
-            stopping: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-        }));
-        let Inner { driver, tasks, .. } = &*leasing.0;
-        if let Some(incoming) = driver.lease_links() {
-            tasks.spawn(server::run(leasing.clone(), incoming));
-        }
-        let stopping = leasing.0.stopping.clone();
-        tasks.spawn(stopping.run_until_cancelled_owned(leasing.clone().maintain()));
-        Ok(leasing)
+    #[must_use = "futures do nothing unless they are awaited"]
+    pub fn start(options: LeaseOptions) -> BoxFuture<'static, Result<Self, LeaseFileError>> {
+        Box::pin(async move {
+            let context = VoterContext {
+                peers: Peers::new(
+                    options.driver.clone(),
+                    options.members.clone(),
+                    options.metered,
+                ),
+                clock: options.clock,
+                totals: Arc::default(),
+            };
+            let leasing = Self(Arc::new(Inner {
+                ours: Voter {
+                    name: options.name,
+                    store: options.store,
+                    peer: options.peer,
+                },
+                seeds: options.seeds,
+                members: options.members,
+                driver: options.driver,
+                participant: Participant::start(options.file, context.clone()).await?,
+                peers: context.peers,
+                data: OnceLock::new(),
+                totals: context.totals,
+                route: Mutex::default(),
+                searching: tokio::sync::Mutex::default(),
+                started: Instant::now(),
+                stopping: CancellationToken::new(),
+                tasks: TaskTracker::new(),
+            }));
+            let Inner { driver, tasks, .. } = &*leasing.0;
+            if let Some(incoming) = driver.lease_links() {
+                tasks.spawn(server::run(leasing.clone(), incoming));
+            }
+            let stopping = leasing.0.stopping.clone();
+            tasks.spawn(stopping.run_until_cancelled_owned(leasing.clone().maintain()));
+            Ok(leasing)
+        })
     }
 
     /// Sets the data of this node, about which other nodes ask. Only the first call counts.
@@ -124,11 +127,14 @@ impl Leasing {
     }
 
     /// Stops to vote, and ends all connections.
-    pub async fn shutdown(&self) {
-        self.0.stopping.cancel();
-        self.0.participant.stop().await;
-        self.0.tasks.close();
-        self.0.tasks.wait().await;
+    #[must_use = "futures do nothing unless they are awaited"]
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.0.stopping.cancel();
+            self.0.participant.stop().await;
+            self.0.tasks.close();
+            self.0.tasks.wait().await;
+        })
     }
 
     /// Gives the lease `acquisition.name` to a holder. Waits in the queue, at most for `wait`.

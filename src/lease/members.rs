@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use grapevine_cluster::Member;
 use grapevine_crdt::ReplicaId;
 use tokio::task::spawn_blocking;
@@ -23,19 +23,22 @@ const CONNECTED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Leasing {
     /// Returns the unmetered members to which this node has a direct connection for sync.
-    pub async fn connected(&self) -> BTreeMap<ReplicaId, Voter> {
-        let peers = self.0.driver.peers().await;
-        let up = peers.into_iter().filter_map(|peer| peer.info);
-        up.filter(|info| !info.metered)
-            .map(|info| {
-                let member = Voter {
-                    name: info.name,
-                    store: info.store,
-                    peer: info.peer,
-                };
-                (info.replica, member)
-            })
-            .collect()
+    #[must_use = "futures do nothing unless they are awaited"]
+    pub fn connected(&self) -> BoxFuture<'_, BTreeMap<ReplicaId, Voter>> {
+        Box::pin(async move {
+            let peers = self.0.driver.peers().await;
+            let up = peers.into_iter().filter_map(|peer| peer.info);
+            up.filter(|info| !info.metered)
+                .map(|info| {
+                    let member = Voter {
+                        name: info.name,
+                        store: info.store,
+                        peer: info.peer,
+                    };
+                    (info.replica, member)
+                })
+                .collect()
+        })
     }
 
     /// Reads the entries of the member list.
@@ -71,32 +74,38 @@ impl Leasing {
     }
 
     /// Returns the other members from which writes can arrive directly, now or in a moment.
-    pub async fn neighbours(&self) -> Vec<Voter> {
-        let connected = self.connected().await;
-        let is_new = self.0.started.elapsed() < CONNECTED_WITHIN;
-        // A metered node keeps only one connection.
-        let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_metered());
-        let refused = self.0.driver.refused();
-        let mut members = self.members(self.listed().await.unwrap_or_default()).await;
-        members.remove(&self.0.ours.store);
-        members.retain(|store, member| {
-            let may_connect = (is_connecting || self.0.peers.is_open(*store))
-                && !refused.iter().any(|refused| refused.name == member.name);
-            may_connect || connected.values().any(|peer| peer.store == *store)
-        });
-        members.into_values().collect()
+    #[must_use = "futures do nothing unless they are awaited"]
+    pub fn neighbours(&self) -> BoxFuture<'_, Vec<Voter>> {
+        Box::pin(async move {
+            let connected = self.connected().await;
+            let is_new = self.0.started.elapsed() < CONNECTED_WITHIN;
+            // A metered node keeps only one connection.
+            let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_metered());
+            let refused = self.0.driver.refused();
+            let mut members = self.members(self.listed().await.unwrap_or_default()).await;
+            members.remove(&self.0.ours.store);
+            members.retain(|store, member| {
+                let may_connect = (is_connecting || self.0.peers.is_open(*store))
+                    && !refused.iter().any(|refused| refused.name == member.name);
+                may_connect || connected.values().any(|peer| peer.store == *store)
+            });
+            members.into_values().collect()
+        })
     }
 
     /// Sends a query to the [`LocalData`](super::LocalData) of a member. Returns `None` if it does
     /// not respond in time.
-    pub async fn ask(&self, member: &Voter, query: Vec<u8>) -> Option<Vec<u8>> {
-        match self
-            .call(member, Call::Data(query), self.ask_timeout())
-            .await
-        {
-            Ok(Response::Data(response)) => Some(response),
-            Ok(_) | Err(_) => None,
-        }
+    #[must_use = "futures do nothing unless they are awaited"]
+    pub fn ask<'a>(&'a self, member: &'a Voter, query: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
+        Box::pin(async move {
+            match self
+                .call(member, Call::Data(query), self.ask_timeout())
+                .await
+            {
+                Ok(Response::Data(response)) => Some(response),
+                Ok(_) | Err(_) => None,
+            }
+        })
     }
 
     /// Tells a node the groups that this one knows, and learns those that it knows.

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures_util::future::select_all;
+use futures_util::future::{BoxFuture, select_all};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
@@ -34,39 +34,41 @@ pub(super) struct Route {
 
 impl Leasing {
     /// Passes `command` to the leader. Tries again while the voters elect one.
-    pub(super) async fn command(&self, command: Command) -> Result<Reply, LeaseError> {
-        self.current_group().await.ok_or(LeaseError::NoVoters)?;
-        let wait_ends = Instant::now() + command.wait();
-        let mut deadline = Instant::now() + LED_WITHIN;
-        let mut paused_by = None;
-        while let Ok(voter) = timeout_at(deadline, self.route()).await {
-            let wait = wait_ends.saturating_duration_since(Instant::now());
-            let call = Call::Command {
-                groups: self.0.participant.groups().ids(),
-                command: command.clone().waiting(wait),
-                may_relay: true,
-            };
-            let sent = Instant::now();
-            paused_by = None;
-            match self.call(&voter, call, RESPONSE_TIMEOUT + wait).await {
-                Ok(Response::Done(reply)) => return Ok(reply),
-                Ok(Response::NotDone(NotDone::Paused(group))) => paused_by = Some(group),
-                // The search for the leader exchanges the groups too.
-                Ok(_) | Err(_) => *lock(&self.0.route) = None,
+    pub(super) fn command(&self, command: Command) -> BoxFuture<'_, Result<Reply, LeaseError>> {
+        Box::pin(async move {
+            self.current_group().await.ok_or(LeaseError::NoVoters)?;
+            let wait_ends = Instant::now() + command.wait();
+            let mut deadline = Instant::now() + LED_WITHIN;
+            let mut paused_by = None;
+            while let Ok(voter) = timeout_at(deadline, self.route()).await {
+                let wait = wait_ends.saturating_duration_since(Instant::now());
+                let call = Call::Command {
+                    groups: self.0.participant.groups().ids(),
+                    command: command.clone().waiting(wait),
+                    may_relay: true,
+                };
+                let sent = Instant::now();
+                paused_by = None;
+                match self.call(&voter, call, RESPONSE_TIMEOUT + wait).await {
+                    Ok(Response::Done(reply)) => return Ok(reply),
+                    Ok(Response::NotDone(NotDone::Paused(group))) => paused_by = Some(group),
+                    // The search for the leader exchanges the groups too.
+                    Ok(_) | Err(_) => *lock(&self.0.route) = None,
+                }
+                // The time that the command has waited at a leader does not count.
+                deadline += Instant::now()
+                    .min(wait_ends)
+                    .saturating_duration_since(sent);
+                sleep(RETRY_PAUSE).await;
+                if Instant::now() >= deadline {
+                    break;
+                }
             }
-            // The time that the command has waited at a leader does not count.
-            deadline += Instant::now()
-                .min(wait_ends)
-                .saturating_duration_since(sent);
-            sleep(RETRY_PAUSE).await;
-            if Instant::now() >= deadline {
-                break;
-            }
-        }
-        let groups = self.0.participant.groups();
-        Err(match paused_by.and_then(|id| groups.get(id)) {
-            Some(former) => LeaseError::Paused(former.names()),
-            None => self.no_majority().await,
+            let groups = self.0.participant.groups();
+            Err(match paused_by.and_then(|id| groups.get(id)) {
+                Some(former) => LeaseError::Paused(former.names()),
+                None => self.no_majority().await,
+            })
         })
     }
 

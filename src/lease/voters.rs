@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
@@ -60,111 +60,117 @@ pub struct RivalStatus {
 
 impl Leasing {
     /// Asks the voters for their state.
-    pub async fn status(&self) -> GroupStatus {
-        let Some(known) = self.current_group().await else {
-            return GroupStatus::default();
-        };
-        let mut reports = self
-            .exchange_all(known.all_voters().map(|(_, it)| it))
-            .await;
-        let groups = self.0.participant.groups();
-        let group = groups.current().unwrap_or(&known);
-        if *group != known {
-            reports = self
-                .exchange_all(group.all_voters().map(|(_, it)| it))
+    #[must_use = "futures do nothing unless they are awaited"]
+    pub fn status(&self) -> BoxFuture<'_, GroupStatus> {
+        Box::pin(async move {
+            let Some(known) = self.current_group().await else {
+                return GroupStatus::default();
+            };
+            let mut reports = self
+                .exchange_all(known.all_voters().map(|(_, it)| it))
                 .await;
-        }
-        let voters = group.all_voters().map(|(id, voter)| {
-            let report = reports.get(&voter.store);
-            let leads = |report: &Report| report.leader == Some(*id);
-            VoterStatus {
-                name: voter.name.clone(),
-                is_reachable: report.is_some(),
-                is_voting: report.is_some_and(|report| report.voter == Some(*id)),
-                is_leading: report.map_or_else(|| reports.values().any(leads), leads),
+            let groups = self.0.participant.groups();
+            let group = groups.current().unwrap_or(&known);
+            if *group != known {
+                reports = self
+                    .exchange_all(group.all_voters().map(|(_, it)| it))
+                    .await;
             }
-        });
-        let mut voters: Vec<VoterStatus> = voters.collect();
-        voters.sort_by(|one, other| one.name.cmp(&other.name));
-        let rivals = groups.rivals().map(|rival| RivalStatus {
-            voters: rival.sorted_names(),
-            has_stopped: reports
-                .values()
-                .any(|report| report.voter.is_some() && !report.awaited.contains(&rival.id)),
-        });
-        GroupStatus {
-            id: Some(group.id.uuid.0),
-            voters,
-            is_working: reports.values().any(|it| it.serving() == Some(group.id)),
-            rivals: rivals.collect(),
-        }
+            let voters = group.all_voters().map(|(id, voter)| {
+                let report = reports.get(&voter.store);
+                let leads = |report: &Report| report.leader == Some(*id);
+                VoterStatus {
+                    name: voter.name.clone(),
+                    is_reachable: report.is_some(),
+                    is_voting: report.is_some_and(|report| report.voter == Some(*id)),
+                    is_leading: report.map_or_else(|| reports.values().any(leads), leads),
+                }
+            });
+            let mut voters: Vec<VoterStatus> = voters.collect();
+            voters.sort_by(|one, other| one.name.cmp(&other.name));
+            let rivals = groups.rivals().map(|rival| RivalStatus {
+                voters: rival.sorted_names(),
+                has_stopped: reports
+                    .values()
+                    .any(|report| report.voter.is_some() && !report.awaited.contains(&rival.id)),
+            });
+            GroupStatus {
+                id: Some(group.id.uuid.0),
+                voters,
+                is_working: reports.values().any(|it| it.serving() == Some(group.id)),
+                rivals: rivals.collect(),
+            }
+        })
     }
 
     /// Makes the members with these names the voters. All later tokens are greater than `min_token`
     /// and than the fences of the members. Returns the leases whose fences leave no room for that.
     ///
     /// With `anew`, a new group replaces one that has lost its majority for good.
-    pub async fn set_voters(
-        &self,
-        names: &[String],
+    #[must_use = "futures do nothing unless they are awaited"]
+    pub fn set_voters<'a>(
+        &'a self,
+        names: &'a [String],
         anew: bool,
         min_token: Token,
-    ) -> Result<Vec<String>, LeaseError> {
-        if min_token.get() >= FENCE_LIMIT {
-            let why = format!("the least token leaves no room; it must be below {FENCE_LIMIT}");
-            return Err(LeaseError::Refused(why));
-        }
-        // Without the list, every voter would count as removed.
-        let unreadable = || LeaseError::Refused("the member list cannot be read".to_owned());
-        let listed = self.listed().await.ok_or_else(unreadable)?;
-        if let Some(member) = listed
-            .iter()
-            .find(|it| it.metered && names.contains(&it.name))
-        {
-            return Err(LeaseError::Refused(format!(
-                "{:?} has a metered link and cannot vote, because voters need direct links to \
+    ) -> BoxFuture<'a, Result<Vec<String>, LeaseError>> {
+        Box::pin(async move {
+            if min_token.get() >= FENCE_LIMIT {
+                let why = format!("the least token leaves no room; it must be below {FENCE_LIMIT}");
+                return Err(LeaseError::Refused(why));
+            }
+            // Without the list, every voter would count as removed.
+            let unreadable = || LeaseError::Refused("the member list cannot be read".to_owned());
+            let listed = self.listed().await.ok_or_else(unreadable)?;
+            if let Some(member) = listed
+                .iter()
+                .find(|it| it.metered && names.contains(&it.name))
+            {
+                return Err(LeaseError::Refused(format!(
+                    "{:?} has a metered link and cannot vote, because voters need direct links to \
                  each other; name another member",
-                member.name
-            )));
-        }
-        let members = self.members(listed).await;
-        let voters = named(&members, names).map_err(LeaseError::Refused)?;
-        let request = Request {
-            voters: voters.into_iter().map(|it| (Uuid::now_v7(), it)).collect(),
-            uuid: Uuid::now_v7(),
-            anew,
-            min_token,
-        };
-        let reports = self.exchange_all(members.values()).await;
-        let responders = members
-            .values()
-            .filter(|it| reports.contains_key(&it.store));
-        let responders: Vec<&Voter> = responders.collect();
-        let fences = self.fences(&responders).await?;
-        let survey = survey(&members, &reports, fences.greatest);
-        match bootstrap::plan(&request, &survey).map_err(LeaseError::Refused)? {
-            Plan::Reconfigure => {
-                let above = min_token.max(fences.greatest);
-                self.reconfigure(request, above).await?;
+                    member.name
+                )));
             }
-            Plan::Propose(proposal) => {
-                if proposal.former().next().is_none() {
-                    self.check_seeds(&members).await?;
+            let members = self.members(listed).await;
+            let voters = named(&members, names).map_err(LeaseError::Refused)?;
+            let request = Request {
+                voters: voters.into_iter().map(|it| (Uuid::now_v7(), it)).collect(),
+                uuid: Uuid::now_v7(),
+                anew,
+                min_token,
+            };
+            let reports = self.exchange_all(members.values()).await;
+            let responders = members
+                .values()
+                .filter(|it| reports.contains_key(&it.store));
+            let responders: Vec<&Voter> = responders.collect();
+            let fences = self.fences(&responders).await?;
+            let survey = survey(&members, &reports, fences.greatest);
+            match bootstrap::plan(&request, &survey).map_err(LeaseError::Refused)? {
+                Plan::Reconfigure => {
+                    let above = min_token.max(fences.greatest);
+                    self.reconfigure(request, above).await?;
                 }
-                self.propose(&proposal, &survey.members, &responders)
-                    .await?;
+                Plan::Propose(proposal) => {
+                    if proposal.former().next().is_none() {
+                        self.check_seeds(&members).await?;
+                    }
+                    self.propose(&proposal, &survey.members, &responders)
+                        .await?;
+                }
             }
-        }
-        // The first voter begins, so it is told last.
-        let groups = self.0.participant.groups();
-        let first = groups.current().and_then(|it| it.voters.values().next());
-        let others = responders.iter().copied().filter(|it| Some(*it) != first);
-        self.exchange_all(others.collect::<Vec<_>>()).await;
-        self.exchange_all(first).await;
-        self.wait_for_leader()
-            .await
-            .map_err(|error| interrupted(&error))?;
-        Ok(fences.without_room.into_iter().collect())
+            // The first voter begins, so it is told last.
+            let groups = self.0.participant.groups();
+            let first = groups.current().and_then(|it| it.voters.values().next());
+            let others = responders.iter().copied().filter(|it| Some(*it) != first);
+            self.exchange_all(others.collect::<Vec<_>>()).await;
+            self.exchange_all(first).await;
+            self.wait_for_leader()
+                .await
+                .map_err(|error| interrupted(&error))?;
+            Ok(fences.without_room.into_iter().collect())
+        })
     }
 
     /// Asks members for the fences in their data.

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use grapevine_crdt::{Dot, Fence, ReplicaId, VersionVector};
 use grapevine_lease::{Fences, Leasing, LocalData, Token, Voter};
 use grapevine_model::{Collection, Origin, PartitionId, SessionToken};
@@ -142,7 +142,9 @@ impl Service {
         released: Option<String>,
     ) -> Result<String, ServiceError> {
         let all = PartitionId::user_partitions().collect();
-        let earlier = self.earlier_writes(leasing, &all, async { released }).await;
+        let earlier = self
+            .earlier_writes(leasing, &all, Box::pin(async { released }))
+            .await;
         let mut token = earlier.all();
         let waiting = self.wait_until(caller, |snapshot| self.lacking(&token, snapshot));
         let _in_the_token = timeout(ACQUIRE_WAIT, waiting).await;
@@ -214,7 +216,7 @@ impl Service {
         let (Some(leasing), Some(lease)) = (&self.leasing, lease) else {
             return Ok(());
         };
-        let released = leasing.last_release(lease);
+        let released = Box::pin(leasing.last_release(lease));
         let earlier = self
             .earlier_writes(leasing, &partitions, released)
             .await
@@ -224,38 +226,40 @@ impl Service {
     }
 
     /// Asks the neighbours what they have in `partitions`.
-    async fn earlier_writes(
-        &self,
-        leasing: &Leasing,
-        partitions: &BTreeSet<PartitionId>,
-        released: impl Future<Output = Option<String>>,
-    ) -> EarlierWrites {
-        let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
-        let snapshot = self.store.snapshot();
-        let hashed = |it: &PartitionId| (*it, hash(&snapshot.state().partition(*it).vector));
-        let query = Query::Vectors(partitions.iter().map(hashed).collect());
-        drop(snapshot);
-        let mut asking = Vec::new();
-        for member in &neighbours {
-            asking.push(ask::<Vectors>(leasing, member, &query));
-        }
-        let (responses, released) = tokio::join!(join_all(asking), released);
-        let (mut earlier, mut silent) = (EarlierWrites::default(), BTreeSet::new());
-        for (member, vectors) in neighbours.into_iter().zip(responses) {
-            if let Some(vectors) = vectors {
-                earlier.neighbours.push((member, token_of(vectors)));
-            } else {
-                let own = connected
-                    .iter()
-                    .filter(|(_, peer)| peer.name == member.name);
-                silent.extend(own.map(|(replica, _)| *replica));
+    fn earlier_writes<'a>(
+        &'a self,
+        leasing: &'a Leasing,
+        partitions: &'a BTreeSet<PartitionId>,
+        released: BoxFuture<'a, Option<String>>,
+    ) -> BoxFuture<'a, EarlierWrites> {
+        Box::pin(async move {
+            let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
+            let snapshot = self.store.snapshot();
+            let hashed = |it: &PartitionId| (*it, hash(&snapshot.state().partition(*it).vector));
+            let query = Query::Vectors(partitions.iter().map(hashed).collect());
+            drop(snapshot);
+            let mut asking = Vec::new();
+            for member in &neighbours {
+                asking.push(ask::<Vectors>(leasing, member, &query));
             }
-        }
-        let released = released.and_then(|text| SessionToken::from_text(&text).ok());
-        earlier.released = self
-            .without_lost(released.unwrap_or_default(), &silent)
-            .await;
-        earlier
+            let (responses, released) = tokio::join!(join_all(asking), released);
+            let (mut earlier, mut silent) = (EarlierWrites::default(), BTreeSet::new());
+            for (member, vectors) in neighbours.into_iter().zip(responses) {
+                if let Some(vectors) = vectors {
+                    earlier.neighbours.push((member, token_of(vectors)));
+                } else {
+                    let own = connected
+                        .iter()
+                        .filter(|(_, peer)| peer.name == member.name);
+                    silent.extend(own.map(|(replica, _)| *replica));
+                }
+            }
+            let released = released.and_then(|text| SessionToken::from_text(&text).ok());
+            earlier.released = self
+                .without_lost(released.unwrap_or_default(), &silent)
+                .await;
+            earlier
+        })
     }
 
     /// Removes from `token` what only members can send that are dead, or connected but `silent`.

@@ -19,6 +19,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use grapevine_cluster::MemberList;
 use grapevine_crdt::{FieldCell, ReplicaId};
 use grapevine_model::{
@@ -191,40 +192,42 @@ impl Checkpoints {
         }
     }
 
-    async fn write_checkpoint(
-        &self,
-        published: &mut LastCheckpoint,
-        snapshot: &Snapshot,
-    ) -> Result<(), StoreError> {
-        let now_ms = self.clock.unix_ms();
-        published.attempted_ms = now_ms;
-        published
-            .activity
-            .note(snapshot.state(), now_ms, ACTIVE_FOR_MS);
-        let members = MemberList::new(self.store.clone()).read()?.incarnations();
-        let is_active =
-            |replica| members.contains(&replica) || published.activity.includes(replica);
-        let checkpoint = Checkpoint::new(&snapshot.state().cut(), is_active);
-        let stamp = CheckpointKey {
-            group: snapshot.changed(),
-            unix_ms: now_ms,
-        };
-        let replica = self.replica().await?;
-        let put = move |edit: Edit<'_>| {
-            // If the incarnation has ended meanwhile, the checkpoint would belong to the wrong one.
-            let is_same = edit.dot.replica == replica;
-            let cell = is_same.then(|| checkpoint.put(edit.dot, edit.time));
-            Ok((cell.into_iter().collect(), is_same))
-        };
-        let id = Checkpoint::id(Origin::from(replica), stamp);
-        if self.write(id.clone(), put).await? {
-            published.id = Some(id);
-            published.incarnation = Some(replica);
-            published.changed = stamp.group;
-            published.writes = user_writes(snapshot.state());
-            self.positions.begin(replica, stamp.group);
-        }
-        Ok(())
+    fn write_checkpoint<'a>(
+        &'a self,
+        published: &'a mut LastCheckpoint,
+        snapshot: &'a Snapshot,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let now_ms = self.clock.unix_ms();
+            published.attempted_ms = now_ms;
+            published
+                .activity
+                .note(snapshot.state(), now_ms, ACTIVE_FOR_MS);
+            let members = MemberList::new(self.store.clone()).read()?.incarnations();
+            let is_active =
+                |replica| members.contains(&replica) || published.activity.includes(replica);
+            let checkpoint = Checkpoint::new(&snapshot.state().cut(), is_active);
+            let stamp = CheckpointKey {
+                group: snapshot.changed(),
+                unix_ms: now_ms,
+            };
+            let replica = self.replica().await?;
+            let put = move |edit: Edit<'_>| {
+                // If the incarnation has ended meanwhile, the checkpoint would belong to the wrong one.
+                let is_same = edit.dot.replica == replica;
+                let cell = is_same.then(|| checkpoint.put(edit.dot, edit.time));
+                Ok((cell.into_iter().collect(), is_same))
+            };
+            let id = Checkpoint::id(Origin::from(replica), stamp);
+            if self.write(id.clone(), put).await? {
+                published.id = Some(id);
+                published.incarnation = Some(replica);
+                published.changed = stamp.group;
+                published.writes = user_writes(snapshot.state());
+                self.positions.begin(replica, stamp.group);
+            }
+            Ok(())
+        })
     }
 
     /// Returns the current snapshot and its position. Writes a checkpoint first if this incarnation

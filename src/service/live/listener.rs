@@ -8,6 +8,7 @@
 
 use std::{collections::VecDeque, mem, ops::ControlFlow, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use grapevine_crdt::{Timestamp, VersionVector};
 use grapevine_model::{Collection, EntityId, MessageId, Position, Role, Since, Topic};
 use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_range};
@@ -287,27 +288,29 @@ impl Listener {
     }
 
     /// Reads the next page of missed changes, if any are left.
-    async fn read_missed(&mut self) -> Result<Option<Changes>, ServiceError> {
-        let page = match mem::replace(&mut self.missed, Backlog::Nothing) {
-            Backlog::Nothing => {
-                self.catching_up = None;
-                return Ok(None);
+    fn read_missed(&mut self) -> BoxFuture<'_, Result<Option<Changes>, ServiceError>> {
+        Box::pin(async move {
+            let page = match mem::replace(&mut self.missed, Backlog::Nothing) {
+                Backlog::Nothing => {
+                    self.catching_up = None;
+                    return Ok(None);
+                }
+                Backlog::Changes(since) => self.read_changes(since).await?,
+                Backlog::Messages(ids) => self.read_messages(ids).await?,
+                Backlog::Scan {
+                    seen,
+                    from,
+                    exclusive,
+                } => self.scan(seen, from, exclusive).await?,
+            };
+            if page.are_large() && self.catching_up.is_none() {
+                let detail = "too many listeners read missed changes at the moment; try again";
+                let permit = self.service.feed.catching_up.try_acquire(&self.caller);
+                self.catching_up =
+                    Some(permit.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
             }
-            Backlog::Changes(since) => self.read_changes(since).await?,
-            Backlog::Messages(ids) => self.read_messages(ids).await?,
-            Backlog::Scan {
-                seen,
-                from,
-                exclusive,
-            } => self.scan(seen, from, exclusive).await?,
-        };
-        if page.are_large() && self.catching_up.is_none() {
-            let detail = "too many listeners read missed changes at the moment; try again";
-            let permit = self.service.feed.catching_up.try_acquire(&self.caller);
-            self.catching_up =
-                Some(permit.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
-        }
-        Ok(Some(page))
+            Ok(Some(page))
+        })
     }
 
     async fn read_changes(&mut self, since: Since) -> Result<Changes, ServiceError> {

@@ -113,25 +113,44 @@ impl BatchWriter<'_, '_> {
         id: &EntityId,
         edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E>,
     ) -> Result<T, WriteError<E>> {
-        let mut output = None;
+        let (mut edit, mut output) = (Some(edit), None);
+        self.write_cells(fence, id, &mut |context| match edit.take()?(context) {
+            Ok((cells, value)) => {
+                output = Some(Ok(value));
+                Some(cells)
+            }
+            Err(error) => {
+                output = Some(Err(WriteError::Rejected(error)));
+                None
+            }
+        })?;
+        output.expect("the edit has run unless there was an error")
+    }
+
+    /// Writes the cells that `edit` returns, if any. It is not generic, so that other crates do not
+    /// compile the kernel again.
+    fn write_cells(
+        &mut self,
+        fence: Option<&Fence>,
+        id: &EntityId,
+        edit: &mut dyn FnMut(Edit<'_>) -> Option<Vec<FieldCell>>,
+    ) -> Result<(), StoreError> {
         // A panic in `edit` cannot damage the write batch, which changes only with the cells that
         // `edit` returns.
         let decide = |context: Edit<'_>| {
-            let decided = catch_unwind(AssertUnwindSafe(|| edit(context)));
-            let (cells, value) = decided
-                .map_err(|_panic| StoreError::Panicked)?
-                .map_err(WriteError::Rejected)?;
-            output = Some(value);
-            Ok::<_, WriteError<E>>(cells)
+            let cells = catch_unwind(AssertUnwindSafe(|| edit(context)));
+            cells
+                .map(Option::unwrap_or_default)
+                .map_err(|_panic| StoreError::Panicked)
         };
         let replica = self.incarnation.begin();
-        if let Some(dot) = self
+        let written = self
             .write_batch
-            .write_under(fence, id, replica, self.now, decide)??
-        {
+            .write_under(fence, id, replica, self.now, decide);
+        if let Some(dot) = written?? {
             self.spans.wrote(id.partition(), dot);
         }
-        Ok(output.expect("a write that succeeds has run its edit"))
+        Ok(())
     }
 }
 
