@@ -29,7 +29,7 @@ use crate::{STORE_FILES, Store, StoreError, StoreOptions, create_directory};
 /// The directory in which the store is made before its files are moved to their place.
 const PARTIAL: &str = "restore.partial";
 /// A directory that some file systems create in their root.
-const NOT_OURS: &str = "lost+found";
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct RestoreSummary {
     pub contents: ImportStats,
 }
 
-/// The reason why nothing was restored. Everything that was created is removed again.
+/// The reason why nothing was restored. The directory then has no store that opens.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
@@ -86,7 +86,7 @@ pub fn restore(
     };
     let created = prepare(directory)?;
     let partial = directory.join(PARTIAL);
-    let restored = fill(&partial, open()?, &header, clock, schema, |store| {
+    let restored = create_store(&partial, open()?, &header, clock, schema, |store| {
         finish(store).map_err(failed)
     })
     .and_then(|()| install_files(&partial, directory).map_err(failed));
@@ -117,22 +117,22 @@ fn prepare(directory: &Path) -> Result<bool, RestoreError> {
         }
         Err(error) => return Err(failed(error)),
     };
-    let mut torn = false;
+    let mut has_partial = false;
     for entry in entries {
         let name = entry.map_err(failed)?.file_name();
-        torn |= name == PARTIAL;
-        if name != PARTIAL && name != NOT_OURS {
+        has_partial |= name == PARTIAL;
+        if name != PARTIAL && name != LOST_AND_FOUND {
             return Err(RestoreError::NotEmpty(directory.to_owned()));
         }
     }
-    if torn {
+    if has_partial {
         fs::remove_dir_all(directory.join(PARTIAL)).map_err(failed)?;
     }
     Ok(false)
 }
 
 /// Makes the store.
-fn fill(
+fn create_store(
     partial: &Path,
     input: BufReader<File>,
     header: &BundleHeader,
