@@ -15,7 +15,7 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 12] = [
+const ADMIN: [&str; 13] = [
     "backUp",
     "createFirstToken",
     "createToken",
@@ -25,6 +25,7 @@ const ADMIN: [&str; 12] = [
     "importBundle",
     "leaveCluster",
     "listTokens",
+    "recover",
     "revokeToken",
     "setLogLevel",
     "putVoters",
@@ -109,7 +110,11 @@ impl<'a> Operation<'a> {
     /// Returns true if a token that may write only in `collection` may use the operation.
     fn is_within(&self, collection: &str) -> bool {
         let of = self.path.split('/').nth(2).unwrap_or_default();
-        let of = if of == "conflicts" { "contacts" } else { of };
+        let of = if ["conflicts", "trash"].contains(&of) {
+            "contacts"
+        } else {
+            of
+        };
         self.role().is_none() || of == collection || FILTERED.contains(&self.name())
     }
 
