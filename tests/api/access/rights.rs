@@ -68,17 +68,20 @@ struct Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
-    /// Fills the path with the examples of its parameters.
+    /// Fills in the examples of the required parameters.
     fn new(path: &str, method: &'a str, documented: &'a Value) -> Self {
-        let parameters = documented["parameters"].as_array();
-        let in_path = parameters.into_iter().flatten();
-        let in_path = in_path.filter(|parameter| parameter["in"] == "path");
-        let path = in_path.fold(path.to_owned(), |path, parameter| {
+        let parameters = documented["parameters"].as_array().into_iter().flatten();
+        let required = parameters.filter(|it| it["required"] == true && it["in"] != "header");
+        let path = required.fold(path.to_owned(), |path, parameter| {
             let name = parameter["name"].as_str().expect("a name");
             let examples = [&parameter["example"], &parameter["schema"]["example"]];
             let example = examples.into_iter().find_map(Value::as_str);
-            let example = example.expect("each part of a path has an example");
-            path.replace(&format!("{{{name}}}"), example)
+            let example = example.expect("each required parameter has an example");
+            if parameter["in"] == "path" {
+                return path.replace(&format!("{{{name}}}"), example);
+            }
+            let separator = if path.contains('?') { '&' } else { '?' };
+            format!("{path}{separator}{name}={example}")
         });
         Self {
             method,
