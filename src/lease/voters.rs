@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
+use grapevine_cluster::Member;
 use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
@@ -132,6 +133,9 @@ impl Leasing {
                     member.name
                 )));
             }
+            // A seed may have become metered since this node reached it.
+            let is_seed = |it: &Member| it.metered && self.0.seeds.contains(&it.peer);
+            let has_metered_seed = listed.iter().any(is_seed);
             let members = self.members(listed).await;
             let voters = named(&members, names).map_err(LeaseError::Refused)?;
             let request = Request {
@@ -153,7 +157,7 @@ impl Leasing {
                     self.reconfigure(request, above).await?;
                 }
                 Plan::Propose(proposal) => {
-                    if proposal.former().next().is_none() {
+                    if proposal.former().next().is_none() && !has_metered_seed {
                         self.check_seeds(&members).await?;
                     }
                     self.propose(&proposal, &survey.members, &responders)
