@@ -116,7 +116,7 @@ const PICTURES = /** @type {const} */ ([
   ["cluster", "cluster", { width: 1000, height: 680, colorScheme: "dark" }],
 ]);
 
-/** What a person does before a picture is taken. @type {Record<string, (page: import("playwright-core").Page) => Promise<void>>} */
+/** The steps before each screenshot. @type {Record<string, (page: import("playwright-core").Page) => Promise<void>>} */
 const STEPS = {
   async selection(page) {
     for (const index of [1, 3, 4]) await page.locator("[data-check]").nth(index).click();

@@ -39,7 +39,7 @@ pub struct Duplicates {
     pub value: String,
     /// The contacts. Only the first 100 that share the value are compared.
     pub contacts: Vec<ContactName>,
-    /// Whether the group has all 100, and more contacts share the value.
+    /// True if the group has all 100, and more contacts share the value.
     pub more: bool,
 }
 

@@ -6,20 +6,20 @@ use utoipa::ToSchema;
 /// The maximum number of keys in each list of a [`RecoveryReport`].
 pub const MAX_RECOVERY_KEYS: usize = 10_000;
 
-/// What to recover, and how.
+/// The scope and the mode of a recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryOptions {
     /// The names of the collections; empty for all collections of users.
     pub collections: Vec<String>,
     /// Only the keys that begin with this text.
     pub prefix: String,
-    /// Whether to replace values that differ from the backup.
+    /// If true, replaces values that differ from the backup.
     pub overwrite: bool,
-    /// Whether to report the result without writing.
+    /// If true, reports the result without writing.
     pub dry_run: bool,
 }
 
-/// What a recovery does with one key.
+/// The outcome of a recovery for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RecoveryOutcome {
@@ -46,7 +46,7 @@ pub struct RecoveryKey {
     pub collection: String,
     /// The key. For a message it is `topic/id`, and for a member of a set it is that of the set.
     pub key: String,
-    /// What happens to it.
+    /// The outcome for this key.
     pub outcome: RecoveryOutcome,
 }
 

@@ -10,7 +10,7 @@ pub struct ContactsSummary {
     pub contacts: u64,
     /// The groups, sorted by the bytes of their names.
     pub groups: Vec<GroupSize>,
-    /// Whether there is more than the summary has. It counts up to 1,000,000 contacts and as many
+    /// True if there is more than the summary has. It counts up to 1,000,000 contacts and as many
     /// members of groups, and lists up to 1,000 groups.
     pub more: bool,
 }

@@ -35,12 +35,12 @@ pub struct TrashPage {
     /// The `cursor` of the next page; null on the last page.
     #[schema(required)]
     pub next: Option<String>,
-    /// How long deletions are remembered, in seconds. It is the setting `remember_deletions_s`, or
+    /// The retention of deletions, in seconds. It is the setting `remember_deletions_s`, or
     /// less while deletions take more space than `remember_deletions_mib`.
     pub retention_s: u64,
 }
 
-/// What to restore from the trash. Give either `ids` or `since`.
+/// The entries to restore from the trash. Give either `ids` or `since`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreBody {
@@ -55,7 +55,7 @@ pub struct RestoreBody {
     pub cursor: Option<String>,
 }
 
-/// What one request restored from the trash.
+/// The entries that one request restored from the trash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreResult {
     /// The number of restored contacts.

@@ -48,7 +48,7 @@ struct Candidate<'a> {
     contact: &'a Contact,
     /// The folded words of the name, the longest first. None if it is only a number or an address.
     words: Vec<String>,
-    /// Whether the value is the contact's mobile number, or an address with a word of its name.
+    /// True if the value is the contact's mobile number, or an address with a word of its name.
     owns_value: bool,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Whether each word of the shorter name is a word of the other one, or its initial.
+    /// Returns true if each word of the shorter name is a word of the other one, or its initial.
     fn fits(&self, other: &Self) -> bool {
         let mut names = [&self.words, &other.words];
         names.sort_by_key(|words| words.len());
@@ -96,7 +96,7 @@ fn is_initial(letter: &str, word: &str) -> bool {
     letter.chars().count() == 1 && letter.starts_with(is_letter) && word.starts_with(letter)
 }
 
-/// Whether the contact has the number `value` with the label of a mobile phone.
+/// Returns true if the contact has the number `value` with the label of a mobile phone.
 fn is_mobile(contact: &Contact, value: &str) -> bool {
     contact.phones.iter().any(|phone| {
         let label = fold(phone.label.as_deref().unwrap_or_default());

@@ -160,8 +160,8 @@ pub(super) fn draft_attributes(
             .is_none_or(|it| draft.groups.contains(it))
     };
     let stored = Membership::read_all(entity).filter(stays);
-    let wanted = draft.groups.iter().map(|it| Membership::named(entity, it));
-    target.extend(stored.chain(wanted).map(|it| it.encode()));
+    let requested = draft.groups.iter().map(|it| Membership::named(entity, it));
+    target.extend(stored.chain(requested).map(|it| it.encode()));
     target
 }
 

@@ -258,8 +258,8 @@ fn new_id(kind: Kind, content: &str, taken: &mut BTreeSet<String>) -> String {
     id
 }
 
-/// Whether `id` is the id that an element got when it was added with `content`. Only the first
-/// two elements with equal content are recognized.
+/// Returns true if `id` is the id that an element got when it was added with `content`. Only the
+/// first two elements with equal content are recognized.
 pub(super) fn began_as(id: &str, kind: Kind, content: &str) -> bool {
     (0..2).any(|attempt| short_id(&[kind.prefix(), content], attempt) == id)
 }

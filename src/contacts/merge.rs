@@ -36,7 +36,7 @@ pub(super) const SINGLE: [&str; 10] = [
     "VERSION", "N", "FN", "UID", "REV", "PRODID", "BDAY", "GENDER", "KIND", "PHOTO",
 ];
 
-/// What a merge added to the remaining contact.
+/// The values that a merge added to the remaining contact.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct MergeRecord {
     /// The name of the other contact.
@@ -170,7 +170,8 @@ pub fn release_merged(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) ->
     LwwMap::new(entity).unset(&format!("{MERGED_PREFIX}{other_id}"), stamp.dot, stamp.time)
 }
 
-/// Whether `id` follows from the `UID` of the contact. It is stored like that of a merged one.
+/// Returns true if `id` follows from the `UID` of the contact. It is stored like that of a merged
+/// one.
 #[must_use]
 pub fn is_alias(entity: &Entity, id: &str) -> bool {
     let uid = LwwMap::new(entity).get(CARD_UID);

@@ -62,7 +62,7 @@ impl PartialEdit {
         (Value::Object(value), seen)
     }
 
-    /// Whether the edit overwrites no part of `current` that the client had not read.
+    /// Returns true if the edit overwrites no part of `current` that the client had not read.
     fn is_independent_of(&self, current: &Map<String, Value>) -> bool {
         self.base.as_ref().is_some_and(|base| {
             self.parts.iter().all(|(name, new)| {

@@ -35,7 +35,7 @@ use super::{
 const MAX_HANDOVERS: usize = 16;
 /// Maximum number of former voters whose announced handovers are remembered.
 const MAX_EXPECTED: usize = 64;
-/// How long new holders wait for an announced handover.
+/// The maximum wait of new holders for an announced handover.
 const HANDOVER_WAIT: Duration = Duration::from_secs(3);
 /// How long after its last contact with this voter a leader may have confirmed a renewal.
 const CONTACT_MARGIN: Duration = Duration::from_secs(2);

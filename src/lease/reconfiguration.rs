@@ -19,9 +19,9 @@ use super::{
     running_voter::RunningVoter,
 };
 
-/// How long a change of the voters may take.
+/// The timeout for a change of the voters.
 pub(super) const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(40);
-/// How long a node may take to write to its disk, and to start its voter.
+/// The timeout for a node to write to its disk, and to start its voter.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLACED: &str = "other voters were set";
 

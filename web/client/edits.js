@@ -78,7 +78,7 @@ export function checkEdit(given) {
   return edit;
 }
 
-/** Whether a node has stored the edit of an outcome. @param {{ status: string }} outcome */
+/** True if a node has stored the edit of an outcome. @param {{ status: string }} outcome */
 export function isMerged({ status }) {
   return status === "applied" || status === "already_there";
 }

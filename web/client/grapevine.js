@@ -323,7 +323,7 @@ export class Grapevine {
 }
 
 /**
- * Whether a proxy responded in place of a node that it cannot reach or has no route to. The errors
+ * True if a proxy responded in place of a node that it cannot reach or has no route to. The errors
  * of a node are problem documents.
  * @param {Response} response
  */

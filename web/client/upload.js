@@ -18,7 +18,7 @@ const MAX_EDITS_CHARS = 2_000_000;
  * @param {string | undefined} version
  */
 const versionKey = (edit, version) => JSON.stringify([edit.collection, rowKey(edit), version]);
-/** How many outcomes of merged edits are kept until somebody has read them. */
+/** Maximum number of outcomes of merged edits that are retained until somebody has read them. */
 const MAX_MERGED_OUTCOMES = 200;
 
 /** Takes edits from the queue. An edit that is not applied moves to the outcomes. */

@@ -14,10 +14,10 @@ import { language, t } from "./texts.js";
 const LISTED = "name,organization,title,conflicts,groups,photo,updated_at,version";
 const FIRST_ROWS = 100;
 const MORE_ROWS = 1_000;
-/** How long the page waits for a node before it shows the copy: of one entity, and of a list. */
+/** The wait for a node before the page shows the copy: for one entity, and for a list. */
 const ENTITY_WAIT_MS = 300;
 export const LIST_WAIT_MS = 1_500;
-/** How long a form waits for the result of its edit. A later result is shown as a message. */
+/** The maximum wait of a form for the result of its edit. A later result is shown as a message. */
 export const EDIT_WAIT_MS = 3_000;
 const sorter = new Intl.Collator(language);
 
@@ -161,7 +161,7 @@ export function signOut(reason = "left") {
 let statusRequest;
 let isStatusLost = false;
 
-/** Whether the last attempt to reach a node failed. */
+/** True if the last attempt to reach a node failed. */
 const isOffline = () => isStatusLost || copy?.state.isOnline === false;
 
 /** Returns the state of the cluster. @returns {ReturnType<typeof grapevine.cluster.status>} */
@@ -182,7 +182,7 @@ export function readStatus() {
   return statusRequest;
 }
 
-/** Whether no node responded. The response of a proxy does not count. @param {unknown} error */
+/** True if no node responded. The response of a proxy does not count. @param {unknown} error */
 export function isUnreachable(error) {
   return error instanceof GrapevineError && error.kind === "unreachable";
 }
@@ -203,7 +203,7 @@ export async function read(collection, fromNode, fromCopy, waitMs = ENTITY_WAIT_
   const isEmpty = (/** @type {any} */ result) => result === undefined || result.items?.length === 0;
   const fallBack = async (/** @type {unknown} */ error) => {
     const result = await fromCopy(localCopy);
-    // What an incomplete copy lacks may still exist.
+    // An entity may exist although an incomplete copy lacks it.
     if (!isComplete && isEmpty(result)) throw error;
     return result;
   };

@@ -12,7 +12,7 @@ export const html = htm.bind(h);
 
 /** Changes that arrive within this time lead to one new reading. */
 const SETTLE_MS = 50;
-/** How long a notification stays, and one that has a button. */
+/** The display time of a notification, without and with a button. */
 const [TOAST_MS, ACTION_TOAST_MS] = [7_000, 15_000];
 
 const ICONS = {

@@ -5,7 +5,7 @@ use grapevine_util::clock::SystemClock;
 
 use super::*;
 
-/// How long a test waits for an expected event.
+/// The timeout for an expected event.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 async fn started(name: &str, seeds: Vec<String>) -> (Gossip, SocketAddr) {

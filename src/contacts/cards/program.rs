@@ -125,7 +125,7 @@ pub enum CardCondition {
     Missing,
 }
 
-/// What a program had read of the card that it sends.
+/// The version that a program had read before it sent a card.
 #[derive(Clone, Debug)]
 pub enum CardRead {
     /// The card with this tag.
@@ -205,10 +205,10 @@ impl CardSender {
             // edit of the first. But no program sends a card without edits, unless it undoes one.
             CardCondition::Replaces(tag) if !tag.version.covers(dot) => {
                 let [sent, typed] = facts();
-                let mut kept = tag.facts.keys().filter(|it| last.facts.contains_key(*it));
+                let mut retained = tag.facts.keys().filter(|it| last.facts.contains_key(*it));
                 (self.returned.is_some() || last.version == tag.version)
                     && typed.keys().all(|it| tag.facts.contains_key(it))
-                    && kept.all(|it| sent.contains_key(it))
+                    && retained.all(|it| sent.contains_key(it))
             }
             CardCondition::Replaces(_) | CardCondition::Missing => false,
         };

@@ -42,7 +42,7 @@ pub struct CardWrite {
     pub sent: SentCard,
     /// The program, and what it says about the version that it edited.
     pub sender: CardSender,
-    /// What the program had read, if that was the card of another contact.
+    /// The version that the program had read, if that was the card of another contact.
     pub foreign_read: Option<CardRead>,
 }
 
@@ -63,7 +63,7 @@ impl CardWrite {
         let mut facts = match self.sender.read(named) {
             CardRead::Version(tag) => tag.facts,
             CardRead::Nothing | CardRead::Unknown => {
-                // What the card still has of the merged contact is no change.
+                // The values of the merged contact that are still on the card are no change.
                 let sent = facts(&self.sent.attributes(id, true, None));
                 let mut last = facts(&last_values(named));
                 last.retain(|fact, _| sent.contains_key(fact));

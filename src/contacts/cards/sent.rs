@@ -40,9 +40,9 @@ pub(super) const OMITTED: &str = "X-GRAPEVINE-OMITTED";
 #[derive(Clone, Debug)]
 pub struct SentCard {
     pub(super) card: Card,
-    /// What the program had read, if the card says it.
+    /// The version that the program had read, if the card says it.
     tag: Option<CardTag>,
-    /// Whether the program returned the tag. Then it keeps properties that it does not know.
+    /// True if the program returned the tag. Then it keeps properties that it does not know.
     pub(super) keeps_unknown: bool,
     /// The names of the properties that are not stored. Their stored values stay.
     pub(super) omitted: Vec<String>,
@@ -81,7 +81,7 @@ impl SentCard {
         Ok(sent)
     }
 
-    /// What the program had read, if the card says it.
+    /// The version that the program had read, if the card says it.
     #[must_use]
     pub const fn tag(&self) -> Option<&CardTag> {
         self.tag.as_ref()

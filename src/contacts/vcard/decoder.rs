@@ -6,7 +6,7 @@ use encoding_rs::{CoderResult, Decoder, Encoding};
 
 /// The size of the buffer for decoded text, in bytes.
 const PIECE_BYTES: usize = 32 * 1_024;
-/// How many characters at the beginning of a file show whether it is UTF-16.
+/// The number of characters at the start of a file that show whether it is UTF-16.
 const SNIFFED_CHARS: usize = 32;
 
 /// Returns `reader` as UTF-8, and whether it decodes. The character set comes from the byte order

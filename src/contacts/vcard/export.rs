@@ -519,7 +519,7 @@ fn joined(contact: &ContactDraft, raw: &[RawProperty]) -> BTreeSet<&'static str>
     SCALARS.into_iter().filter(is_joined).collect()
 }
 
-/// Whether two contacts have the same values in the line of `scalar`.
+/// Returns true if two contacts have the same values in the line of `scalar`.
 fn has_same(one: &ContactDraft, other: &ContactDraft, scalar: &str) -> bool {
     one.scalar(scalar) == other.scalar(scalar)
         && (scalar != ORGANIZATION || one.department == other.department)

@@ -72,7 +72,7 @@ pub(crate) async fn list(request: ApiRequest<TrashQuery>) -> ApiResult {
 /// Restore deleted contacts and groups
 ///
 /// They come back as they were, with photos and members. With `since`, one request restores at most
-/// 500: repeat it with `cursor` until `next` is null. What is not deleted stays unchanged.
+/// 500: repeat it with `cursor` until `next` is null. Visible contacts stay unchanged.
 #[utoipa::path(
     post, path = "/v1/trash/restore", tag = "contacts", operation_id = "restoreFromTrash",
     params(SessionTokenHeader),

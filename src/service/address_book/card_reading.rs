@@ -64,7 +64,7 @@ struct Changes {
     positions: Arc<Positions>,
     position: Position,
     since: Option<Since>,
-    /// Whether the program has no cards yet.
+    /// True if the program has no cards yet.
     is_first: bool,
     /// How many more the response may have.
     remaining: usize,
@@ -95,7 +95,7 @@ pub struct Cards {
 struct Output {
     caller: Caller,
     viewer: Program,
-    /// Whether lists have the groups without a stored card.
+    /// True if lists have the groups without a stored card.
     lists_all_groups: bool,
     render: RenderCard,
     chunk: Vec<u8>,

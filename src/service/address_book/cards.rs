@@ -25,7 +25,7 @@ use crate::{
 /// The result of the write of a card.
 #[derive(Clone, Debug)]
 pub struct CardWritten {
-    /// Whether the card did not exist before.
+    /// True if the card did not exist before.
     pub is_new: bool,
     /// The tag of the stored card, if it says the same as the one that was sent.
     pub tag: Option<Tag>,

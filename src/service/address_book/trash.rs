@@ -16,7 +16,7 @@ use crate::{
 /// The maximum number of contacts and groups that one request restores by the time of deletion.
 const MAX_RESTORED_PER_REQUEST: usize = 500;
 
-/// What to restore from the trash.
+/// The entries to restore from the trash.
 #[derive(Clone, Debug)]
 pub enum TrashSelection {
     /// These contacts and groups.
@@ -76,8 +76,8 @@ impl Service {
         .await
     }
 
-    /// Restores contacts and groups, and returns the result and the new session token. What is not
-    /// deleted stays unchanged, so the request can be repeated.
+    /// Restores contacts and groups, and returns the result and the new session token. A contact
+    /// that is not deleted stays unchanged, so the request can be repeated.
     pub async fn restore_from_trash(
         &self,
         caller: &Caller,

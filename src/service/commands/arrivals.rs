@@ -1,4 +1,4 @@
-//! What other entities must learn when a contact is created or comes back.
+//! Updates other entities when a contact is created or comes back.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use crate::{
 /// A contact that a command wrote while it was not visible.
 pub(super) struct Arrival {
     pub(super) id: EntityId,
-    /// Whether it had been merged into another contact.
+    /// True if it had been merged into another contact.
     pub(super) was_merged: bool,
 }
 

@@ -12,7 +12,7 @@ use grapevine_store::{Edit, StoreError};
 use super::{Reply, contacts::stamp, trash::hide_deleted_groups};
 use crate::{Preconditions, ServiceError, Tag, Tags, search::find_group};
 
-/// How long a former name of a group still stands for it, in the edits of a client that may not
+/// The time for which a former name still stands for a group, in the edits of a client that may not
 /// know of the rename (milliseconds; 30 days).
 const FORMER_NAME_LIFETIME_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 

@@ -20,7 +20,7 @@ use crate::{ServiceError, recovery::plan};
 #[derive(Debug)]
 pub struct RecoverCommand {
     pub(crate) backup: Entity,
-    /// Whether a different value is replaced.
+    /// True if a different value is replaced.
     pub(crate) overwrite: bool,
 }
 

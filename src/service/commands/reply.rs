@@ -70,14 +70,14 @@ pub enum Reply {
         /// True if the write created the contact.
         is_new: bool,
     },
-    /// What a write restored from the trash.
+    /// The entries that a write restored from the trash.
     Restored {
         /// The number of contacts.
         contacts: u64,
         /// The number of groups.
         groups: u64,
     },
-    /// What a recovery did with the entity.
+    /// The outcome of a recovery for the entity.
     Recovered(RecoveryOutcome),
     /// The photo of a contact after the write.
     Photo {

@@ -7,7 +7,7 @@ use grapevine_model::{
     Collection, EntityId, Retention, TopicEntity, kv::KeyValue, map::Map, read_topic_key,
 };
 
-/// How the current entity compares with that of the backup.
+/// The result of comparing the current entity with that of the backup.
 enum Comparison {
     Missing,
     /// Some fields of a map are missing.

@@ -22,9 +22,9 @@ use crate::{
     commands::RecoverCommand, long_read, search::merged_into,
 };
 
-/// How long a recovery waits for a node that has just started to catch up.
+/// The maximum wait for a node that has just started to catch up.
 const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(30);
-/// How often it checks that.
+/// The pause between two checks whether the node has caught up.
 const CATCH_UP_CHECK_PERIOD: Duration = Duration::from_millis(50);
 
 /// The permission to run a recovery. Until it is dropped, other recoveries and imports of bundles

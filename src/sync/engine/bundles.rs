@@ -51,7 +51,7 @@ pub struct KnownEvictions {
     pub vector: VersionVector,
 }
 
-/// How the importer of a bundle takes its data.
+/// The way in which the importer of a bundle takes its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BundleRelation {
     /// It merges the data.

@@ -112,13 +112,11 @@ impl<'a> Operation<'a> {
 
     /// Returns true if a token that may write only in `collection` may use the operation.
     fn is_within(&self, collection: &str) -> bool {
-        let of = self.path.split('/').nth(2).unwrap_or_default();
-        let of = if ["conflicts", "trash"].contains(&of) {
-            "contacts"
-        } else {
-            of
+        let target = match self.path.split('/').nth(2).unwrap_or_default() {
+            "conflicts" | "trash" => "contacts",
+            segment => segment,
         };
-        self.role().is_none() || of == collection || FILTERED.contains(&self.name())
+        self.role().is_none() || target == collection || FILTERED.contains(&self.name())
     }
 
     /// The request, with the example of its body.

@@ -1,4 +1,4 @@
-//! Which contacts are offered as duplicates, the preview of a merge, and its undo.
+//! The list of duplicates, the preview of a merge, and its undo.
 
 use serde_json::{Value, json};
 

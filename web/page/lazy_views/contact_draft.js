@@ -82,7 +82,7 @@ export function contactOf(draft) {
   return { ...contact, groups: draft.groups };
 }
 
-/** Whether a text is empty or a day: `1815-12-10`, or `--12-10`. Without a network, no node can say so. @param {string} text */
+/** True if a text is empty or a day: `1815-12-10`, or `--12-10`. Without a network, no node can say so. @param {string} text */
 export function isBirthday(text) {
   // February 29 needs a leap year.
   const day = text.trim().replace(/^--/, "2000-");

@@ -31,7 +31,7 @@ function begin(contact, outcome) {
 
 /** @param {{ contact?: Contact, outcome?: Outcome }} properties `outcome` has the edit to correct. */
 export default function ContactForm({ contact: latest, outcome }) {
-  // Somebody else may edit the contact meanwhile. What this person changed is derived from what the form began with.
+  // Somebody else may edit the contact meanwhile. The edit is the difference from the form's first values.
   const [contact] = useState(latest);
   const [initial] = useState(() => begin(contact, outcome));
   const [draft, setDraft] = useState(/** @type {Draft} */ ({ ...initial, newGroup: "" }));

@@ -1,4 +1,4 @@
-// What a person can do with several contacts at once.
+// The actions on several contacts at once.
 import { uuid } from "../../client/util.js";
 import { copy, edit, grapevine, isUnreachable, listContacts, mayWrite, saveFile } from "../data.js";
 import { t } from "../texts.js";

@@ -1,4 +1,4 @@
-// What to enter on a phone. The QR code of "Connect a phone" opens this view there, without signing in.
+// The settings for a phone. The QR code of "Connect a phone" opens this view there, without signing in.
 import { t } from "../texts.js";
 import { html, IconButton, notify, Overlay } from "../ui.js";
 

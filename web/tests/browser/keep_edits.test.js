@@ -50,9 +50,9 @@ test("a form stays open with its text if a value is wrong, and leaving it asks f
   await page.getByRole("link", { name: "Cluster" }).click();
   await click(page, "Keep editing");
   await page.waitForURL(/contacts\/new$/);
-  const asked = page.waitForEvent("dialog");
+  const dialog = page.waitForEvent("dialog");
   await page.evaluate(() => void setTimeout(() => location.reload()));
-  assert.equal((await asked).type(), "beforeunload");
+  assert.equal((await dialog).type(), "beforeunload");
   await field(page, "Phone").fill("+47 22 00 00 00");
   await click(page, "Save");
   await page.getByRole("article").getByText("met at the fair").waitFor();

@@ -109,7 +109,7 @@ test("an edit of any field of any card contains and changes only that field", as
   for await (const { id, groups } of colleague.pages("/v1/contacts"))
     await colleague.contacts.patch(id, { groups: [...groups, id] });
   await copy.sync();
-  /** Who edits each field, and when: an even number is the person, and half of it the round. */
+  /** The editor and the round of each field: an even number is the person, and half of it the round. */
   const turns = (await copy.list("contacts")).map(({ key, value }) => ({
     key,
     paths: Object.keys(valuesOf(value))
