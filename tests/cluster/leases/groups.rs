@@ -47,7 +47,7 @@ async fn a_refused_command_changes_nothing_however_often_it_is_repeated() {
     sites.heal();
     for (node, lease) in nodes.iter().zip(NAMES) {
         follows(node, &nodes[1]).await;
-        node.acquire(lease, 3, 0).await.ok();
+        node.acquire(lease, 3, 0).await.assert_success();
         assert_eq!(node.voters().await["group"], group);
     }
 }
@@ -70,8 +70,11 @@ async fn an_interrupted_command_says_so_and_succeeds_when_it_is_repeated() {
     sites.heal();
     let other = nodes[1].set_voters(&["n1"], false).await;
     other.assert_conflict("has not finished");
-    nodes[1].set_voters(&NAMES[..3], false).await.ok();
-    nodes[2].acquire("job", 3, 0).await.ok();
+    nodes[1]
+        .set_voters(&NAMES[..3], false)
+        .await
+        .assert_success();
+    nodes[2].acquire("job", 3, 0).await.assert_success();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,12 +82,12 @@ async fn of_two_groups_that_meet_one_stops_and_contested_leases_wait_for_their_h
     let sites = Sites::apart(2).await;
     let nodes = &sites.nodes;
     for (node, name) in nodes.iter().zip(NAMES) {
-        node.set_voters(&[name], false).await.ok();
+        node.set_voters(&[name], false).await.assert_success();
         assert_eq!(node.acquire("job", 3_600, 0).await.token(), 1);
     }
     let older = nodes[0].voters().await["group"].clone();
     let healthy = nodes[0].acquire("own", 3_600, 0).await.token();
-    nodes[1].acquire("more", 3_600, 0).await.ok();
+    nodes[1].acquire("more", 3_600, 0).await.assert_success();
     let sent = Instant::now();
     let short = nodes[1].acquire("short", 4, 0).await.token();
 
@@ -103,7 +106,7 @@ async fn of_two_groups_that_meet_one_stops_and_contested_leases_wait_for_their_h
         }
     }
     let renewal = nodes[1].lease("own/renew", &json!({ "token": healthy }));
-    Response::fetch(renewal).await.ok();
+    Response::fetch(renewal).await.assert_success();
     assert!(nodes[0].acquire("short", 3, 30).await.token() > short);
     assert!(sent.elapsed() > Duration::from_secs(4));
 }
@@ -136,23 +139,23 @@ async fn tokens_continue_above_fences_and_the_least_token_and_stay_below_two_to_
         let request = request.header("grapevine-lease", lease).body("value");
         Response::fetch(request.header("grapevine-fencing-token", token))
     };
-    write("job", 70).await.ok();
-    write("full", (1 << 53) - 1).await.ok();
+    write("job", 70).await.assert_success();
+    write("full", (1 << 53) - 1).await.assert_success();
     assert_eq!(write("over", 1 << 53).await.status, 422);
     let too_great = json!({"voters": ["n0"], "min_token": 1_u64 << 53});
     node.put_voters(too_great).await.assert_conflict("no room");
 
-    let set = node.set_voters(&["n0"], false).await.ok();
+    let set = node.set_voters(&["n0"], false).await.assert_success();
     assert_eq!(set.body["leases_without_room"], json!(["full"]));
     assert!(node.acquire("any", 3, 0).await.token() > 70);
     node.acquire("full", 3, 0).await.assert_conflict("no room");
 
     let least = 1_u64 << 45;
     let raise = json!({"voters": ["n0"], "min_token": least});
-    node.put_voters(raise).await.ok();
+    node.put_voters(raise).await.assert_success();
     assert_eq!(node.acquire("raised", 3, 0).await.token(), least + 1);
     // This fence arrives after the voters were set.
-    write("late", 2 * least).await.ok();
+    write("late", 2 * least).await.assert_success();
     assert_eq!(node.acquire("late", 3, 0).await.token(), 2 * least + 1);
 }
 
@@ -163,7 +166,7 @@ async fn the_least_token_of_a_working_group_holds_for_the_group_that_replaces_it
         panic!("there are three nodes");
     };
     let raise = json!({"voters": ["n0"], "min_token": 1_u64 << 45});
-    one.put_voters(raise).await.ok();
+    one.put_voters(raise).await.assert_success();
     let token = one.acquire("job", 3, 0).await.token();
     lost.stop().await;
     one.forget(lost).await;
@@ -188,7 +191,7 @@ async fn no_group_begins_beside_voters_whose_change_was_interrupted() {
         sites.cut(&order[..1], &order[1..]);
     };
     tokio::join!(leader.set_voters(&only_leader, false), interrupt);
-    leader.acquire("job", 3_600, 0).await.ok();
+    leader.acquire("job", 3_600, 0).await.assert_success();
     for _ in 0..2 {
         let refused = follower.set_voters(&[NAMES[order[1]]], true).await;
         refused.assert_conflict("still work");
@@ -203,8 +206,8 @@ async fn three_groups_that_meet_in_turn_become_one_that_knows_all_their_leases()
     let sites = Sites::apart(3).await;
     let nodes = &sites.nodes;
     for (node, name) in nodes.iter().zip(NAMES) {
-        node.set_voters(&[name], false).await.ok();
-        node.acquire(name, 3_600, 0).await.ok();
+        node.set_voters(&[name], false).await.assert_success();
+        node.acquire(name, 3_600, 0).await.assert_success();
     }
     nodes[2].peer.knows(&NAMES[1..2]);
     follows(&nodes[2], &nodes[1]).await;
@@ -224,11 +227,11 @@ async fn a_group_does_not_wait_for_voters_that_its_rival_has_replaced() {
     for (node, name, first, first_name) in [(winner, "n0", gone, "n1"), (rival, "n3", lost, "n2")] {
         node.peer.knows(&[first_name]);
         all_equal(&[&node.peer, &first.peer]).await;
-        node.set_voters(&[first_name], false).await.ok();
+        node.set_voters(&[first_name], false).await.assert_success();
         first.stop().await;
         node.forget(first).await;
         node.begin_anew(&[name]).await;
-        node.acquire(name, 3_600, 0).await.ok();
+        node.acquire(name, 3_600, 0).await.assert_success();
     }
     rival.peer.knows(&["n0"]);
     follows(rival, winner).await;
@@ -239,11 +242,14 @@ async fn a_group_does_not_wait_for_voters_that_its_rival_has_replaced() {
 async fn leases_pause_until_most_voters_of_a_rival_have_handed_over() {
     let sites = Sites::apart(4).await;
     let (winner, rivals) = (&sites.nodes[0], &sites.nodes[1..]);
-    winner.set_voters(&["n0"], false).await.ok();
+    winner.set_voters(&["n0"], false).await.assert_success();
     rivals[0].peer.knows(&NAMES[2..4]);
     rivals[1].peer.knows(&NAMES[3..4]);
     all_equal(&rivals.iter().map(|it| &it.peer).collect::<Vec<_>>()).await;
-    rivals[0].set_voters(&NAMES[1..4], false).await.ok();
+    rivals[0]
+        .set_voters(&NAMES[1..4], false)
+        .await
+        .assert_success();
     let token = rivals[1].acquire("job", 3_600, 0).await.token();
 
     sites.cut(&[0, 1], &[2, 3]);
@@ -278,7 +284,7 @@ async fn the_same_change_of_the_voters_twice_at_once_keeps_the_majority() {
     sites.set_round_trip(&[0], &[1, 2], 20);
     let grow = || nodes[0].set_voters(&NAMES[..3], false);
     let (one, other) = tokio::join!(grow(), grow());
-    one.ok();
-    other.ok();
-    nodes[2].renew(token).await.ok();
+    one.assert_success();
+    other.assert_success();
+    nodes[2].renew(token).await.assert_success();
 }

@@ -107,7 +107,7 @@ async fn a_follower_with_a_bad_link_does_not_prolong_the_lease_of_a_dead_holder(
     let sites = Sites::start(3, 3).await;
     let order = sites.leader_first().await;
     let leader = &sites.nodes[order[0]];
-    leader.acquire("job", 15, 0).await.ok();
+    leader.acquire("job", 15, 0).await.assert_success();
     let began = Instant::now();
     let flapping = async {
         loop {
@@ -118,7 +118,7 @@ async fn a_follower_with_a_bad_link_does_not_prolong_the_lease_of_a_dead_holder(
         }
     };
     tokio::select! {
-        next = leader.acquire("job", 15, 30) => drop(next.ok()),
+        next = leader.acquire("job", 15, 30) => drop(next.assert_success()),
         () = flapping => {}
     }
     println!("the dead holder was replaced after {:?}", began.elapsed());

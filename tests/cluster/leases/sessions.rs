@@ -17,12 +17,12 @@ async fn release(node: &Site, lease: &Response, session: Option<&str>) {
     if let Some(session) = session {
         request = request.header("grapevine-token", session);
     }
-    Response::fetch(request).await.ok();
+    Response::fetch(request).await.assert_success();
 }
 
 async fn patch(node: &Site, lease: &Response, fields: Value) -> Response {
     let request = node.under(lease.token(), "PATCH", MAP).json(&fields);
-    Response::fetch(request).await.ok()
+    Response::fetch(request).await.assert_success()
 }
 
 async fn read(node: &Site, session: &str) -> Value {
@@ -37,7 +37,7 @@ async fn no_field_vanishes_when_workers_take_turns_through_different_nodes() {
     sites.set_round_trip(&[0, 1, 2], &[0, 1, 2], 20);
     let work = async |(node, name): (&Site, &str)| {
         for round in 0..ROUNDS {
-            let lease = node.acquire("job", 60, 60).await.ok();
+            let lease = node.acquire("job", 60, 60).await.assert_success();
             let count = read(node, &lease.session).await["count"].as_u64();
             let fields = json!({format!("{name}-{round}"): true, "count": count.unwrap_or(0) + 1});
             let written = patch(node, &lease, fields).await;
@@ -47,14 +47,16 @@ async fn no_field_vanishes_when_workers_take_turns_through_different_nodes() {
     let other_writes = async {
         for (number, node) in sites.nodes.iter().cycle().enumerate() {
             let request = node.request("PUT", &format!("/v1/kv/{number}"));
-            Response::fetch(request.body("other")).await.ok();
+            Response::fetch(request.body("other"))
+                .await
+                .assert_success();
         }
     };
     tokio::select! {
         _ = join_all(sites.nodes.iter().zip(NAMES).map(work)) => {}
         () = other_writes => {}
     }
-    let last = sites.nodes[0].acquire("job", 60, 0).await.ok();
+    let last = sites.nodes[0].acquire("job", 60, 0).await.assert_success();
     let state = read(&sites.nodes[1], &last.session).await;
     assert_eq!(state["count"], 3 * ROUNDS, "{state}");
     assert_eq!(state.as_object().map(serde_json::Map::len), Some(16));
@@ -91,7 +93,7 @@ async fn a_holder_reads_what_the_last_one_wrote_although_that_one_kept_no_sessio
     let [voter, near, far] = &sites.nodes[..] else {
         panic!("there are three nodes");
     };
-    let first = near.acquire("job", 60, 0).await.ok();
+    let first = near.acquire("job", 60, 0).await.assert_success();
     let (second, ()) = tokio::join!(far.acquire("job", 60, 30), async {
         patch(near, &first, json!({"first": 1})).await;
         release(voter, &first, None).await;
@@ -105,7 +107,7 @@ async fn a_fenced_write_without_a_session_keeps_the_fields_of_the_last_holder() 
     let [voter, near, far] = &sites.nodes[..] else {
         panic!("there are three nodes");
     };
-    let first = voter.acquire("job", 60, 0).await.ok();
+    let first = voter.acquire("job", 60, 0).await.assert_success();
     let (second, ()) = tokio::join!(voter.acquire("job", 60, 30), async {
         patch(near, &first, json!({"first": 1})).await;
         release(voter, &first, None).await;
@@ -120,10 +122,10 @@ async fn a_holder_waits_for_what_a_release_recorded_although_no_neighbour_has_it
     let [voter, ship, next] = &sites.nodes[..] else {
         panic!("there are three nodes");
     };
-    voter.set_voters(&NAMES[..1], false).await.ok();
+    voter.set_voters(&NAMES[..1], false).await.assert_success();
     next.peer.knows(&NAMES[..1]);
     count_as_alive(next, ship);
-    let first = voter.acquire("job", 60, 0).await.ok();
+    let first = voter.acquire("job", 60, 0).await.assert_success();
     let written = patch(ship, &first, json!({"first": 1})).await;
     release(voter, &first, Some(&written.session)).await;
     let second = until("the lease", async || {
@@ -144,21 +146,21 @@ async fn a_holder_waits_for_what_a_release_recorded_although_no_neighbour_has_it
 async fn a_node_with_a_backlog_gives_out_a_lease_whose_holder_reads_all_of_it() {
     let sites = Sites::start(2, 1).await;
     let (near, far) = (&sites.nodes[0], &sites.nodes[1]);
-    let first = near.acquire("job", 60, 0).await.ok();
+    let first = near.acquire("job", 60, 0).await.assert_success();
     sites.set_speed(&[0], &[1], 50_000);
     // Too many partitions for a session token, and bytes that cannot be compressed.
     for number in 0..100 {
         let value: Vec<u8> = (0..5_000).map(|_| rand::random()).collect();
         let request = near.request("PUT", &format!("/v1/kv/{number}"));
-        Response::fetch(request.body(value)).await.ok();
+        Response::fetch(request.body(value)).await.assert_success();
     }
     release(near, &first, None).await;
-    let second = far.acquire("job", 60, 0).await.ok();
+    let second = far.acquire("job", 60, 0).await.assert_success();
     sites.set_speed(&[0], &[1], 1_000_000);
     let list = far.request("GET", "/v1/kv?limit=200");
     let list = Response::fetch(list.header("grapevine-token", &second.session))
         .await
-        .ok();
+        .assert_success();
     assert_eq!(list.body["items"].as_array().map(Vec::len), Some(100));
 }
 
@@ -170,18 +172,18 @@ async fn a_lost_member_with_the_last_writes_blocks_no_lease() {
     };
     // It has failed a moment ago, so it still counts as alive.
     count_as_alive(next, lost);
-    let first = voter.acquire("job", 60, 0).await.ok();
+    let first = voter.acquire("job", 60, 0).await.assert_success();
     sites.cut(&[1], &[0, 2]);
     let written = patch(lost, &first, json!({"first": 1})).await;
     release(voter, &first, Some(&written.session)).await;
 
-    let second = next.acquire("job", 3, 0).await.ok();
-    next.renew(second.token()).await.ok();
+    let second = next.acquire("job", 3, 0).await.assert_success();
+    next.renew(second.token()).await.assert_success();
     let write = voter.under(second.token(), "PATCH", MAP);
     let write = write.header("grapevine-token", &second.session);
     let written = Response::fetch(write.json(&json!({"second": 2})))
         .await
-        .ok();
+        .assert_success();
     assert_eq!(written.body, json!({"second": 2}));
 }
 
@@ -201,7 +203,7 @@ async fn two_holders_with_the_same_idempotency_key_do_not_both_get_the_lease() {
 async fn a_release_names_the_writes_of_its_session_also_when_its_own_node_is_lost() {
     let sites = Sites::start(2, 1).await;
     let (writer, releaser) = (&sites.nodes[0], &sites.nodes[1]);
-    let lease = writer.acquire("job", 60, 0).await.ok();
+    let lease = writer.acquire("job", 60, 0).await.assert_success();
     let written = patch(writer, &lease, json!({"first": 1})).await;
     assert_eq!(read(releaser, &written.session).await, json!({"first": 1}));
     release(releaser, &lease, Some(&written.session)).await;

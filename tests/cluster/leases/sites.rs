@@ -127,7 +127,7 @@ impl Response {
     }
 
     #[track_caller]
-    pub(super) fn ok(self) -> Self {
+    pub(super) fn assert_success(self) -> Self {
         assert!((200..300).contains(&self.status), "{self:?}");
         self
     }
@@ -307,7 +307,7 @@ impl Sites {
             sites.nodes[0]
                 .set_voters(&NAMES[..voters], false)
                 .await
-                .ok();
+                .assert_success();
         }
         sites
     }
