@@ -8,7 +8,8 @@
 //! * `leases` has the leases that are held, and `deadlines` when they end. Both are pure. `board`
 //!   holds them in memory.
 //! * `group` says who the voters are, and `bootstrap` how a group begins. Both are pure. `voters`
-//!   shows and sets the voters, and `participant` stores the part of this node.
+//!   shows and sets the voters, `seeds` checks the seeds first, and `participant`
+//!   stores the part of this node.
 //! * `raft` connects `openraft` with the lease file and the network.
 //! * `running_voter` is a voter, and `leader` what it does if it leads. `reconfiguration` changes
 //!   the voters of a working group.
@@ -38,6 +39,7 @@ mod raft;
 mod reconfiguration;
 mod routing;
 mod running_voter;
+mod seeds;
 mod server;
 mod voters;
 mod wait_queue;

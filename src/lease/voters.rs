@@ -2,13 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
     time::Duration,
 };
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_cluster::Member;
-use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
 use super::{
@@ -17,7 +15,6 @@ use super::{
     data::Fences,
     group::{Groups, VOTER_COUNTS, Voter},
     leases::{FENCE_LIMIT, Token},
-    members::ASK_TIMEOUT,
     messages::{Call, Command, Reply, Report, Response},
 };
 
@@ -128,8 +125,8 @@ impl Leasing {
                 .find(|it| it.metered && names.contains(&it.name))
             {
                 return Err(LeaseError::Refused(format!(
-                    "{:?} has a metered link and cannot vote, because voters need direct links to \
-                 each other; name another member",
+                    "{:?} has a metered link and cannot vote, because voters need direct links \
+                     to each other; name another member",
                     member.name
                 )));
             }
@@ -192,63 +189,6 @@ impl Leasing {
             all.merge(&fences);
         }
         Ok(all)
-    }
-
-    /// Refuses to found a group on a node that has other nodes as seeds, if none is a member.
-    async fn check_seeds(&self, members: &BTreeMap<Uuid, Voter>) -> Result<(), LeaseError> {
-        let mut checks = Vec::new();
-        for seed in &self.0.seeds {
-            checks.push(self.identify_seed(seed, members));
-        }
-        let stores = join_all(checks).await;
-        let is_reached = stores.iter().flatten().any(|it| *it != self.0.ours.store);
-        let unreached = self
-            .0
-            .seeds
-            .iter()
-            .zip(&stores)
-            .find(|(_, it)| it.is_none());
-        match unreached.filter(|_| !is_reached) {
-            Some((seed, _)) => Err(LeaseError::Refused(format!(
-                "this node has not reached its seed {seed}, whose cluster may have voters; \
-                 connect it, or start this node without seeds"
-            ))),
-            None => Ok(()),
-        }
-    }
-
-    /// Returns the store of the member that `seed` leads to.
-    async fn identify_seed(&self, seed: &str, members: &BTreeMap<Uuid, Voter>) -> Option<Uuid> {
-        if let Some(member) = members.values().find(|member| member.peer == seed) {
-            return Some(member.store);
-        }
-        let resolved = timeout(ASK_TIMEOUT, lookup_host(seed)).await;
-        let resolved = resolved.ok().and_then(Result::ok).into_iter().flatten();
-        let resolved: Vec<SocketAddr> = resolved.collect();
-        let ours = &self.0.ours;
-        let at = |addr: &SocketAddr| members.values().find(|it| it.peer.parse() == Ok(*addr));
-        if let Some(other) = resolved
-            .iter()
-            .filter_map(at)
-            .find(|it| it.store != ours.store)
-        {
-            return Some(other.store);
-        }
-        // A name such as `localhost` has an address in each family.
-        if let Ok(own) = ours.peer.parse::<SocketAddr>()
-            && resolved.contains(&own)
-            && resolved.iter().all(|addr| {
-                let is_local = own.ip().is_loopback() && addr.ip().is_loopback();
-                *addr == own || (is_local && addr.is_ipv4() != own.is_ipv4())
-            })
-        {
-            return Some(ours.store);
-        }
-        // The seed may be a proxy, or another address of a member.
-        let dialled = timeout(ASK_TIMEOUT, self.0.driver.dial_for_leases(seed)).await;
-        let (peer, link) = dialled.ok()?.ok()?;
-        link.sender.abort();
-        members.contains_key(&peer.store).then_some(peer.store)
     }
 
     /// Asks the members to accept `proposal`, and founds it if enough do.

@@ -1,0 +1,226 @@
+//! Executes the commands of an engine, as the driver does for a real node.
+
+use super::*;
+
+impl World {
+    pub(super) fn execute(&mut self, number: usize, command: Command) {
+        match command {
+            Command::Send(peer, message) => self.send(number, peer, message),
+            Command::Push(peers, records) => {
+                self.check(&Observation::Pushed { records: &records });
+                let clock = self.nodes[number].state.clock();
+                for peer in peers {
+                    let records = records.to_vec();
+                    self.send(number, peer, Message::Push { clock, records });
+                }
+            }
+            Command::Serve(peer, request) => {
+                let delay = self.rng.random_range(0..=self.settings.max_delay_ms / 4);
+                let incarnation = self.nodes[number].incarnation;
+                self.after(delay, SimEvent::Serves(number, incarnation, peer, request));
+            }
+            Command::Apply {
+                ticket,
+                op,
+                announced,
+            } => {
+                let op = self.spoil(number, op);
+                let job = Job::Apply(ticket, op, announced);
+                self.nodes[number].jobs.push_back(job);
+                self.kick(number);
+            }
+            Command::NewIncarnation => {
+                if !self.nodes[number].rolled_back {
+                    self.errors.push(format!(
+                        "node {number} is told of writes that it never made"
+                    ));
+                }
+                self.nodes[number].gives_up_incarnation = true;
+            }
+            Command::Returned(by) => {
+                self.print_trace(|| format!("node {number} has returned to {by:?}"));
+                self.nodes[number].returned = by;
+            }
+            Command::Disconnect(peer, reason) => {
+                let node = &mut self.nodes[number];
+                node.sees.remove(&peer);
+                let incarnation = node.incarnation;
+                if node.gives_up_incarnation && node.rolled_back {
+                    self.new_incarnation(number);
+                } else if let Some(other) = self.rolled_back(peer) {
+                    // It now holds less than when it was asked.
+                    self.disconnect(other, incarnation);
+                } else {
+                    self.errors
+                        .push(format!("node {number} disconnects {peer}: {reason}"));
+                }
+            }
+            Command::Diverged(peer, partition) => {
+                self.repairs += 1;
+                if !self.disturbed {
+                    self.errors
+                        .push(format!("node {number} and {peer} diverged in {partition}"));
+                }
+            }
+            Command::Collect { partition, stable } => {
+                let node = &self.nodes[number];
+                let remembers = self.settings.collects && !Fault::forgets_at_once(self.fault);
+                let horizon = if remembers {
+                    node.checkpointed.known_horizon().cut
+                } else {
+                    // A directed schedule has no positions, so everything stable may be collected.
+                    node.state.cut()
+                };
+                let job = Job::Collect(partition, stable, horizon);
+                self.nodes[number].jobs.push_back(job);
+                self.kick(number);
+            }
+            Command::Compare(comparison) => {
+                let run = self.nodes[number].run;
+                self.after(1, SimEvent::Compares(number, run, comparison));
+            }
+            Command::Warn(warning) => self.errors.push(warning),
+        }
+    }
+
+    /// Returns the node that writes under this incarnation, if its machine went back to a snapshot.
+    fn rolled_back(&self, incarnation: ReplicaId) -> Option<usize> {
+        let owner = self.owners.get(&incarnation).copied();
+        owner.filter(|owner| {
+            self.nodes[*owner].rolled_back && self.nodes[*owner].incarnation == incarnation
+        })
+    }
+
+    /// Applies the current fault to an operation on its way to the writer.
+    fn spoil(&mut self, number: usize, mut op: Op) -> Op {
+        self.spoil_rejoin(number, &mut op);
+        if self.fault == Some(Fault::LosesEntities) && self.rng.random_bool(0.1) {
+            op.entities.pop();
+        }
+        if let (Some(Fault::TakesWithoutTheRest), Claim::Advance { needs, .. }) =
+            (self.fault, &mut op.claim)
+        {
+            *needs = CausalContext::default();
+        }
+        if self.fault == Some(Fault::ClaimsEarly) && op.claim == Claim::Nothing {
+            // As if the last page were complete: claims everything that some node holds.
+            let writes = self.history.partitions.get(&op.partition);
+            op.claim = Claim::Absorb {
+                vector: writes
+                    .map(|writes| writes.vector.clone())
+                    .unwrap_or_default(),
+                frontier: Frontier::default(),
+            };
+        }
+        op
+    }
+
+    /// Changes a rejoin so that the node neither drops nor writes again what only it holds.
+    fn spoil_rejoin(&mut self, number: usize, op: &mut Op) {
+        let keeps = self.fault == Some(Fault::RejoinsWithoutDropping);
+        let reuses = self.fault == Some(Fault::RejoinsWithoutIssuing);
+        let Claim::Rejoin(rejoin) = &mut op.claim else {
+            return;
+        };
+        if !keeps && !reuses {
+            return;
+        }
+        self.nodes[number].rejoin = Some(Rejoin::clone(rejoin));
+        let ours = PartitionContents::from_rows(&self.nodes[number].rows, op.partition);
+        let mut stored: BTreeMap<EntityId, BTreeSet<CellName>> = rejoin
+            .stored
+            .iter()
+            .map(|(id, dots)| (id.clone(), dots.iter().copied().collect()))
+            .collect();
+        for (id, entity) in &ours.entities {
+            for name in CellName::all(entity) {
+                if rejoin.vector.covers(name.dot) == keeps {
+                    stored.entry(id.clone()).or_default().insert(name);
+                }
+            }
+        }
+        rejoin.stored = stored
+            .into_iter()
+            .map(|(id, dots)| (id, dots.into_iter().collect()))
+            .collect();
+    }
+
+    pub(super) fn serve_request(&mut self, number: usize, peer: ReplicaId, request: Request) {
+        let node = &self.nodes[number];
+        let (rows, clock) = (&node.rows, node.state.clock());
+        let budget = self.settings.budget;
+        let readable = "rows in memory can be read";
+        let message = match request {
+            Request::Page(request) => self.page(number, &request),
+            Request::State(requested) => {
+                let state = node.state.partition(requested.partition);
+                let (vector, cursor) = (requested.vector(), requested.cursor.as_ref());
+                let page = read_state(rows, requested.partition, state, vector, cursor, budget);
+                requested.response(clock, state, page.expect(readable))
+            }
+            Request::List(requested) => {
+                let cursor = requested.cursor.as_ref();
+                let listing = read_listing(rows, requested.partition, cursor, budget);
+                Message::Listing {
+                    pull: requested.pull,
+                    page: requested.page,
+                    partition: requested.partition,
+                    listing: listing.expect(readable),
+                }
+            }
+            Request::Cells(requested) => {
+                let cells = read_entities(rows, requested.partition, &requested.ids, budget);
+                let (handled, entities) = cells.expect(readable);
+                Message::Cells {
+                    pull: requested.pull,
+                    page: requested.page,
+                    partition: requested.partition,
+                    clock,
+                    handled: u32::try_from(handled).expect("few entities"),
+                    entities,
+                }
+            }
+        };
+        self.send(number, peer, message);
+    }
+
+    fn page(&mut self, number: usize, request: &PullRequest) -> Message {
+        let node = &self.nodes[number];
+        let state = node.state.partition(request.partition);
+        let clock = node.state.clock();
+        let mut page = read_delta(
+            &node.rows,
+            request.partition,
+            state,
+            &request.base,
+            request.cursor,
+            self.settings.budget,
+        )
+        .expect("rows in memory can be read");
+        if self.fault == Some(Fault::OmitsUnclaimed) {
+            for entity in &mut page.entities {
+                entity
+                    .cells
+                    .retain(|cell| state.vector.covers(cell.cell.dot));
+            }
+        }
+        self.check(&Observation::Served {
+            node: number,
+            request,
+            page: &page,
+        });
+        if self.fault == Some(Fault::HidesStamps) {
+            page.stamp = 0;
+        }
+        let state = self.nodes[number].state.partition(request.partition);
+        request.response(clock, state, page)
+    }
+
+    pub(super) fn run_comparison(&mut self, number: usize, comparison: &Comparison) {
+        let (after, upto) = (comparison.after.as_ref(), comparison.upto.as_ref());
+        let rows = &self.nodes[number].rows;
+        let ids = compare_listing(rows, comparison.partition, after, upto, &comparison.theirs);
+        let ids = ids.expect("rows in memory can be read");
+        self.feed(number, Event::Compared(comparison.repair, ids));
+    }
+}
