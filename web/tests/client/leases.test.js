@@ -52,3 +52,20 @@ test("the waiting for a lease can end", async () => {
   assert.equal((await client().leases.get("busy")).holder, "ann");
   await leadership.resign();
 });
+
+test("a leader continues the session of its lease, and releases it with its own writes", async (t) => {
+  const spy = t.mock.method(globalThis, "fetch");
+  const leadership = await client().leases.elect("session", "ann", { ttl: 60 });
+  await leadership.client.kv.put("session", "ann");
+  await leadership.resign();
+  /** Returns the session tokens of a request and of its response. @param {string} path */
+  const sessions = async (path) => {
+    const call = spy.mock.calls.find(({ arguments: [url] }) => String(url).endsWith(path));
+    const sent = new Headers(call?.arguments[1]?.headers).get("Grapevine-Token");
+    return { sent, received: (await call?.result)?.headers.get("Grapevine-Token") };
+  };
+  const [acquire, put, release] = await Promise.all(["/acquire", "/v1/kv/session", "/release"].map(sessions));
+  assert(acquire.received && put.received !== acquire.received);
+  assert.equal(put.sent, acquire.received);
+  assert.equal(release.sent, put.received);
+});
