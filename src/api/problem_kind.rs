@@ -78,6 +78,8 @@ problem_kinds! {
     Unavailable: SERVICE_UNAVAILABLE, "unavailable", "The node cannot do this now", true;
     /// Too few voters can be reached for leases. A lease may have been acquired.
     NoMajority: SERVICE_UNAVAILABLE, "no-majority", "Too few voters can be reached", true;
+    /// No replica of a partition can be reached. Nothing was written to that partition.
+    NoReplica: SERVICE_UNAVAILABLE, "no-replica", "No replica of the data can be reached", false;
     /// The disk of the node is full. A write may have happened.
     NoSpace: INSUFFICIENT_STORAGE, "insufficient-storage", "The disk of the node is full", true;
     /// The node is overloaded. Nothing was written.

@@ -21,6 +21,7 @@
 //! with the store. This crate does not know clients, or how the two sources are combined.
 
 mod bundle_link;
+pub mod calls;
 mod copy;
 mod datagram;
 pub mod driver;
@@ -29,6 +30,7 @@ mod member_list;
 mod sealed_datagram;
 mod sealer;
 mod seeds;
+mod shard_map;
 mod socket;
 mod tcp_fallback;
 pub mod transport;
@@ -43,6 +45,7 @@ pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
 pub use sealed_datagram::is_sealed_datagram;
+pub use shard_map::{ShardMap, ShardNode};
 pub use tcp_fallback::{Carrier, TcpFallback};
 pub use view::{
     Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Health,

@@ -22,7 +22,7 @@ use std::{
 };
 
 use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value, VersionVector};
-use grapevine_model::{Collection, EntityId, PartitionId, register_cell};
+use grapevine_model::{Collection, EntityId, Layout, PartitionId, register_cell};
 use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, WriteError};
 use grapevine_sync::engine::{EvictionId, KnownEvictions};
 use grapevine_util::codec::{self, CodecError};
@@ -319,7 +319,7 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     listed.vector.clone_from(&member_list.vector);
     let is_whole = |dot| member_list.vector.covers(dot);
     snapshot.list(&listing, &mut |id, entity| {
-        if id.key() == COPY_KEY {
+        if [COPY_KEY, Layout::KEY].contains(&id.key()) {
             return ControlFlow::Continue(());
         }
         let Ok(incarnation) = Uuid::parse_str(id.key()) else {

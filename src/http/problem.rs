@@ -168,7 +168,7 @@ impl From<ServiceError> for Problem {
                 problem.with_header(header::WWW_AUTHENTICATE, INSUFFICIENT_SCOPE)
             }
             ServiceError::NotFound(_) => Self::not_found(detail),
-            ServiceError::NoSuch { field, .. } => Self::not_found(detail).about(field),
+            ServiceError::NoSuch { field, .. } => Self::not_found(detail).about(&field),
             ServiceError::Conflict { field, .. } => {
                 Self::new(ProblemKind::Conflict, detail).about_any(field)
             }
@@ -179,7 +179,7 @@ impl From<ServiceError> for Problem {
                 Self::new(ProblemKind::NoMajority, detail).with("missing", json!(missing))
             }
             ServiceError::PreconditionFailed { condition, .. } => {
-                Self::new(ProblemKind::PreconditionFailed, detail).about(condition)
+                Self::new(ProblemKind::PreconditionFailed, detail).about(&condition)
             }
             ServiceError::TooLarge { field, .. } => Self::too_large(detail).about_any(field),
             ServiceError::Overloaded(_) => Self::new(ProblemKind::Overloaded, detail),
@@ -191,10 +191,15 @@ impl From<ServiceError> for Problem {
                 );
                 Self::new(ProblemKind::Unavailable, detail)
             }
+            ServiceError::NotReplica(_) | ServiceError::NoReplica(_) => {
+                Self::new(ProblemKind::NoReplica, detail)
+            }
+            ServiceError::Timeout(_) => Self::new(ProblemKind::Timeout, detail),
+            ServiceError::CrossPartition => Self::new(ProblemKind::Conflict, detail),
             ServiceError::NoSpace(_) => Self::new(ProblemKind::NoSpace, detail),
             ServiceError::ClockOff(_) => Self::new(ProblemKind::ClockOff, detail),
             ServiceError::Behind { field, .. } => {
-                Self::new(ProblemKind::Behind, detail).about(field)
+                Self::new(ProblemKind::Behind, detail).about(&field)
             }
             ServiceError::Gone(_) => Self::new(ProblemKind::Gone, detail).about("since"),
             ServiceError::NotConverged(_) => Self::new(ProblemKind::NotConverged, detail),

@@ -9,7 +9,11 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use grapevine_cluster::{MemberList, driver::Driver};
+use grapevine_cluster::{
+    MemberList,
+    calls::{Channel, serve},
+    driver::Driver,
+};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
 use tokio::time::{Instant, timeout};
@@ -28,7 +32,6 @@ use super::{
     peers::Peers,
     routing::{Route, milliseconds},
     running_voter::{Totals, VoterContext},
-    server,
 };
 
 /// How long the metrics show that two groups have met.
@@ -44,8 +47,6 @@ pub struct LeaseOptions {
     pub store: Uuid,
     /// The address at which others reach it for sync (`host:port`).
     pub peer: String,
-    /// True if this node pays for every byte. It cannot vote, and closes unused connections soon.
-    pub metered: bool,
     /// The seeds of the node (`host:port`).
     pub seeds: Vec<String>,
     /// The members of the cluster.
@@ -84,11 +85,7 @@ impl Leasing {
     pub fn start(options: LeaseOptions) -> BoxFuture<'static, Result<Self, LeaseFileError>> {
         Box::pin(async move {
             let context = VoterContext {
-                peers: Peers::new(
-                    options.driver.clone(),
-                    options.members.clone(),
-                    options.metered,
-                ),
+                peers: Peers::new(options.driver.clone()),
                 clock: options.clock,
                 totals: Arc::default(),
             };
@@ -112,8 +109,9 @@ impl Leasing {
                 tasks: TaskTracker::new(),
             }));
             let Inner { driver, tasks, .. } = &*leasing.0;
-            if let Some(incoming) = driver.lease_links() {
-                tasks.spawn(server::run(leasing.clone(), incoming));
+            if let Some(incoming) = driver.call_links(Channel::Leases) {
+                let (handler, stopping) = (Arc::new(leasing.clone()), leasing.0.stopping.clone());
+                tasks.spawn(serve(incoming, handler, stopping));
             }
             let stopping = leasing.0.stopping.clone();
             tasks.spawn(stopping.run_until_cancelled_owned(leasing.clone().maintain()));

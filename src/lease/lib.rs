@@ -15,7 +15,7 @@
 //!   the voters of a working group.
 //! * `leasing` takes the requests of every node, and `routing` passes them to the leader.
 //!   `maintenance` spreads the groups to all members.
-//! * `members` chooses other nodes, `peers` calls them, `server` responds to them, and `messages`
+//! * `members` chooses other nodes, `peers` calls them and responds to them, and `messages`
 //!   has what they say.
 //!
 //! `docs/leases.md` has the promises, with their times. This crate must not know HTTP, what the
@@ -40,7 +40,6 @@ mod reconfiguration;
 mod routing;
 mod running_voter;
 mod seeds;
-mod server;
 mod voters;
 mod wait_queue;
 
@@ -51,5 +50,4 @@ pub use group::{VOTER_COUNTS, Voter};
 pub use leases::{AcquireRequest, Lease, MAX_LEASES, TOKEN_LIMIT, Token};
 pub use leasing::{LeaseOptions, Leasing};
 pub use raft::LeaseFileError;
-pub use server::{MAX_CALLS, MAX_CONNECTIONS};
 pub use voters::{GroupStatus, RivalStatus, VoterStatus};

@@ -16,17 +16,6 @@ use super::{
     raft::{MinIndexes, SnapshotMeta, Types, Vote},
 };
 
-/// A message on a connection.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Envelope {
-    /// Asks for something, under a number that the caller chooses.
-    Call(u64, Call),
-    /// Answers the call with this number.
-    Response(u64, Response),
-    /// Nobody waits for the response to this call any more.
-    Cancel(u64),
-}
-
 /// What a node asks of another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use futures_util::future::join_all;
+use grapevine_cluster::calls::Channel;
 use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
@@ -64,7 +65,11 @@ impl Leasing {
             return Some(ours.store);
         }
         // The seed may be a proxy, or another address of a member.
-        let dialled = timeout(ASK_TIMEOUT, self.0.driver.dial_for_leases(seed)).await;
+        let dialled = timeout(
+            ASK_TIMEOUT,
+            self.0.driver.dial_for_calls(seed, Channel::Leases),
+        )
+        .await;
         let (peer, link) = dialled.ok()?.ok()?;
         link.sender.abort();
         members.contains_key(&peer.store).then_some(peer.store)

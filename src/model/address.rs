@@ -12,7 +12,7 @@ pub const MAX_KEY_BYTES: usize = 1_024;
 /// Returns the partition of an entity: the first two bytes of BLAKE3(key) as a number, modulo 253.
 /// For a collection of groups, the name of the group takes the place of the key. So everything that
 /// a key names is in one partition, and arrives on other nodes in order. The last three partitions
-/// belong to the system, one for each of its collections.
+/// belong to the system. Keys with the same hash tag share a partition.
 fn partition_of(collection: Collection, key: &str) -> PartitionId {
     let rules = collection.rules();
     let key = match rules.partitioning {
@@ -21,12 +21,23 @@ fn partition_of(collection: Collection, key: &str) -> PartitionId {
             rules.partitioning.group_of(key).unwrap_or(key)
         }
     };
-    let hash = blake3::hash(key.as_bytes());
+    let hash = blake3::hash(hashed_part(key).as_bytes());
     let number = u16::from_be_bytes([hash.as_bytes()[0], hash.as_bytes()[1]]);
     PartitionId::new(
         u8::try_from(usize::from(number) % PartitionId::user_partitions().len())
             .expect("a remainder of 253 fits a byte"),
     )
+}
+
+/// Returns the hash tag of a key, or the whole key if it has none. As in Redis Cluster, a hash tag is
+/// the text between the first `{` and the next `}`, unless that is empty.
+fn hashed_part(key: &str) -> &str {
+    let tag = key
+        .split_once('{')
+        .and_then(|(_, rest)| rest.split_once('}'));
+    tag.map(|(tag, _)| tag)
+        .filter(|tag| !tag.is_empty())
+        .unwrap_or(key)
 }
 
 /// The reason why a text cannot be the key of an entity. No state changed.
@@ -129,5 +140,21 @@ impl EntityId {
 impl fmt::Display for EntityId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.collection, self.key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_hash_tag_of_a_key_or_of_a_group_decides_its_partition() {
+        let tags = ["{ada}.cart", "x{ada}{bob}", "{}{ada}", "a{{b}}", "{ada"].map(hashed_part);
+        assert_eq!(tags, ["ada", "ada", "{}{ada}", "{b", "{ada"]);
+        let partition = partition_of(Collection::Kv, "ada");
+        assert_eq!(partition_of(Collection::Maps, "{ada}.cart"), partition);
+        assert_eq!(partition_of(Collection::Sets, "x{ada}\0{bob}"), partition);
+        assert_eq!(partition_of(Collection::Sets, "ada\0{bob}"), partition);
+        assert_ne!(partition_of(Collection::Kv, "bob"), partition);
     }
 }

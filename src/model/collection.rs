@@ -224,11 +224,11 @@ impl Deletions {
 }
 
 /// The entity of a lease has the [`Fence`](grapevine_crdt::Fence) of its last known holder, and no
-/// other content.
+/// other content. A fenced write checks it in its own commit, so it is in a partition that every node
+/// has.
 const FENCES: CollectionRules = CollectionRules {
-    is_of_users: false,
     deletions: Deletions::RetainedForever,
-    ..CollectionRules::user("fences")
+    ..CollectionRules::system("fences", PartitionId::checkpoints())
 };
 
 /// The address book is in a higher layer, so its rules are here. It adds its

@@ -14,12 +14,14 @@ mod grant;
 mod grant_id;
 mod instant;
 pub mod kv;
+mod layout;
 pub mod map;
 mod message;
 mod message_id;
 mod number;
 pub mod offline_edit;
 mod partition;
+mod partition_set;
 mod positions;
 mod recovery_filter;
 mod region;
@@ -47,6 +49,7 @@ pub use grapevine_api::session::{
 pub use grapevine_crdt::Origin;
 pub use instant::{read_instant, rfc3339};
 pub use kv::kv_json;
+pub use layout::{Layout, LayoutId, LayoutMember};
 pub use message::{InvalidMessage, Message, MessageDraft, PostRecord};
 pub use message_id::MessageId;
 pub use offline_edit::{
@@ -54,6 +57,7 @@ pub use offline_edit::{
 };
 pub use partition::short_hash;
 pub use partition::{PartitionState, root_term, vector_term};
+pub use partition_set::PartitionSet;
 pub use positions::checkpoint::{
     Checkpoint, CheckpointKey, CheckpointRetention, Horizon, StoredWrites, remove_checkpoint,
 };

@@ -27,7 +27,6 @@ pub(super) async fn start(
         name: local.name.clone(),
         store: store.identity().store_id,
         peer: local.peer.clone(),
-        metered: local.metered,
         members: MemberList::new(store.clone()),
         driver: driver.clone(),
         seeds: config.seeds.clone(),

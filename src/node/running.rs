@@ -63,6 +63,8 @@ pub struct NodeCore {
     membership: JoinHandle<()>,
     /// Reads the file of cluster secrets again when it changes.
     secrets: JoinHandle<()>,
+    /// Serves the calls of other coordinators.
+    calls: JoinHandle<()>,
     checkpoints: Arc<Checkpoints>,
     /// The background loops: they trim conflicts, apply the limits of topics, delete expired
     /// key-values, count entities, write checkpoints and update the names of groups.
@@ -143,6 +145,7 @@ impl NodeCore {
         self.membership_stopping.cancel();
         let _panicked = self.membership.await;
         let _panicked = self.secrets.await;
+        let _panicked = self.calls.await;
         for running in self.loops {
             running.stop().await;
         }
@@ -237,6 +240,7 @@ impl NodeCore {
             ..ServiceOptions::from(config)
         };
         let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
+        let calls = tokio::spawn(Arc::clone(&service).serve_calls(membership_stopping.clone()));
         Ok(Self {
             name,
             peer_addr: addresses.peer_addr,
@@ -249,6 +253,7 @@ impl NodeCore {
             membership_stopping,
             membership,
             secrets,
+            calls,
             checkpoints,
             loops,
         })

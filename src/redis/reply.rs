@@ -41,6 +41,8 @@ impl From<ServiceError> for RedisError {
         }
         let word = match error {
             ServiceError::Forbidden(_) => "NOPERM",
+            ServiceError::NotReplica(_) | ServiceError::NoReplica(_) => "CLUSTERDOWN",
+            ServiceError::CrossPartition => "CROSSSLOT",
             _ => "ERR",
         };
         format!("{word} {error}").into()

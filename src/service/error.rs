@@ -12,6 +12,7 @@ use grapevine_model::{
     set::InvalidSet,
 };
 use grapevine_store::{StoreError, WriteError, is_no_space};
+use serde::{Deserialize, Serialize};
 
 use super::{AccessEnded, PositionError, preconditions::Tag};
 
@@ -19,7 +20,7 @@ use super::{AccessEnded, PositionError, preconditions::Tag};
 pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Why an operation failed. Unless a variant says otherwise, nothing was changed.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ServiceError {
     /// A part of the request cannot be read, such as a cursor or a key.
@@ -48,7 +49,7 @@ pub enum ServiceError {
     #[error("{detail}")]
     NoSuch {
         /// The part of the request.
-        field: &'static str,
+        field: String,
         /// What is missing.
         detail: String,
     },
@@ -80,7 +81,7 @@ pub enum ServiceError {
     #[error("{}", match current { Some(tag) => format!("the current tag is {tag}"), None => "the entity does not exist".to_owned() })]
     PreconditionFailed {
         /// The name of the precondition.
-        condition: &'static str,
+        condition: String,
         /// The tag of the stored entity, if it exists.
         current: Option<Tag>,
     },
@@ -98,6 +99,21 @@ pub enum ServiceError {
     /// The node cannot do this now. Another node may.
     #[error("{0}")]
     Unavailable(String),
+    /// This node does not have a partition. A coordinator then asks another replica.
+    #[error("{0}")]
+    NotReplica(String),
+    /// No replica of a partition can be reached.
+    #[error("{0}")]
+    NoReplica(String),
+    /// A replica did not respond. A write may have happened.
+    #[error("{0}")]
+    Timeout(String),
+    /// The keys of one transaction are in several partitions, and the cluster has a layout.
+    #[error(
+        "the keys of this request are in several partitions; give them one hash tag, as in \
+         {{user1}}.cart, or send them without a transaction (in redis-py: pipeline(transaction=False))"
+    )]
+    CrossPartition,
     /// The disk of the node is full.
     #[error("{0}")]
     NoSpace(String),
@@ -108,7 +124,7 @@ pub enum ServiceError {
     #[error("{detail}")]
     Behind {
         /// The part of the request that names the writes.
-        field: &'static str,
+        field: String,
         /// How many writes are missing.
         detail: String,
     },
@@ -300,6 +316,7 @@ impl From<StoreError> for ServiceError {
             }
             StoreError::EntityTooLarge { .. } => Self::too_large(None, error.to_string()),
             StoreError::Overloaded => Self::Overloaded(error.to_string()),
+            StoreError::NotReplica(_) => Self::NotReplica(error.to_string()),
             // The store has logged this already.
             StoreError::NoSpace(_) => Self::NoSpace(error.to_string()),
             error => Self::Unavailable(error.to_string()),

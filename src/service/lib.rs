@@ -32,6 +32,8 @@ pub mod search;
 mod service;
 mod session;
 mod sets;
+#[allow(dead_code, unused_imports, reason = "SKELETON")]
+mod sharding;
 mod tokens;
 mod topics;
 mod written;

@@ -3,14 +3,14 @@
 use core::fmt;
 
 use grapevine_crdt::Fence;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::ServiceError;
 
 const TAG_HEX_CHARS: usize = 32;
 
 /// The tag of what an entity shows. Two nodes that show the same have the same tag.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tag(String);
 
 impl Tag {
@@ -147,7 +147,8 @@ impl Preconditions {
     }
 }
 
-const fn failed(condition: &'static str, current: Option<Tag>) -> ServiceError {
+fn failed(condition: &'static str, current: Option<Tag>) -> ServiceError {
+    let condition = condition.to_owned();
     ServiceError::PreconditionFailed { condition, current }
 }
 

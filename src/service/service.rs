@@ -24,6 +24,7 @@ use super::{
     Caller, Checkpoints, Feed, RequestSource, ServiceError, TombstoneRetention,
     address_book::import::MAX_IMPORTS, audit, commands::SharedCommits,
     fair_semaphore::FairSemaphore, lease_sessions::StoredData, session::SessionWaiters,
+    sharding::Router,
 };
 use crate::access::{Grants, Guard, Principal, Refusal};
 
@@ -99,6 +100,8 @@ pub struct Service {
     pub(crate) checkpoints: Arc<Checkpoints>,
     pub(crate) guard: Arc<Guard>,
     pub(super) grants: Grants,
+    /// Chooses the replicas of partitions, and calls them.
+    pub(crate) router: Router,
     /// The leases, if the program keeps any.
     pub(super) leasing: Option<Leasing>,
     /// The changes that the audit log records.
@@ -165,6 +168,7 @@ impl Service {
             None => (Grants::new(store.clone()), guard),
         };
         Self {
+            router: Router::new(cluster.driver()),
             checkpoints,
             guard: Arc::new(guard),
             grants,

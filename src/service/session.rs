@@ -76,8 +76,8 @@ impl Session {
     }
 }
 
-pub(super) const fn behind(detail: String) -> ServiceError {
-    let field = FIELD;
+pub(super) fn behind(detail: String) -> ServiceError {
+    let field = FIELD.to_owned();
     ServiceError::Behind { field, detail }
 }
 

@@ -26,6 +26,9 @@ pub enum StoreError {
     /// The store is closing or has failed. It is unknown whether a write in progress is stored.
     #[error("the store is closed")]
     Closed,
+    /// This node does not have the whole partition, so it neither reads nor writes it.
+    #[error("this node has no copy of partition {0}")]
+    NotReplica(grapevine_model::PartitionId),
     /// The writer's queue stayed full for too long. The write did not happen.
     #[error("too many writes are waiting for the storage; try again later")]
     Overloaded,

@@ -293,6 +293,18 @@ impl Store {
         Ok(outcome)
     }
 
+    /// Returns the logical time: the greatest that this store has issued, received or observed.
+    #[must_use]
+    pub fn clock(&self) -> Timestamp {
+        let stored = self.snapshot().state().clock();
+        stored.max(self.inner.clock.observed())
+    }
+
+    /// Notes the logical time of another node. Later writes get later times.
+    pub fn observe(&self, time: Timestamp) {
+        self.inner.clock.observe(time);
+    }
+
     /// Ends the incarnation under which this store writes. The next write begins a new one. Nothing
     /// happens if the store gave up an incarnation a moment ago, or if the writer's queue is full:
     /// the caller will ask again.

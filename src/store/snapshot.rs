@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{Entity, Timestamp, VersionVector};
-use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId};
+use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -49,6 +49,12 @@ impl Snapshot {
     #[must_use]
     pub const fn state(&self) -> &State {
         &self.state
+    }
+
+    /// Returns [`StoreError::NotReplica`] unless the snapshot has all of `partitions` in full.
+    pub fn require(&self, partitions: PartitionSet) -> Result<(), StoreError> {
+        let missing = partitions.difference(self.state.present()).iter().next();
+        missing.map_or(Ok(()), |partition| Err(StoreError::NotReplica(partition)))
     }
 
     /// Returns the number of the last group in the snapshot. In one open store, a later snapshot

@@ -7,7 +7,9 @@ use std::{
 };
 
 use grapevine_crdt::Timestamp;
-use grapevine_model::{Cut, PARTITIONS, PartitionId, PartitionState, Root, root_term};
+use grapevine_model::{
+    Cut, PARTITIONS, PartitionId, PartitionSet, PartitionState, Root, root_term,
+};
 
 /// The number of partitions in a block. A change of one partition copies only its block and the
 /// list of blocks.
@@ -54,6 +56,12 @@ impl State {
     /// Returns all partitions, in order.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Arc<PartitionState>)> {
         PartitionId::all().map(|id| (id, self.partition(id)))
+    }
+
+    /// Returns the partitions that this node has in full, those of the system included.
+    #[must_use]
+    pub const fn present(&self) -> PartitionSet {
+        PartitionSet::ALL
     }
 
     /// Returns the version vectors of all partitions.

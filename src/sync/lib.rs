@@ -8,7 +8,7 @@ mod messages;
 mod report;
 
 pub use messages::{
-    CompactDelta, CompactFrontier, CompactState, EncodingHints, LARGE_FRAME_BYTES, MAX_FRAME_BYTES,
-    MAX_LARGE_FRAMES_BYTES, Message, PROTOCOL_VERSION, PeerInfo,
+    Channel, CompactDelta, CompactFrontier, CompactState, EncodingHints, LARGE_FRAME_BYTES,
+    MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PROTOCOL_VERSION, PeerInfo,
 };
 pub use report::{CompactCut, MAX_REPORTED, Report};

@@ -298,13 +298,22 @@ pub enum Message {
         /// The gossip datagram, not sealed.
         message: Bytes,
     },
-    /// Introduces the sender of a connection for leases. It takes the place of [`Self::Hello`].
-    LeaseHello(PeerInfo),
-    /// A message about leases. It comes only on a connection for leases.
-    Lease {
+    /// Introduces the sender of a connection for calls. It takes the place of [`Self::Hello`].
+    CallHello(PeerInfo, Channel),
+    /// A request or a response. It comes only on a connection for calls.
+    Call {
         /// The message, encoded.
         message: Bytes,
     },
     /// The newest reports of the sender and of other members.
     Reports(Vec<Report>),
+}
+
+/// The subject of the calls on a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Channel {
+    /// Leases and their voters.
+    Leases,
+    /// Requests of coordinators to replicas.
+    Replicas,
 }

@@ -31,6 +31,7 @@ mod scrub;
 mod secret;
 mod session_hops;
 mod session_order;
+mod sharding;
 mod ship;
 mod slow;
 mod topics;

@@ -86,7 +86,7 @@ fn long_summaries(partitions: usize) -> Message {
 fn noise(bytes: usize) -> Frame {
     let mut message = vec![0; bytes];
     rand::fill(&mut message[..]);
-    frame(&Message::Lease {
+    frame(&Message::Call {
         message: message.into(),
     })
 }
@@ -145,7 +145,7 @@ async fn a_push_overtakes_a_long_page((left, right): (Connection, Connection)) {
         assert!(sender.push(frame(&probe(7))));
         assert_eq!(next(&mut right).await.expect("a frame"), Some(probe(7)));
         let page = next(&mut right).await.expect("a frame");
-        assert!(matches!(page, Some(Message::Lease { .. })));
+        assert!(matches!(page, Some(Message::Call { .. })));
     };
     sending(&mut left, receiving).await;
 }

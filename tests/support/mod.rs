@@ -21,4 +21,5 @@ pub(crate) mod raw_peer;
 pub(crate) mod redis;
 pub(crate) mod responses;
 pub(crate) mod server;
+pub(crate) mod shards;
 pub(crate) mod wait;

@@ -90,6 +90,11 @@ impl SessionToken {
         current.group = current.group.max(moment.group);
     }
 
+    /// Returns the writes that the token names by their dots, for each partition.
+    pub fn writes(&self) -> impl Iterator<Item = (PartitionId, &VersionVector)> {
+        self.writes.iter().map(|(id, vector)| (*id, vector))
+    }
+
     /// Returns the moments. The node must hold everything that was held at them.
     pub fn moments(&self) -> impl Iterator<Item = Moment> + '_ {
         self.moments.values().copied()

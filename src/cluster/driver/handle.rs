@@ -17,7 +17,7 @@ use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{Collection, EntityId, Horizon, PartitionId};
 use grapevine_store::{Edit, Store};
 use grapevine_sync::{
-    PeerInfo, Report,
+    Channel, PeerInfo, Report,
     engine::{
         Divergence, Engine, EngineConfig, EvictionId, GcProgress, MAX_CLOCK_AHEAD_MS, PeerStatus,
     },
@@ -31,22 +31,23 @@ use super::{
     DriverConfig, DriverTotals, Guard, LocalPeer, MAX_CARRIED_BYTES, accept,
     accounts::TrafficStats,
     apply,
+    call_links::MAX_CALL_LINKS_WAITING,
     carried::MAX_CARRIED_WAITING,
     clocks::Clocks,
     dialer::{self, Addresses},
     event_loop::{Control, EventLoop, MemberListRead, Sources},
     guards::Guards,
-    lease_links::MAX_LEASE_LINKS_WAITING,
     partials::PartialPages,
     peers::Peers,
     scrub, serve,
     session::MAX_ROOM_OF_ALL_BYTES,
+    shards,
     shared::{Shared, UpPeers},
     strangers::Strangers,
     tasks, uplink,
 };
 use crate::{
-    RefusedStatus,
+    MemberList, RefusedStatus, ShardMap,
     transport::{Connector, Link, Listener, TrafficTotals},
 };
 
@@ -91,7 +92,7 @@ pub struct Driver {
     addresses: watch::Sender<Arc<Addresses>>,
     changes: watch::Receiver<u64>,
     carried: Arc<Mutex<Option<FallbackReceiver>>>,
-    lease_links: Arc<Mutex<Option<mpsc::Receiver<Link>>>>,
+    call_links: Arc<Mutex<[Option<mpsc::Receiver<Link>>; 2]>>,
     pub(super) tasks: TaskTracker,
 }
 
@@ -112,7 +113,8 @@ impl Driver {
         let (addresses, targets) = watch::channel(Arc::default());
         let (changes_sender, changes) = watch::channel(0);
         let (carried_sender, carried) = mpsc::channel(MAX_CARRIED_WAITING);
-        let (lease_sender, lease_links) = mpsc::channel(MAX_LEASE_LINKS_WAITING);
+        let (lease_sender, lease_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
+        let (replica_sender, replica_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
         let connector: Arc<dyn Connector> = Arc::new(connector);
         let engine = Engine::new(EngineConfig {
             store: store.identity().store_id,
@@ -132,7 +134,8 @@ impl Driver {
             strangers: Strangers::default(),
             handshakes: Arc::default(),
             carried: carried_sender,
-            lease_links: lease_sender,
+            call_links: [lease_sender, replica_sender],
+            shards: watch::Sender::default(),
             inbound: inbound_sender,
             memory: Arc::new(Semaphore::new(MAX_ROOM_OF_ALL_BYTES)),
             up: watch::Sender::new(Arc::new(UpPeers::new())),
@@ -170,6 +173,8 @@ impl Driver {
             applied,
             done,
         }));
+        shards::publish(&shared);
+        tasks.spawn(shards::run(Arc::clone(&shared)));
         tasks.spawn(scrub::run(Arc::clone(&shared)));
         tasks.spawn(accept::run(
             Arc::clone(&shared),
@@ -190,7 +195,7 @@ impl Driver {
             addresses,
             changes,
             carried: Arc::new(Mutex::new(Some(carried))),
-            lease_links: Arc::new(Mutex::new(Some(lease_links))),
+            call_links: Arc::new(Mutex::new([Some(lease_links), Some(replica_links)])),
             tasks,
         }
     }
@@ -279,12 +284,22 @@ impl Driver {
         carried.take()
     }
 
-    /// Returns the channel of the connections for leases that other nodes open. Returns `None`
+    /// Returns the connections that other nodes open for the calls of `channel`. Returns `None`
     /// after the first call.
     #[must_use]
-    pub fn lease_links(&self) -> Option<mpsc::Receiver<Link>> {
-        let links = self.lease_links.lock();
-        links.unwrap_or_else(PoisonError::into_inner).take()
+    pub fn call_links(&self, channel: Channel) -> Option<mpsc::Receiver<Link>> {
+        let links = self.call_links.lock();
+        links.unwrap_or_else(PoisonError::into_inner)[channel as usize].take()
+    }
+
+    /// Returns the shard map, which is `None` until the cluster has a layout.
+    #[must_use]
+    pub fn shards(&self) -> watch::Receiver<Option<Arc<ShardMap>>> {
+        self.shared.shards.subscribe()
+    }
+
+    pub(crate) fn member_list(&self) -> MemberList {
+        MemberList::new(self.shared.store.clone())
     }
 
     /// Sends a probe to every peer that is up. Dropped if the driver is busy.

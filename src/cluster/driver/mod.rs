@@ -20,13 +20,14 @@
 //!
 //! Gossip messages that are too large for a datagram pass through unread (`carried`). With a
 //! cluster secret, a connection must prove that it has the secret before the handshake. `strangers`
-//! lists those that failed. Connections for leases are handed to the layer above (`lease_links`).
+//! lists those that failed. Connections for calls are handed to the layer above (`call_links`).
 //!
 //! This module does not know gossip, the member list, HTTP, or the meaning of messages.
 
 mod accept;
 mod accounts;
 mod apply;
+mod call_links;
 mod carried;
 mod clocks;
 mod config;
@@ -36,12 +37,12 @@ mod event_loop;
 mod guards;
 mod handle;
 mod handshakes;
-mod lease_links;
 mod partials;
 mod peers;
 mod scrub;
 mod serve;
 mod session;
+mod shards;
 mod shared;
 mod strangers;
 mod tasks;

@@ -12,17 +12,17 @@ use std::{
 use grapevine_crdt::ReplicaId;
 use grapevine_secret::Fingerprint;
 use grapevine_sync::{
-    Message, PeerInfo,
+    Channel, Message, PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Refusal, check_hello},
 };
 use tokio::{sync::Semaphore, time::timeout};
 use uuid::Uuid;
 
 use super::{
+    call_links,
     clocks::base_ms,
     dialer::GOOD_AFTER,
     handshakes::HandshakePermit,
-    lease_links,
     shared::{Inbound, LinkId, Shared},
     strangers::host,
 };
@@ -47,7 +47,7 @@ static NEXT_LINK: AtomicU64 = AtomicU64::new(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     Data,
-    Leases,
+    Calls(Channel),
 }
 
 /// How a session ended.
@@ -116,10 +116,10 @@ pub(super) async fn run(
             return SessionEnd::Refused;
         }
     };
-    if handshake.purpose == Purpose::Leases {
+    if let Purpose::Calls(channel) = handshake.purpose {
         drop(waiting);
         let (peer, since) = (handshake.theirs.replica, Instant::now());
-        lease_links::hand_over(shared, handshake).await;
+        call_links::hand_over(shared, handshake, channel).await;
         return SessionEnd::Closed {
             peer,
             lasted: since.elapsed(),
@@ -202,10 +202,10 @@ pub(super) struct Handshake {
 }
 
 impl Handshake {
-    /// Returns the link for leases, with the introduction of the peer.
+    /// Returns the link for calls, with the introduction of the peer.
     pub(super) fn into_link(mut self) -> (PeerInfo, Link) {
         self.receiver.trust();
-        self.receiver.end_after(lease_links::SILENT_AFTER);
+        self.receiver.end_after(call_links::SILENT_AFTER);
         let link = Link {
             sender: self.sender,
             receiver: self.receiver,
@@ -317,7 +317,7 @@ async fn exchange_hello(
     let local_hello = shared.hello().ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
         Purpose::Data => Message::Hello(local_hello.clone()),
-        Purpose::Leases => Message::LeaseHello(local_hello.clone()),
+        Purpose::Calls(channel) => Message::CallHello(local_hello.clone(), channel),
     };
     sender.send_control(Frame::encode(&hello)?);
     let first = timeout(shared.config.handshake_timeout, receiver.receive())
@@ -326,7 +326,7 @@ async fn exchange_hello(
     let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
     let (mut theirs, purpose) = match message {
         Message::Hello(theirs) => (theirs, purpose),
-        Message::LeaseHello(theirs) => (theirs, Purpose::Leases),
+        Message::CallHello(theirs, channel) => (theirs, Purpose::Calls(channel)),
         _ => return Err(HandshakeError::NoHello),
     };
     // The peer read its clock at some moment of the handshake. As far as a slow link explains that
@@ -339,9 +339,11 @@ async fn exchange_hello(
         ..local_hello
     };
     let checked = check_hello(&ours, &theirs, shared.config.max_clock_skew_ms);
-    if purpose == Purpose::Leases {
+    if let Purpose::Calls(channel) = purpose {
         match checked {
-            Ok(()) | Err(Refusal::WallClock { .. } | Refusal::LogicalClock { .. }) => {}
+            Ok(()) => {}
+            Err(Refusal::WallClock { .. } | Refusal::LogicalClock { .. })
+                if channel == Channel::Leases => {}
             Err(refusal) => return Err(refusal.into()),
         }
         return Ok((ours, theirs, purpose, base_ms(now)));

@@ -25,7 +25,10 @@ use super::{
     DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, clocks::Clocks, guards::Guards,
     handshakes::Handshakes, partials::PartialPages, strangers::Strangers,
 };
-use crate::transport::{Link, LinkSender};
+use crate::{
+    ShardMap,
+    transport::{Link, LinkSender},
+};
 
 /// Identifies a link while the driver runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,8 +83,10 @@ pub(super) struct Shared {
     pub(super) handshakes: Arc<Handshakes>,
     /// Gossip messages from peers, each with the address at which its sender listens for peers.
     pub(super) carried: mpsc::Sender<(SocketAddr, Bytes)>,
-    /// Accepted connections for leases.
-    pub(super) lease_links: mpsc::Sender<Link>,
+    /// Accepted connections for calls, for each channel.
+    pub(super) call_links: [mpsc::Sender<Link>; 2],
+    /// The shard map; `None` without a layout.
+    pub(super) shards: watch::Sender<Option<Arc<ShardMap>>>,
     pub(super) inbound: mpsc::Sender<Inbound>,
     /// The memory for received messages of all links that are not stored yet.
     pub(super) memory: Arc<Semaphore>,

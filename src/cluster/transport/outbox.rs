@@ -389,7 +389,7 @@ mod tests {
 
     fn frame(bytes: usize) -> Frame {
         let message = vec![7; bytes].into();
-        Frame::encode(&Message::Lease { message }).expect("a short message")
+        Frame::encode(&Message::Call { message }).expect("a short message")
     }
 
     #[test]

@@ -164,7 +164,7 @@ pub(super) fn run_unmerge(
         }
         let cells = history::restore(edit.entity, last.as_ref(), stamp(edit, None));
         let mut cells = cells.filter(|_| was_merged).ok_or(ServiceError::NoSuch {
-            field: "other",
+            field: "other".to_owned(),
             detail: "the other contact was not merged into this one, or is forgotten".to_owned(),
         })?;
         trash::hide_deleted_groups(edit, &mut cells)?;
@@ -195,5 +195,6 @@ pub(super) fn undo_merge(
 
 fn no_other(field: &'static str) -> ServiceError {
     let detail = "the other contact does not exist".to_owned();
+    let field = field.to_owned();
     ServiceError::NoSuch { field, detail }
 }

@@ -94,7 +94,7 @@ impl Service {
         Err(match behind {
             _ if !may_come => PositionError::Gone.into(),
             ServiceError::Behind { detail, .. } => ServiceError::Behind {
-                field: "since",
+                field: "since".to_owned(),
                 detail,
             },
             other => other,

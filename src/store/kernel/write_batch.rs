@@ -464,7 +464,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     }
 
     /// Raises the clock's high-water mark.
-    pub(super) fn observe(&mut self, time: Timestamp) {
+    pub(crate) fn observe(&mut self, time: Timestamp) {
         self.state.observe(time);
     }
 }

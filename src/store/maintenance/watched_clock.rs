@@ -1,10 +1,14 @@
 //! The clocks of a store, with a [`ClockWatch`] that every caller updates.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Instant,
 };
 
+use grapevine_crdt::Timestamp;
 use grapevine_util::clock::WallClock;
 
 use crate::ClockWatch;
@@ -14,6 +18,8 @@ pub(crate) struct WatchedClock {
     clock: Arc<dyn WallClock>,
     started: Instant,
     watch: Mutex<ClockWatch>,
+    /// The greatest logical time that another node sent without data.
+    observed: AtomicU64,
 }
 
 impl WatchedClock {
@@ -22,6 +28,7 @@ impl WatchedClock {
             clock,
             started: Instant::now(),
             watch: Mutex::default(),
+            observed: AtomicU64::new(0),
         };
         watched.sample();
         watched
@@ -40,6 +47,14 @@ impl WatchedClock {
     pub(crate) fn sample(&self) {
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
         watch.sample(self.clock.unix_ms(), self.monotonic_ms());
+    }
+
+    pub(crate) fn observe(&self, time: Timestamp) {
+        self.observed.fetch_max(time.as_u64(), Ordering::AcqRel);
+    }
+
+    pub(crate) fn observed(&self) -> Timestamp {
+        Timestamp::from_u64(self.observed.load(Ordering::Acquire))
     }
 
     fn monotonic_ms(&self) -> u64 {

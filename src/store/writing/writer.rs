@@ -145,6 +145,7 @@ impl Writer {
         let mut next = Some(first);
         while let Some(mut write) = next.take() {
             let before = write_batch.steps();
+            write_batch.observe(self.clock.observed());
             write.decide(&mut write_batch, &mut self.incarnation, now);
             local.resize(local.len() + write_batch.steps() - before, write.is_local());
             writes.push(write);

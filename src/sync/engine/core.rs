@@ -251,8 +251,8 @@ impl Engine {
         message: Message,
     ) -> Result<(), Violation> {
         match message {
-            Message::Hello(_) | Message::LeaseHello(_) => return Err(Violation::Hello),
-            Message::Gossip { .. } | Message::Lease { .. } => {}
+            Message::Hello(_) | Message::CallHello(..) => return Err(Violation::Hello),
+            Message::Gossip { .. } | Message::Call { .. } => {}
             Message::Probe { root } => self.on_probe(step, sender, root),
             Message::InSync { root } => {
                 self.record_comparison(step, sender, root);

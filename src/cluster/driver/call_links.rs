@@ -1,17 +1,17 @@
-//! Connections for leases. They are opened and checked like those for data, and then handed to the
+//! Connections for calls. They are opened and checked like those for data, and then handed to the
 //! layer above, which alone knows what is said on them.
 //!
-//! They do not depend on the clocks of the two nodes, because leases do not. Both sides send
-//! keep-alives often, and end the connection after a short silence. So their users soon notice a
+//! Those for leases do not depend on the clocks of the two nodes, because leases do not. Both sides
+//! send keep-alives often, and end the connection after a short silence. So their users soon notice a
 //! network partition, and can wait for a reply for any time.
 //!
-//! Invariants: at most [`MAX_LEASE_LINKS_WAITING`] of them wait to be taken. They end with the
+//! Invariants: at most [`MAX_CALL_LINKS_WAITING`] of them wait to be taken. They end with the
 //! driver, and when the secret that seals them is no longer accepted.
 
 use std::{sync::Arc, time::Duration};
 
 use grapevine_secret::Fingerprint;
-use grapevine_sync::PeerInfo;
+use grapevine_sync::{Channel, PeerInfo};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -21,16 +21,20 @@ use super::{
 };
 use crate::transport::{Frame, Link, LinkSender, Role};
 
-/// Maximum number of accepted connections for leases that wait to be taken.
-pub(super) const MAX_LEASE_LINKS_WAITING: usize = 64;
+/// Maximum number of accepted connections of one channel that wait to be taken.
+pub(super) const MAX_CALL_LINKS_WAITING: usize = 64;
 
 const KEEP_ALIVE_PERIOD: Duration = Duration::from_millis(500);
 /// A node that sent nothing for this long is disconnected.
 pub(super) const SILENT_AFTER: Duration = Duration::from_millis(1_500);
 
 impl Driver {
-    /// Opens a connection for leases to the node that listens at `address`.
-    pub async fn dial_for_leases(&self, address: &str) -> Result<(PeerInfo, Link), String> {
+    /// Opens a connection for calls to the node that listens at `address`.
+    pub async fn dial_for_calls(
+        &self,
+        address: &str,
+        channel: Channel,
+    ) -> Result<(PeerInfo, Link), String> {
         let shared = &self.shared;
         let mut refused = String::new();
         // While the secrets of the cluster are being changed, the other node may not accept our
@@ -41,7 +45,7 @@ impl Driver {
             let connected = connected.map_err(|_| "connecting took too long".to_owned())?;
             let connection = connected.map_err(|error| error.to_string())?;
             let role = Role::Dialled { attempt };
-            match establish(shared, connection, role, Purpose::Leases).await {
+            match establish(shared, connection, role, Purpose::Calls(channel)).await {
                 Ok(handshake) => return Ok(self.guarded(handshake)),
                 Err(error) => refused = error.to_string(),
             }
@@ -60,12 +64,12 @@ impl Driver {
 }
 
 /// Hands an accepted connection to the layer above, and returns when it has ended.
-pub(super) async fn hand_over(shared: &Shared, handshake: Handshake) {
+pub(super) async fn hand_over(shared: &Shared, handshake: Handshake, channel: Channel) {
     let sealed_with = handshake.sealed_with;
     let (_, link) = handshake.into_link();
     let sender = link.sender.clone();
-    if shared.lease_links.try_send(link).is_err() {
-        tracing::debug!("closed a connection for leases: too many wait, or nobody takes them");
+    if shared.call_links[channel as usize].try_send(link).is_err() {
+        tracing::debug!("closed a connection for calls: too many wait, or nobody takes them");
         sender.abort();
         return;
     }

@@ -1,0 +1,104 @@
+//! Responds to the calls of other nodes.
+//!
+//! Invariants: at most [`MAX_CONNECTIONS`] nodes are connected. At most [`MAX_CALLS`] calls of one
+//! node run at the same time, and their requests have at most [`MAX_CALLS_BYTES`]. A call ends when
+//! its caller stops waiting.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+use bytes::Bytes;
+use tokio::{
+    sync::{Semaphore, mpsc},
+    task::AbortHandle,
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{client::lock, envelope::Envelope};
+use crate::transport::Link;
+
+/// Maximum number of nodes that are connected on one channel.
+pub const MAX_CONNECTIONS: usize = 1_024;
+/// Maximum number of calls of one node that run at the same time.
+pub const MAX_CALLS: usize = 4_096;
+/// Maximum number of bytes of their requests. A larger request runs alone.
+pub const MAX_CALLS_BYTES: usize = 64 * 1_024 * 1_024;
+
+/// Runs the calls of one channel.
+#[async_trait::async_trait]
+pub trait CallHandler: Send + Sync + 'static {
+    /// Returns the response to `request`. The future is dropped if the caller stops waiting.
+    async fn handle(&self, request: Bytes) -> Bytes;
+}
+
+/// The calls of one node that are running.
+type InFlightCalls = Arc<Mutex<BTreeMap<u64, AbortHandle>>>;
+
+/// Serves the connections of `incoming` until `stopping` is cancelled.
+pub async fn serve(
+    mut incoming: mpsc::Receiver<Link>,
+    handler: Arc<dyn CallHandler>,
+    stopping: CancellationToken,
+) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let tasks = TaskTracker::new();
+    while let Some(Some(link)) = stopping.run_until_cancelled(incoming.recv()).await {
+        let Ok(permit) = permits.clone().try_acquire_owned() else {
+            link.sender.abort();
+            continue;
+        };
+        let (handler, stopping) = (handler.clone(), stopping.clone());
+        tasks.spawn(async move {
+            serve_link(link, &handler, &stopping).await;
+            drop(permit);
+        });
+    }
+    tasks.close();
+    tasks.wait().await;
+}
+
+async fn serve_link(mut link: Link, handler: &Arc<dyn CallHandler>, stopping: &CancellationToken) {
+    let running = InFlightCalls::default();
+    let memory = Arc::new(Semaphore::new(MAX_CALLS_BYTES));
+    while let Some(Ok(Some(received))) = stopping.run_until_cancelled(link.receiver.receive()).await
+    {
+        match Envelope::from_message(&received.message) {
+            Some(Envelope::Cancel(number)) => {
+                if let Some(cancelled) = lock(&running).remove(&number) {
+                    cancelled.abort();
+                }
+            }
+            Some(Envelope::Request(number, request)) => {
+                let bytes = u32::try_from(request.len().min(MAX_CALLS_BYTES)).unwrap_or(u32::MAX);
+                let permit = memory.clone().try_acquire_many_owned(bytes).ok();
+                let mut calls = lock(&running);
+                let Some(permit) = permit.filter(|_| calls.len() < MAX_CALLS) else {
+                    let _ended = Envelope::Busy(number).send(&link.sender);
+                    continue;
+                };
+                let (handler, sender) = (handler.clone(), link.sender.clone());
+                let in_flight = running.clone();
+                let task = tokio::spawn(async move {
+                    let response = handler.handle(request).await;
+                    drop(permit);
+                    lock(&in_flight).remove(&number);
+                    // The caller learns of a lost response from the end of the connection.
+                    if Envelope::Response(number, response).send(&sender).is_err() {
+                        sender.abort();
+                    }
+                });
+                calls.insert(number, task.abort_handle());
+            }
+            Some(Envelope::Response(..) | Envelope::Busy(_)) | None => {
+                tracing::debug!(peer = link.remote, "a call cannot be read");
+                break;
+            }
+        }
+    }
+    for (_, running) in std::mem::take(&mut *lock(&running)) {
+        running.abort();
+    }
+    link.sender.abort();
+}

@@ -1,0 +1,110 @@
+//! Chooses the replica that serves a partition for this coordinator.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use grapevine_cluster::{
+    ShardMap,
+    calls::{CallClient, CallError, Callee, Channel},
+    driver::Driver,
+};
+use grapevine_model::{PartitionId, PartitionSet};
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use crate::{Service, ServiceError};
+
+/// The replicas that serve the partitions of a request, each with its partitions.
+pub(crate) type Routes = BTreeMap<Uuid, PartitionSet>;
+
+/// Chooses replicas, and has the connections to them.
+pub(crate) struct Router {
+    pub(super) client: Option<CallClient>,
+    shards: watch::Receiver<Option<Arc<ShardMap>>>,
+    pub(super) service: OnceLock<Weak<Service>>,
+}
+
+impl Router {
+    /// Without a driver, the node has no peers and no layout.
+    pub(crate) fn new(driver: Option<&Driver>) -> Self {
+        Self {
+            client: driver.map(|driver| CallClient::new(driver.clone(), Channel::Replicas)),
+            shards: driver.map_or_else(|| watch::channel(None).1, Driver::shards),
+            service: OnceLock::new(),
+        }
+    }
+
+    /// Returns true if the cluster has a layout. That never changes back.
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.shards.borrow().is_some()
+    }
+
+    /// Returns the shard map; `None` without a layout.
+    pub(crate) fn map(&self) -> Option<Arc<ShardMap>> {
+        self.shards.borrow().clone()
+    }
+
+    /// Returns a channel that changes with the shard map.
+    pub(crate) fn changes(&self) -> watch::Receiver<Option<Arc<ShardMap>>> {
+        self.shards.clone()
+    }
+
+    /// Returns the replicas of a partition in the order in which a request tries them.
+    pub(crate) fn candidates(&self, partition: PartitionId) -> Vec<Uuid> {
+        let map = self.map();
+        map.map_or_else(Vec::new, |map| map.replicas(partition))
+    }
+
+    /// Chooses one replica for each of `partitions`, but none of `failed`.
+    pub(crate) fn route(
+        &self,
+        partitions: PartitionSet,
+        failed: &[Uuid],
+    ) -> Result<Routes, ServiceError> {
+        let mut routes = Routes::new();
+        for partition in partitions.iter() {
+            let mut candidates = self.candidates(partition).into_iter();
+            let replica = candidates.find(|replica| !failed.contains(replica));
+            let replica = replica.ok_or_else(|| self.no_replica(partition))?;
+            routes.entry(replica).or_default().insert(partition);
+        }
+        Ok(routes)
+    }
+
+    /// Returns the error for a partition that no replica serves. It names the owners.
+    pub(crate) fn no_replica(&self, partition: PartitionId) -> ServiceError {
+        let map = self.map();
+        let owners = map.iter().flat_map(|map| map.layout.owners(partition));
+        let names: Vec<&str> = owners.map(|owner| owner.name.as_str()).collect();
+        ServiceError::NoReplica(format!(
+            "no replica of partition {partition} can be reached; its owners are {}",
+            names.join(", ")
+        ))
+    }
+
+    /// Sends an encoded request. An error comes with the name of the node.
+    pub(super) async fn send(
+        &self,
+        store: Uuid,
+        request: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, (String, CallError)> {
+        let map = self.map();
+        let node = map.as_ref().and_then(|map| map.nodes.get(&store));
+        let name = node.map_or("a member", |node| &node.name);
+        let peer = node.map_or("", |node| &node.peer);
+        let response = match &self.client {
+            Some(client) => {
+                client
+                    .call(Callee { name, store, peer }, request, within)
+                    .await
+            }
+            None => Err(CallError::NotRun("this node has no peers".to_owned())),
+        };
+        response.map_err(|error| (name.to_owned(), error))
+    }
+}

@@ -1,0 +1,1 @@
+//! Clusters with a layout, and writes that ask for several disks.

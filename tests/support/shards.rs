@@ -1,0 +1,93 @@
+//! Sharded clusters in the test's own process.
+
+use std::convert::Infallible;
+
+use grapevine_model::{Layout, LayoutMember, PartitionId, PartitionSet};
+use grapevine_node::Node;
+
+use super::{
+    nodes::{Site, close, secrets, start},
+    wait::eventually,
+};
+
+/// Some nodes with a layout, and one more that has no partition.
+pub(crate) struct Shards {
+    /// The node of weight 0. It is the seed of the others.
+    pub(crate) gateway: Node,
+    pub(crate) replicas: Vec<Node>,
+    pub(crate) site: Site,
+}
+
+impl Shards {
+    /// Starts `count` replicas, with `copies` owners for each partition.
+    pub(crate) async fn start(count: usize, copies: u8) -> Self {
+        let site = Site::new();
+        let config = |name: &str, seeds: &[&Node]| {
+            let mut config = site.config(name, seeds);
+            config.cluster_secrets = secrets();
+            config
+        };
+        let gateway = start(config("gateway", &[])).await;
+        let mut replicas = Vec::new();
+        for index in 0..count {
+            replicas.push(start(config(&format!("shard{index}"), &[&gateway])).await);
+        }
+        apply(&replicas.iter().collect::<Vec<_>>(), &[&gateway], copies).await;
+        Self {
+            gateway,
+            replicas,
+            site,
+        }
+    }
+
+    pub(crate) async fn close(mut self) {
+        self.replicas.insert(0, self.gateway);
+        close(self.replicas).await;
+    }
+}
+
+/// Applies a layout in which `owners` take turns as primaries, and `others` own nothing. Waits until
+/// all nodes know that the partitions have moved.
+pub(crate) async fn apply(owners: &[&Node], others: &[&Node], copies: u8) {
+    let member = |node: &&Node, weight| LayoutMember {
+        store: node.store().identity().store_id,
+        name: node.name().to_owned(),
+        zone: String::new(),
+        weight,
+    };
+    let members = owners.iter().map(|node| member(node, 100));
+    let owners_of = |partition: PartitionId| {
+        let turns = (0..usize::from(copies)).map(|copy| (partition.index() + copy) % owners.len());
+        let indexes = turns.map(|index| u16::try_from(index).expect("there are few nodes"));
+        indexes.collect()
+    };
+    let layout = Layout {
+        replication_factor: copies,
+        members: members
+            .chain(others.iter().map(|it| member(it, 0)))
+            .collect(),
+        owners: PartitionId::user_partitions().map(owners_of).collect(),
+        accepted_loss: PartitionSet::EMPTY,
+    };
+    let stored = layout.clone();
+    let write = owners[0].store().write(Layout::entity_id(), move |edit| {
+        Ok::<_, Infallible>((vec![stored.to_cell(edit.dot, edit.time)], ()))
+    });
+    write.await.expect("the layout is stored");
+    for node in owners.iter().chain(others) {
+        let shards = node.cluster().driver().expect("a node has one").shards();
+        eventually("the partitions on their owners", async || {
+            let map = shards
+                .borrow()
+                .clone()
+                .filter(|map| *map.layout == layout)?;
+            let is_settled = |member: &LayoutMember| {
+                let owned = layout.partitions_of(member.store);
+                let node = map.nodes.get(&member.store);
+                node.is_some_and(|node| node.is_up && node.present.includes(owned))
+            };
+            layout.members.iter().all(is_settled).then_some(())
+        })
+        .await;
+    }
+}
