@@ -43,6 +43,7 @@ export class LocalCopy extends EventTarget {
   #collections;
   #prefix;
   #maxEntities;
+  #downloadAfter;
   #channel;
   #uploader;
   /** Ends the synchronization. */
@@ -64,15 +65,15 @@ export class LocalCopy extends EventTarget {
   /**
    * Opens the copy `name`, and keeps it synchronized until it is closed.
    * @param {Grapevine} client
-   * @param {{ name?: string, collections?: string[], prefix?: string, maxEntities?: number }}
-   *   [options] `prefix` limits the copy to keys that begin with it, and `maxEntities` is the limit
-   *   of each collection.
+   * @param {{ name?: string, collections?: string[], prefix?: string, maxEntities?: number,
+   *   downloadAfter?: Promise<unknown> }} [options] `prefix` limits the copy to keys that begin with
+   *   it, and `maxEntities` is the limit of each collection. Downloads wait for `downloadAfter`.
    */
   static async open(client, options = {}) {
     const { name = "grapevine", collections = ["contacts", "counters", "kv", "maps", "sets"] } =
       options;
-    const { prefix = "", maxEntities = MAX_ENTITIES } = options;
-    const settings = { name, collections, prefix, maxEntities };
+    const { prefix = "", maxEntities = MAX_ENTITIES, downloadAfter } = options;
+    const settings = { name, collections, prefix, maxEntities, downloadAfter };
     const copy = new LocalCopy(client, await openDatabase(name), settings);
     await copy.#count();
     copy.#keepInSync();
@@ -82,9 +83,10 @@ export class LocalCopy extends EventTarget {
   /**
    * @param {Grapevine} client
    * @param {IDBDatabase} database
-   * @param {{ name: string, collections: string[], prefix: string, maxEntities: number }} options
+   * @param {{ name: string, collections: string[], prefix: string, maxEntities: number,
+   *   downloadAfter?: Promise<unknown> }} options
    */
-  constructor(client, database, { name, collections, prefix, maxEntities }) {
+  constructor(client, database, { name, collections, prefix, maxEntities, downloadAfter }) {
     super();
     this.#client = client;
     this.#database = database;
@@ -92,6 +94,7 @@ export class LocalCopy extends EventTarget {
     this.#collections = collections;
     this.#prefix = prefix;
     this.#maxEntities = maxEntities;
+    this.#downloadAfter = downloadAfter;
     this.#channel = new BroadcastChannel(`grapevine ${name}`);
     this.#channel.onmessage = () => this.#count().then(() => this.#emit("change"));
     // Another tab deletes the copy.
@@ -326,6 +329,7 @@ export class LocalCopy extends EventTarget {
         !this.state.isOnline && (await this.edits()).some((edit) => edit.collection === "counters");
       if (needsProbe) await this.#client.request("GET", "/healthz", { signal });
       while (await this.#send());
+      await this.#downloadAfter;
       const areComplete = await Promise.all(
         this.#collections.map((collection) => {
           const scope = { collection, prefix: this.#prefix, maxEntities: this.#maxEntities };

@@ -46,9 +46,9 @@ function emitChange() {
   changes.dispatchEvent(new Event("change"));
 }
 
-/** Opens the copy, and finds the other members. */
-export async function open() {
-  copy = await LocalCopy.open(grapevine).catch(() => undefined);
+/** Opens the copy, and finds the other members. @param {Promise<unknown>} downloadAfter */
+export async function open(downloadAfter) {
+  copy = await LocalCopy.open(grapevine, { downloadAfter }).catch(() => undefined);
   let wasOnline = copy?.state.isOnline;
   copy?.addEventListener("change", emitChange);
   copy?.addEventListener("state", () => {

@@ -1,7 +1,7 @@
 // Starts the page.
 import { App } from "./app.js";
 import { grapevine, open } from "./data.js";
-import { lazy, lazyModules } from "./lazy.js";
+import { lazy, lazyModules, preload } from "./lazy.js";
 import { LANGUAGES, language, t } from "./texts.js";
 import { html, notify } from "./ui.js";
 import { render } from "./vendor/preact.js";
@@ -15,7 +15,8 @@ if (view === "setup") {
   history.replaceState(null, "", "#/setup");
   render(html`<${Setup} token=${token} />`, document.body);
 } else {
-  await open();
+  // A copy of the contacts is of no use without these views, and its download must not delay them.
+  await open(preload("contact", "contact_form"));
   render(html`<${App} />`, document.body);
   // Without a service worker, the page loads the other views now, while its node can be reached.
   keepForOffline().catch(() => Promise.allSettled(lazyModules.map((path) => import(path))));

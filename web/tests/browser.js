@@ -19,7 +19,7 @@ export function startBrowser() {
  * Opens a node's page as a new person, with a browser profile of their own.
  * @param {import("playwright-core").Browser} browser
  * @param {string} url
- * @param {{ width?: number, colorScheme?: "light" | "dark", locale?: string, height?: number, token?: string, timezoneId?: string }} [options]
+ * @param {{ width?: number, colorScheme?: "light" | "dark", locale?: string, height?: number, token?: string, timezoneId?: string, serviceWorkers?: "block" }} [options]
  *   With `token`, the person is signed in.
  */
 export async function visit(browser, url, { width = 1300, height = 800, token, ...options } = {}) {

@@ -45,6 +45,7 @@ export default {
     "too-large": "This is too large.",
     "insufficient-storage": "The disk of the node is full.",
     "clock-off": "The clock of the node is wrong, so it takes no writes.",
+    notLoaded: "This part of the page is not loaded yet. It opens when the network is back.",
     inDoubt: "The answer was lost. Check whether the change is there before you repeat it.",
     storage:
       "This browser keeps no data for this page, so contacts and maps cannot be edited here. A private window can be the reason.",

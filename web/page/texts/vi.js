@@ -46,6 +46,7 @@ export default {
     "too-large": "Dữ liệu quá lớn.",
     "insufficient-storage": "Ổ đĩa của nút đã đầy.",
     "clock-off": "Đồng hồ của nút bị sai, nên nút không nhận thay đổi.",
+    notLoaded: "Phần này của trang chưa được tải. Trang sẽ tự mở khi có mạng trở lại.",
     inDoubt: "Không nhận được trả lời. Hãy kiểm tra xem thay đổi đã có chưa trước khi làm lại.",
     storage:
       "Trình duyệt không lưu dữ liệu cho trang này, nên không thể sửa danh bạ và bản ghi ở đây. Có thể do cửa sổ riêng tư.",
