@@ -98,6 +98,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not caught up with its peers since its start"
+      - alert: GrapevinePartitionsUnreachable
+        expr: grapevine_partitions_unreachable > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no replica of {{ $value }} partitions"
+      - alert: GrapevineUnderReplicated
+        expr: grapevine_partitions_under_replicated > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reaches too few replicas of {{ $value }} partitions"
+      - alert: GrapevineRebalanceStuck
+        expr: grapevine_partitions_moving > 0 and changes(grapevine_partitions_moving[30m]) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees no progress for {{ $value }} moving partitions"
       - alert: GrapevineNoLeaseLeader
         # Every member knows the voters, so this also fires if all voters are lost.
         expr: max without (instance) (grapevine_lease_voters) > 0 and max without (instance) (grapevine_lease_has_leader) == 0

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::ShardingStatus;
+
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
@@ -12,6 +14,9 @@ pub struct ClusterStatus {
     pub node: NodeStatus,
     /// All members. The node that answers is one of them.
     pub members: Vec<Member>,
+    /// The state of the partitions; null without a layout.
+    #[schema(required)]
+    pub sharding: Option<ShardingStatus>,
     /// Peers that the node refuses, with the reason.
     pub refused: Vec<RefusedPeer>,
     /// Names that more than one node uses.
@@ -62,7 +67,8 @@ pub struct Member {
     pub peer: String,
     /// True if connections lead to the member, directly or through other members.
     pub alive: bool,
-    /// Whether it holds the same data as the node that answers, by digest.
+    /// Whether it holds the same data as the node that answers, by digest. With a layout, only the
+    /// partitions that both have count.
     pub agrees: bool,
     /// How many writes of the answering node this member lacked when it last reported; null if it
     /// has not reported yet.

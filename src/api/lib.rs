@@ -13,6 +13,7 @@ mod export;
 mod import;
 mod invalid_field;
 mod kv;
+mod layout;
 mod leases;
 mod live;
 mod maps;
@@ -48,6 +49,10 @@ pub use import::{
 };
 pub use invalid_field::InvalidField;
 pub use kv::{AddBody, KeyEntry, Number};
+pub use layout::{
+    ClusterLayout, LayoutBlock, MemberMoves, MemberPartitions, RebalanceBody, RebalancePlan,
+    ShardingStatus,
+};
 pub use leases::{
     AcquireBody, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody, Voter, Voters,
     VotersBody,

@@ -1,5 +1,7 @@
 //! `grapevine cluster`: shows the members, waits for convergence, and removes members.
 
+mod layout;
+
 use std::time::Duration;
 
 use anyhow::bail;
@@ -25,7 +27,7 @@ const MAX_WAIT: Duration = Duration::from_secs(60);
 /// How often the command counts the live members.
 const MEMBERS_PERIOD: Duration = Duration::from_millis(100);
 
-/// Show the cluster, wait for it, and remove members
+/// Show the cluster, wait for it, shard it, and remove members
 #[derive(Debug, Args)]
 pub(super) struct Cluster {
     #[command(flatten)]
@@ -44,6 +46,18 @@ enum Action {
     /// List the members
     #[command(after_help = "Example:\n  grapevine cluster members --json")]
     Members,
+    /// Show the partitions of each member, the progress of a rebalance, and the nodes to back up
+    #[command(after_help = "Example:\n  grapevine cluster layout")]
+    Layout,
+    /// Spread the data over the members, so that each stores only a part
+    ///
+    /// Run it again after you have added or removed nodes, or changed a zone or a weight. A refused
+    /// rebalance moves nothing. The partitions keep moving if you stop the command.
+    #[command(
+        after_help = "Examples:\n  grapevine cluster rebalance --replication-factor 3 --dry-run\n  \
+            grapevine cluster rebalance"
+    )]
+    Rebalance(layout::Rebalance),
     /// Remove a member that will not come back, so that garbage collection does not wait for it
     ///
     /// If several members have the same name, removes those that are not alive.
@@ -56,6 +70,9 @@ enum Action {
     ///
     /// After that, the node refuses writes and answers reads until you stop it. Exit code 1 means
     /// that the node could not leave. It is then a normal member, as before.
+    ///
+    /// In a sharded cluster, the command first rebalances without the node, and waits for that
+    /// without a time limit. `cluster rebalance` gives a node that stays its share again.
     #[command(after_help = "Example:\n  grapevine cluster leave --node http://ship:7801 --for 60")]
     Leave {
         /// Time limit for the members to get the data, in seconds
@@ -147,6 +164,10 @@ impl Cluster {
                     output.line(&members(&status.members))?;
                 }
             }
+            Action::Layout => {
+                output.emit(&client.cluster().layout().await?, layout::layout_text)?;
+            }
+            Action::Rebalance(rebalance) => rebalance.run(&client, &mut output).await?,
             Action::Forget { member } => {
                 for replica in replicas(&client, &member).await? {
                     client.cluster().forget(&replica).await?;
@@ -161,6 +182,7 @@ impl Cluster {
                 let [node] = &client.each_node()?[..] else {
                     bail!("give exactly one --node: the node that leaves");
                 };
+                layout::hand_over(node).await?;
                 node.cluster().leave(Duration::from_secs(seconds)).await?;
                 output.emit(&json!({ "left": true }), |_| {
                     "the node has left the cluster; stop it when no client reads from it".to_owned()
@@ -314,6 +336,9 @@ fn status_text(status: &ClusterStatus) -> String {
     );
     if status.members.len() > 1 {
         text.extend(["\n\n", &transfers(&status.members)]);
+    }
+    if let Some(sharding) = &status.sharding {
+        text.extend(["\n\n", &layout::sharding_text(sharding)]);
     }
     if let Some(fault) = &node.clock_fault {
         text.push_str("\n\nrefuses writes: ");

@@ -7,16 +7,18 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use clap::Args;
 use comfy_table::{Table, presets};
+use grapevine_api::RebalanceBody;
 use grapevine_config::{
     ConfigError, Layers, LogConfig, NodeConfig, Origin, Setting, logging::Logging,
 };
 use grapevine_lease::{Token, VOTER_COUNTS};
+use grapevine_model::MAX_REPLICATION_FACTOR;
 use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     flags::SettingFlags,
@@ -38,11 +40,17 @@ const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// which is created in the file `secret` next to their data. Ctrl-C stops them; the next run uses
 /// the same data.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  grapevine dev --nodes 3")]
+#[command(
+    after_help = "Examples:\n  grapevine dev --nodes 3\n  grapevine dev --nodes 5 --replication-factor 3"
+)]
 pub(super) struct Dev {
     /// Number of nodes
     #[arg(long, default_value_t = 3, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=16))]
     nodes: u16,
+    /// Shard the data: keep each partition on this many nodes, not on all
+    #[arg(long, value_name = "COPIES",
+        value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_REPLICATION_FACTOR)))]
+    replication_factor: Option<u8>,
     /// Directory for the data of all nodes
     #[arg(long, default_value = "./grapevine-data", value_name = "DIR")]
     data: PathBuf,
@@ -63,6 +71,12 @@ pub(super) struct Dev {
 impl Dev {
     /// Starts the nodes and returns when they have stopped.
     pub(super) async fn run(self) -> anyhow::Result<()> {
+        if let Some(copies) = self
+            .replication_factor
+            .filter(|it| u16::from(*it) > self.nodes)
+        {
+            bail!("--replication-factor {copies} needs --nodes {copies} or more");
+        }
         let layers = self.settings.layers()?;
         layers.refuse_identity(
             "`grapevine dev` chooses it for each node; see `grapevine dev --help`, or use `grapevine serve`",
@@ -98,6 +112,16 @@ impl Dev {
             tracing::warn!("some nodes have not found each other yet");
         }
         name_voters(&nodes).await;
+        if let Some(copies) = self.replication_factor {
+            if let Err(error) = shard(&nodes[0].node, copies).await {
+                close(nodes).await;
+                return Err(error.context("cannot shard the data"));
+            }
+            print(&format!(
+                "Each partition is on {copies} of {} nodes. `grapevine cluster layout` shows them.\n",
+                nodes.len()
+            ));
+        }
         print(&welcome(&nodes));
         stop.requested().await?;
         print("\nStopping the nodes. The next run uses the same data.");
@@ -254,6 +278,26 @@ async fn name_voters(nodes: &[DevNode]) {
     if let Err(error) = leasing.set_voters(&voters, false, Token::default()).await {
         tracing::warn!(%error, "leases do not work yet; try `grapevine cluster voters set`");
     }
+}
+
+/// Applies a layout, and waits a moment for the partitions to move.
+async fn shard(node: &Node, copies: u8) -> anyhow::Result<()> {
+    let body = RebalanceBody {
+        replication_factor: Some(copies),
+        ..RebalanceBody::default()
+    };
+    let (handle, deadline) = (node.handle(), Instant::now() + JOIN_WAIT);
+    // The last links between the nodes may still be opening.
+    while let Err(error) = handle.rebalance(&body).await {
+        if Instant::now() >= deadline {
+            return Err(error.into());
+        }
+        sleep(JOIN_POLL_INTERVAL).await;
+    }
+    while !handle.layout().await?.settled && Instant::now() < deadline {
+        sleep(JOIN_POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 async fn close(nodes: Vec<DevNode>) {

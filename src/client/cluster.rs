@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use grapevine_api::ClusterStatus;
+use grapevine_api::{ClusterLayout, ClusterStatus, RebalanceBody, RebalancePlan};
 use hyper::Method;
 use serde::Serialize;
 use serde_json::Value;
@@ -16,6 +16,8 @@ use super::{
 
 /// How much longer the client waits than the node.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
+/// The timeout of a rebalance, in which the node asks all members.
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of comparing the members with the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -44,6 +46,19 @@ impl Cluster<'_> {
     /// Returns the status of the cluster, as the node that answers sees it.
     pub async fn status(&self) -> Result<ClusterStatus, ClientError> {
         self.0.send(Call::get("/v1/cluster")).await?.json()
+    }
+
+    /// Returns the partitions of each member, and the progress of a rebalance.
+    pub async fn layout(&self) -> Result<ClusterLayout, ClientError> {
+        self.0.send(Call::get("/v1/cluster/layout")).await?.json()
+    }
+
+    /// Spreads the partitions over the members. They move in the background, until
+    /// [`Self::layout`] is `settled`.
+    pub async fn rebalance(&self, body: &RebalanceBody) -> Result<RebalancePlan, ClientError> {
+        let mut call = Call::new(Method::POST, "/v1/cluster/rebalance".to_owned()).json(body)?;
+        call.timeout = Some(REBALANCE_TIMEOUT);
+        self.0.send(call).await?.json()
     }
 
     /// Waits until all members have the same data as the node that answers, for at most `wait` (up
@@ -90,7 +105,8 @@ impl Cluster<'_> {
 
     /// Makes the node that answers leave the cluster for good, after the live members have all of
     /// its data. They have at most `wait` (up to 60 s) for it. Use a client with a single node, so
-    /// that it is clear which node leaves.
+    /// that it is clear which node leaves. With a layout, its partitions keep moving after the error
+    /// `NotConverged`, so repeat the call.
     pub async fn leave(&self, wait: Duration) -> Result<(), ClientError> {
         let path = "/v1/cluster/leave".to_owned();
         let mut call =

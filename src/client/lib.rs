@@ -72,10 +72,11 @@ pub use dump::RawData;
 pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
-    BundleImported, CardReport, CardStatus, ClusterStatus, ContactName, DuplicateReason,
-    Duplicates, ExportFormat, ImportCounts, ImportReport, Member, NewToken, NodeStatus,
+    BundleImported, CardReport, CardStatus, ClusterLayout, ClusterStatus, ContactName,
+    DuplicateReason, Duplicates, ExportFormat, ImportCounts, ImportReport, LayoutBlock, Member,
+    MemberMoves, MemberPartitions, NewToken, NodeStatus, RebalanceBody, RebalancePlan,
     RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
-    RejectedProperty, RestoreResult, Route, TokenDraft, TokenInfo, TrashEntry,
+    RejectedProperty, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo, TrashEntry,
 };
 pub use import::ContactsFile;
 pub use kv::{KeyEntry, KeyValues, Number, Value};

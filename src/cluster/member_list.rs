@@ -41,7 +41,7 @@ pub(crate) const MAX_MEMBERS: usize = 10_000;
 pub const MAX_EVICTIONS: usize = 1_000;
 
 const FIELD: &str = "member";
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
 /// Prefix of the register that records an eviction. The evicted store, the evicting store and the
 /// time (16 hexadecimal digits) follow, separated by `/`. Each eviction has its own register, so a
 /// node can only clear an eviction that it has seen.
@@ -61,6 +61,10 @@ pub struct Member {
     pub peer: String,
     /// True if it pays for every byte. Other members do not dial it.
     pub metered: bool,
+    /// Its zone; empty for the default zone.
+    pub zone: String,
+    /// Its share of the data in the next layout, from 0 to 1,000.
+    pub weight: u16,
     /// The id of its store. All incarnations share it.
     pub store_id: Uuid,
 }
@@ -74,6 +78,8 @@ impl Member {
             http: local.http.clone(),
             peer: local.peer.clone(),
             metered: local.metered,
+            zone: local.zone.clone(),
+            weight: local.weight,
             store_id,
         }
     }

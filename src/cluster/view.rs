@@ -300,6 +300,11 @@ pub trait ClusterView: Send + Sync + 'static {
         None
     }
 
+    /// Returns the bytes of the rows of each partition, by the last census; empty before the first.
+    fn partition_bytes(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
     /// Adds the metrics of the store, sync, gossip and the members.
     async fn measure(&self, _out: &mut Exposition) {}
 

@@ -132,6 +132,15 @@ settings! {
     #[arg(long, help_heading = "Node", value_name = "KIND", value_enum, default_value_t)]
     #[serde(skip)]
     link: LinkKind;
+    /// Name for the nodes that fail or are cut off together; sharding puts the copies of a
+    /// partition into different zones
+    ///
+    /// Default: none: one zone for all
+    #[arg(long, help_heading = "Node", value_name = "NAME")]
+    zone: Option<String>, allow name();
+    /// The node's share of the data in a sharded cluster; with 0, it only coordinates requests
+    #[arg(long, help_heading = "Node", value_name = "SHARES")]
+    weight: u16 = 100, allow number::<u16>(0..=1_000, "shares");
     /// Name of the cluster; nodes of other clusters are refused
     #[arg(long, help_heading = "Node", value_name = "NAME")]
     cluster: String = "grapevine".to_owned(), allow name();

@@ -161,10 +161,15 @@ impl Setting {
                 .and_then(|of| of.iter().map(text).collect());
             return texts.ok_or(", given as a list of strings");
         }
+        let numbers = [
+            TypeId::of::<u16>(),
+            TypeId::of::<u64>(),
+            TypeId::of::<usize>(),
+        ];
         let (value, hint) = if parsed == TypeId::of::<bool>() {
             let switch = value.as_bool().map(|switch| switch.to_string());
             (switch, ", without quotes")
-        } else if parsed == TypeId::of::<u64>() || parsed == TypeId::of::<usize>() {
+        } else if numbers.iter().any(|number| parsed == *number) {
             let number = value.as_number().map(ToString::to_string);
             (number, ", given as a whole number")
         } else {

@@ -15,7 +15,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
     HttpState, batch, bundle,
-    cluster::{health, log_level, members, metrics},
+    cluster::{health, layout, log_level, members, metrics},
     contacts::{
         conflicts, contact, duplicates, export, history, import, list, merge, photo, summary, trash,
     },
@@ -104,6 +104,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
         .routes(routes!(members::forget))
         .routes(routes!(members::convergence))
         .routes(routes!(members::leave))
+        .routes(routes!(layout::get))
+        .routes(routes!(layout::rebalance))
         .routes(routes!(leases::voters, leases::set_voters))
         .routes(routes!(leases::list))
         .routes(routes!(leases::get))

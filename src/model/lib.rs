@@ -22,6 +22,7 @@ mod number;
 pub mod offline_edit;
 mod partition;
 mod partition_set;
+mod placement;
 mod positions;
 mod recovery_filter;
 mod region;
@@ -58,6 +59,7 @@ pub use offline_edit::{
 pub use partition::short_hash;
 pub use partition::{PartitionState, root_term, vector_term};
 pub use partition_set::PartitionSet;
+pub use placement::{MAX_LAYOUT_MEMBERS, MAX_REPLICATION_FACTOR, PlacementError};
 pub use positions::checkpoint::{
     Checkpoint, CheckpointKey, CheckpointRetention, Horizon, StoredWrites, remove_checkpoint,
 };

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_model::{Collection, EntityId, PartitionId};
+use grapevine_model::{Collection, EntityId, PARTITIONS, PartitionId};
 use grapevine_store::{
     CensusPage, EntityCounts, Store, StoreError, Table, count_entities, indexed,
 };
@@ -35,6 +35,8 @@ const REST_FACTOR: u32 = 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CensusTotals {
     pub(super) stats: BTreeMap<Collection, EntityCounts>,
+    /// The bytes of the rows of each partition.
+    pub(super) partition_bytes: Vec<u64>,
     /// Contacts with a conflict in at least one field.
     pub(super) conflicting: u64,
     /// The end of the round, in milliseconds since 1970-01-01T00:00:00Z.
@@ -62,7 +64,10 @@ impl Worker for Census {
     }
 
     async fn round(&self) -> Result<(), StoreError> {
-        let mut totals = CensusTotals::default();
+        let mut totals = CensusTotals {
+            partition_bytes: vec![0; PARTITIONS],
+            ..CensusTotals::default()
+        };
         for partition in PartitionId::all() {
             self.count(partition, &mut totals).await?;
         }
@@ -87,6 +92,7 @@ impl Census {
             });
             let CensusPage { counts, next } = page.await?;
             for (collection, counts) in counts {
+                totals.partition_bytes[partition.index()] += counts.bytes;
                 *totals.stats.entry(collection).or_default() += counts;
             }
             after = next;

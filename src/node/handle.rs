@@ -4,7 +4,8 @@ use std::{collections::VecDeque, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use grapevine_api::{
-    Change, Contact, ContactBody, MapEntry, Message, MessageBody, MessageOrder, Page, SetEntry,
+    Change, ClusterLayout, Contact, ContactBody, MapEntry, Message, MessageBody, MessageOrder,
+    Page, RebalanceBody, RebalancePlan, SetEntry,
 };
 use grapevine_contacts::{ContactDraft, contact_key};
 use grapevine_model::{
@@ -49,6 +50,16 @@ impl NodeCore {
 }
 
 impl Handle {
+    /// Spreads the partitions over the members. They move in the background.
+    pub async fn rebalance(&self, body: &RebalanceBody) -> Result<RebalancePlan> {
+        self.service.rebalance(&self.caller, body).await
+    }
+
+    /// Returns the partitions of each member.
+    pub async fn layout(&self) -> Result<ClusterLayout> {
+        self.service.cluster_layout(&self.caller).await
+    }
+
     /// Returns the contact `id`, if it exists.
     pub async fn contact(&self, id: &str) -> Result<Option<Contact>> {
         optional(self.reader().await?.contact(&contact_id(id)?))

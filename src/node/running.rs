@@ -415,6 +415,8 @@ fn local_peer(config: &NodeConfig, advertiser: &Advertiser) -> LocalPeer {
         http,
         peer,
         metered,
+        zone: config.zone.clone().unwrap_or_default(),
+        weight: config.weight,
     }
 }
 

@@ -191,6 +191,12 @@ impl ClusterView for View {
         self.catching_up.borrow().clone()
     }
 
+    fn partition_bytes(&self) -> Vec<u64> {
+        let count = self.count.lock().expect("no holder panics");
+        let bytes = count.as_ref().map(|count| count.partition_bytes.clone());
+        bytes.unwrap_or_default()
+    }
+
     async fn measure(&self, out: &mut Exposition) {
         metrics::export(self, out).await;
     }

@@ -49,6 +49,7 @@ impl Service {
         Ok(ClusterStatus {
             node: self.node_status(),
             members: members.into_iter().map(member).collect(),
+            sharding: self.sharding_status(),
             refused: self.cluster.refused().into_iter().map(refused).collect(),
             namesakes: namesakes.collect(),
             collection: garbage_collection(health.collection),
@@ -134,12 +135,17 @@ impl Service {
     }
 
     /// Makes this node leave its cluster. First waits, at most for `wait`, until the live members
-    /// have all of its data.
+    /// have all of its data. With a layout, it rebalances without this node.
     pub async fn leave_cluster(&self, caller: &Caller, wait: Duration) -> Result<(), ServiceError> {
         caller.require(Role::Admin)?;
         self.check_clock()?;
         let audited = caller.begin(Role::Admin, "cluster leave");
-        let left = self.leave(wait).await;
+        let until = Instant::now() + wait;
+        let left = async {
+            Box::pin(self.hand_over_partitions(until)).await?;
+            self.leave(until - Instant::now()).await
+        };
+        let left = left.await;
         audited.end(&left);
         left
     }
@@ -188,6 +194,7 @@ impl Service {
     pub async fn measure(&self, caller: &Caller, out: &mut Exposition) -> Result<(), ServiceError> {
         caller.check_sees_cluster()?;
         self.cluster.measure(out).await;
+        self.measure_sharding(out);
         if let Some(leasing) = &self.leasing {
             leasing.measure(out);
         }

@@ -188,6 +188,13 @@ impl Store {
         (length(WAL), length(DATA))
     }
 
+    /// Returns the free space of the store's file system in bytes; `None` if it cannot be read.
+    #[must_use]
+    pub fn free_bytes(&self) -> Option<u64> {
+        let disk = rustix::fs::statvfs(&self.inner.directory).ok()?;
+        Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     /// Returns true if the store was closed, or its threads have ended. It accepts no more writes.
     #[must_use]
     pub fn has_ended(&self) -> bool {

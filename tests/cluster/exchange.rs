@@ -36,6 +36,8 @@ async fn open(site: &Site, name: &str) -> Store {
         http: String::new(),
         peer: name.to_owned(),
         metered: false,
+        zone: String::new(),
+        weight: 100,
         store_id: store.identity().store_id,
     };
     let entered = MemberList::new(store.clone()).enter(&member).await;
@@ -58,6 +60,8 @@ impl Pair {
                 http: String::new(),
                 peer: name.to_owned(),
                 metered: false,
+                zone: String::new(),
+                weight: 100,
             };
             Driver::start(
                 DriverConfig::new(local, 60_000),

@@ -1,1 +1,3 @@
 //! Clusters with a layout, and writes that ask for several disks.
+
+mod refusals;

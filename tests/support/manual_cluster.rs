@@ -121,6 +121,8 @@ impl ManualCluster {
             http: "127.0.0.1:1".to_owned(),
             peer: "127.0.0.1:2".to_owned(),
             metered: false,
+            zone: String::new(),
+            weight: 100,
             store_id: store.identity().store_id,
         };
         let replica = MemberList::new(store.clone()).enter(&member).await;

@@ -40,6 +40,8 @@ impl Peer {
             http: String::new(),
             peer: name.to_owned(),
             metered: false,
+            zone: String::new(),
+            weight: 100,
             store_id: store.identity().store_id,
         };
         let entered = MemberList::new(store.clone()).enter(&member).await;
@@ -50,6 +52,8 @@ impl Peer {
             http: String::new(),
             peer: name.to_owned(),
             metered: false,
+            zone: String::new(),
+            weight: 100,
         };
         let mut config = DriverConfig {
             min_redial_period: Duration::from_millis(1),

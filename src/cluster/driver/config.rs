@@ -20,6 +20,10 @@ pub struct LocalPeer {
     pub peer: String,
     /// True if it pays for every byte. It keeps one connection, which it has opened.
     pub metered: bool,
+    /// Its zone; empty for the default zone.
+    pub zone: String,
+    /// Its share of the data in the next layout, from 0 to 1,000.
+    pub weight: u16,
 }
 
 /// The settings of a driver.

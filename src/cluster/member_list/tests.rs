@@ -20,6 +20,8 @@ fn member(name: &str, store: &Store) -> Member {
         http: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
         metered: false,
+        zone: String::new(),
+        weight: 100,
         store_id: store.identity().store_id,
     }
 }
@@ -105,6 +107,8 @@ fn two_incarnations_of_one_store_are_not_namesakes() {
         http: String::new(),
         peer: String::new(),
         metered: false,
+        zone: String::new(),
+        weight: 100,
         store_id: Uuid::from_u128(store),
     };
     let incarnation = |number| ReplicaId::from_bytes([number; 16]);

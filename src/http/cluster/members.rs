@@ -157,6 +157,9 @@ pub(crate) struct LeaveQuery {
 /// The node stops taking writes, waits until the live members hold all its data, and removes itself
 /// from the member list. It still answers reads until it is stopped. After a restart it joins
 /// again.
+///
+/// With a layout, the node first rebalances without itself, and releases its partitions. They keep
+/// moving after a 504, so repeat the request.
 #[utoipa::path(
     post, path = "/v1/cluster/leave", tag = "cluster", operation_id = "leaveCluster",
     params(LeaveQuery),
@@ -166,7 +169,11 @@ pub(crate) struct LeaveQuery {
             status = 200, description = "The node has left", body = LeaveResult,
             example = json!({"left": true})
         ),
-        (status = 409, description = "No other member is alive, or the node is already leaving"),
+        (
+            status = 409,
+            description = "No other member is alive, no layout works without the node, or the \
+                node is already leaving"
+        ),
         (
             status = 504,
             description = "Some live members still lack data; the node stays in the cluster"

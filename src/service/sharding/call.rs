@@ -23,6 +23,7 @@ pub(crate) enum CallKind {
     Confirm = 5,
     Merge = 6,
     Keys = 7,
+    Capacity = 20,
 }
 
 /// A request that a replica runs for a coordinator.

@@ -6,7 +6,10 @@
 //! rights, and never forwards a call.
 
 mod call;
+mod capacity;
+mod layout_status;
 mod needs;
+mod rebalance;
 mod router;
 mod server;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use grapevine_cluster::calls::{CallHandler, Channel, serve};
 use tokio_util::sync::CancellationToken;
 
-use super::CallKind;
+use super::{CallKind, capacity::CapacityCall};
 use crate::Service;
 
 /// The time between two checks for connections that nobody uses.
@@ -44,7 +44,9 @@ impl CallHandler for Service {
             return Bytes::new();
         };
         let is = |expected: CallKind| kind == expected as u8;
-        let _ = (request, is(CallKind::Write));
+        if is(CallKind::Capacity) {
+            return self.respond::<CapacityCall>(request).await;
+        }
         // The caller cannot decode an empty response, and reports that.
         Bytes::new()
     }

@@ -15,7 +15,7 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 13] = [
+const ADMIN: [&str; 14] = [
     "backUp",
     "createFirstToken",
     "createToken",
@@ -25,6 +25,7 @@ const ADMIN: [&str; 13] = [
     "importBundle",
     "leaveCluster",
     "listTokens",
+    "rebalance",
     "recover",
     "revokeToken",
     "setLogLevel",
@@ -35,11 +36,12 @@ const READ_BY_POST: [&str; 2] = ["exportBundleSince", "createTicket"];
 /// The operations that the role `add` allows beyond `read`. A batch refuses each write on its own.
 const ADD: [&str; 2] = ["postMessage", "batch"];
 /// The operations that the role `read` allows, and `add` does not.
-const HIDDEN_FROM_PAGES: [&str; 9] = [
+const HIDDEN_FROM_PAGES: [&str; 10] = [
     "exportBundle",
     "exportBundleSince",
     "getCluster",
     "getConvergence",
+    "getLayout",
     "getMetrics",
     "getVoters",
     "listLeases",
@@ -47,12 +49,13 @@ const HIDDEN_FROM_PAGES: [&str; 9] = [
     "streamLease",
 ];
 /// The operations that every token may use, however it is limited. They show only what it allows.
-const FILTERED: [&str; 10] = [
+const FILTERED: [&str; 11] = [
     "batch",
     "createTicket",
     "getChanges",
     "getCluster",
     "getConvergence",
+    "getLayout",
     "getMetrics",
     "getOwnToken",
     "getVoters",

@@ -265,7 +265,6 @@ impl Sites {
                 name: name.to_owned(),
                 store: peer.store.identity().store_id,
                 peer: name.to_owned(),
-                metered: false,
                 seeds: Vec::new(),
                 members: MemberList::new(peer.store.clone()),
                 driver: peer.driver.clone(),

@@ -1,0 +1,74 @@
+//! The call that asks a member for its partitions, its disk space and its links.
+
+use std::time::Duration;
+
+use grapevine_cluster::Route;
+use grapevine_model::{PartitionId, PartitionSet};
+use serde::{Deserialize, Serialize};
+
+use super::{Call, CallKind};
+use crate::{Service, ServiceError};
+
+/// The longest wait for the response of a member to a rebalance.
+pub(super) const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Asks a member for its [`Capacity`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct CapacityCall;
+
+/// The facts about one member that a rebalance needs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Capacity {
+    /// The partitions of user data that it has in full.
+    pub(super) present: PartitionSet,
+    /// The bytes of the rows of each partition, by its last census; empty before the first one.
+    row_bytes: Vec<u64>,
+    /// The size of its data file.
+    file_bytes: u64,
+    /// The free space of its file system; `None` if that is not known.
+    free_bytes: Option<u64>,
+    /// The reason why it refuses writes, if it does.
+    pub(super) write_fault: Option<String>,
+    /// The names of the members that it reaches only through others.
+    pub(super) relayed: Vec<String>,
+}
+
+impl Capacity {
+    /// Estimates the disk space of one partition. Pages and indexes add a quarter at least.
+    pub(super) fn disk_bytes(&self, partition: PartitionId) -> u64 {
+        let rows = self.row_bytes.get(partition.index());
+        rows.map_or(0, |rows| rows.saturating_add(rows / 4))
+    }
+
+    /// Estimates the space for further partitions. A file does not shrink after a release, so its
+    /// free pages count.
+    pub(super) fn available_bytes(&self) -> Option<u64> {
+        let used = self
+            .present
+            .iter()
+            .map(|partition| self.disk_bytes(partition));
+        let reusable = self
+            .file_bytes
+            .saturating_sub(used.fold(0, u64::saturating_add));
+        Some(self.free_bytes?.saturating_add(reusable))
+    }
+}
+
+impl Call for CapacityCall {
+    const KIND: CallKind = CallKind::Capacity;
+    type Response = Capacity;
+
+    async fn run(self, service: &Service) -> Result<Capacity, ServiceError> {
+        let members = service.cluster.members().await.into_iter();
+        let relayed = members.filter(|it| it.alive && matches!(it.route, Route::Relayed(_)));
+        let present = service.store.snapshot().state().present();
+        Ok(Capacity {
+            present: present.intersection(PartitionSet::USER),
+            row_bytes: service.cluster.partition_bytes(),
+            file_bytes: service.store.file_bytes().1,
+            free_bytes: service.store.free_bytes(),
+            write_fault: service.store.write_fault(),
+            relayed: relayed.map(|member| member.name).collect(),
+        })
+    }
+}

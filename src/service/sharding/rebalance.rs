@@ -1,0 +1,287 @@
+//! Computes, checks and stores a new layout. The members then move the partitions by themselves.
+//!
+//! Invariants: a refused rebalance writes nothing. Every member responds before a layout is stored,
+//! so a partition counts as lost only if no member has it.
+
+use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+
+use futures_util::future::{BoxFuture, join_all};
+use grapevine_api::{MemberMoves, RebalanceBody, RebalancePlan};
+use grapevine_cluster::{Member, MemberList, Route};
+use grapevine_model::{Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, Role};
+use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
+
+use super::capacity::{CAPACITY_TIMEOUT, Capacity, CapacityCall};
+use crate::{Caller, Service, ServiceError, long_read};
+
+/// The longest wait until the shard map of this node shows the layout that it has stored.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
+const BYTES_PER_MIB: u64 = 1 << 20;
+
+/// All members, by name, each with its response.
+type Survey = Vec<(LayoutMember, Capacity)>;
+
+impl Service {
+    /// Spreads the partitions over the members. Returns when this node has stored the layout.
+    pub fn rebalance<'a>(
+        &'a self,
+        caller: &'a Caller,
+        body: &'a RebalanceBody,
+    ) -> BoxFuture<'a, Result<RebalancePlan, ServiceError>> {
+        Box::pin(async move {
+            caller.require(Role::Admin)?;
+            if body.dry_run {
+                return self.change_layout(body, None).await;
+            }
+            let audited = caller.begin(Role::Admin, "cluster rebalance");
+            let plan = self.change_layout(body, None).await;
+            audited.end(&plan);
+            plan
+        })
+    }
+
+    /// Gives the partitions of this node to the other members, and waits until it has released
+    /// them. Does nothing without a layout.
+    pub(crate) async fn hand_over_partitions(&self, until: Instant) -> Result<(), ServiceError> {
+        let Some(map) = self.router.map() else {
+            return Ok(());
+        };
+        if !map.layout.partitions_of(map.local).is_empty() {
+            self.change_layout(&RebalanceBody::default(), Some(map.local))
+                .await?;
+        }
+        let mut commits = self.store.changes();
+        loop {
+            let present = self.store.snapshot().state().present();
+            let remaining = present.intersection(PartitionSet::USER).len();
+            if remaining == 0 {
+                return Ok(());
+            }
+            let changed = self
+                .unless_closing(timeout_at(until, commits.changed()))
+                .await?;
+            if !matches!(changed, Ok(Ok(()))) || Instant::now() >= until {
+                return Err(ServiceError::NotConverged(format!(
+                    "this node still has {remaining} partitions; they keep moving, so repeat the \
+                     request later. `grapevine cluster layout` shows the progress"
+                )));
+            }
+        }
+    }
+
+    /// Returns the newest entry of each store on the member list.
+    pub(super) async fn member_entries(&self) -> Result<BTreeMap<Uuid, Member>, ServiceError> {
+        let member_list = MemberList::new(self.store.clone());
+        let members = long_read(move || Ok(member_list.members()?)).await?;
+        let entries = members.into_iter().map(|(_, it)| (it.store_id, it));
+        Ok(entries.collect())
+    }
+
+    /// Makes a plan, and stores its layout unless it is a dry run. `leaving` gets no partition.
+    async fn change_layout(
+        &self,
+        body: &RebalanceBody,
+        leaving: Option<Uuid>,
+    ) -> Result<RebalancePlan, ServiceError> {
+        let mut survey = self.survey().await?;
+        let mut lost = lost_partitions(&survey);
+        if !lost.is_empty() {
+            // A partition may have moved between two responses. Its new owner shows it now.
+            survey = self.survey().await?;
+            lost = lost.intersection(lost_partitions(&survey));
+        }
+        for (member, _) in survey
+            .iter_mut()
+            .filter(|(it, _)| Some(it.store) == leaving)
+        {
+            member.weight = 0;
+        }
+        let entity = self.store.snapshot().entity(&Layout::entity_id())?;
+        let previous = entity.and_then(|entity| Some(Layout::from_entity(&entity)?.1));
+        let mut layout = place(&survey, body.replication_factor, previous.clone()).await?;
+        layout.accepted_loss = lost;
+        let mut plan = plan(&survey, &layout);
+        check_space(&plan, &survey)?;
+        if body.dry_run {
+            return Ok(plan);
+        }
+        check_loss(lost, &body.accept_loss)?;
+        let is_same = |old: Layout| old.members == layout.members && old.owners == layout.owners;
+        if !lost.is_empty() || !previous.is_some_and(is_same) {
+            self.store_layout(layout).await?;
+            plan.applied = true;
+        }
+        Ok(plan)
+    }
+
+    /// Asks all members. Fails unless each of them has a direct link to every other.
+    async fn survey(&self) -> Result<Survey, ServiceError> {
+        let mut entries: Vec<_> = self.member_entries().await?.into_values().collect();
+        entries.sort_by(|one, other| one.name.cmp(&other.name));
+        let statuses = self.cluster.members().await;
+        for entry in &entries {
+            let status = statuses.iter().rfind(|status| status.name == entry.name);
+            check_link(entry, status.map(|status| &status.route))?;
+        }
+        let responses = entries.into_iter().map(|entry| async move {
+            let name = &entry.name;
+            let capacity = self
+                .call(entry.store_id, &CapacityCall, CAPACITY_TIMEOUT)
+                .await;
+            let capacity = capacity.map_err(|error| {
+                refusal(format!(
+                    "the member {name} does not respond ({error}); start it, or remove it with \
+                     `grapevine cluster forget {name}`"
+                ))
+            })?;
+            if let Some(other) = capacity.relayed.first() {
+                return Err(indirect(other, &format!("has no direct link to {name}")));
+            }
+            Ok((layout_member(entry), capacity))
+        });
+        join_all(responses).await.into_iter().collect()
+    }
+
+    async fn store_layout(&self, layout: Layout) -> Result<(), ServiceError> {
+        let _writing = self.begin_writing()?;
+        let (copies, lost) = (layout.replication_factor, layout.accepted_loss);
+        let write = self.store.write(Layout::entity_id(), move |edit| {
+            Ok::<_, Infallible>((vec![layout.to_cell(edit.dot, edit.time)], edit.time))
+        });
+        let time = write.await?;
+        tracing::warn!(copies, ?lost, "stored a new layout");
+        let mut maps = self.router.changes();
+        let published = maps.wait_for(|map| map.as_ref().is_some_and(|map| map.id.time >= time));
+        // The layout is durable, so the request has succeeded in any case.
+        let _late = timeout(PUBLISH_TIMEOUT, published).await;
+        Ok(())
+    }
+}
+
+pub(super) fn layout_member(entry: Member) -> LayoutMember {
+    LayoutMember {
+        store: entry.store_id,
+        name: entry.name,
+        zone: entry.zone,
+        weight: entry.weight,
+    }
+}
+
+pub(super) fn numbers(partitions: PartitionSet) -> Vec<u8> {
+    partitions.iter().map(PartitionId::get).collect()
+}
+
+fn check_link(entry: &Member, route: Option<&Route>) -> Result<(), ServiceError> {
+    let reason = match route {
+        _ if entry.metered => "has a metered link",
+        Some(Route::Relayed(_)) => "has no direct link to this node",
+        Some(Route::Bundle) => "exchanges only bundles",
+        Some(Route::Local | Route::Direct | Route::Unreachable) | None => return Ok(()),
+    };
+    Err(indirect(&entry.name, reason))
+}
+
+fn indirect(name: &str, reason: &str) -> ServiceError {
+    refusal(format!(
+        "the member {name} {reason}, but the members of a sharded cluster must reach each other; \
+         connect it, or remove it from the cluster"
+    ))
+}
+
+fn refusal(detail: String) -> ServiceError {
+    ServiceError::conflict(None, detail)
+}
+
+fn lost_partitions(survey: &Survey) -> PartitionSet {
+    let present = survey.iter().map(|(_, capacity)| capacity.present);
+    present.fold(PartitionSet::USER, PartitionSet::difference)
+}
+
+async fn place(
+    survey: &Survey,
+    replication_factor: Option<u8>,
+    previous: Option<Layout>,
+) -> Result<Layout, ServiceError> {
+    const FIELD: &str = "replication_factor";
+    let copies = replication_factor.or(previous.as_ref().map(|it| it.replication_factor));
+    let copies = copies.ok_or_else(|| {
+        let detail = "the cluster has no layout yet; give a replication factor, such as 3";
+        ServiceError::conflict(Some(FIELD), detail)
+    })?;
+    let members = survey
+        .iter()
+        .map(|(it, capacity)| (it.clone(), capacity.present));
+    let members: Vec<_> = members.collect();
+    long_read(move || {
+        Layout::place(&members, copies, previous.as_ref()).map_err(|error| match error {
+            PlacementError::ReplicationFactor => ServiceError::invalid(FIELD, error.to_string()),
+            _ => refusal(error.to_string()),
+        })
+    })
+    .await
+}
+
+fn plan(survey: &Survey, layout: &Layout) -> RebalancePlan {
+    let disk_bytes = |partition| {
+        let sizes = survey.iter().map(|(_, it)| it.disk_bytes(partition));
+        sizes.max().unwrap_or(0)
+    };
+    let moves = survey.iter().map(|(member, capacity)| {
+        let owned = layout.partitions_of(member.store);
+        let missing = owned.difference(capacity.present);
+        MemberMoves {
+            name: member.name.clone(),
+            zone: member.zone.clone(),
+            weight: member.weight,
+            owns: owned.len(),
+            bootstraps: missing.len(),
+            releases: capacity.present.difference(owned).len(),
+            needed_bytes: missing.iter().map(disk_bytes).fold(0, u64::saturating_add),
+            available_bytes: capacity.available_bytes(),
+        }
+    });
+    RebalancePlan {
+        applied: false,
+        replication_factor: layout.replication_factor,
+        members: moves.collect(),
+        lost: numbers(layout.accepted_loss),
+    }
+}
+
+/// Refuses a plan that needs more space than a member has. Releases free nothing in time: they
+/// follow the bootstraps.
+fn check_space(plan: &RebalancePlan, survey: &Survey) -> Result<(), ServiceError> {
+    for (moves, (_, capacity)) in plan.members.iter().zip(survey) {
+        let available = moves.available_bytes.unwrap_or(u64::MAX);
+        let reason = match &capacity.write_fault {
+            _ if moves.needed_bytes > available => format!(
+                "they need about {} MiB, and it has {} MiB",
+                moves.needed_bytes.div_ceil(BYTES_PER_MIB),
+                available / BYTES_PER_MIB
+            ),
+            Some(fault) if moves.bootstraps > 0 => fault.clone(),
+            _ => continue,
+        };
+        return Err(refusal(format!(
+            "the member {} has too little disk space for {} more partitions: {reason}; give it \
+             more space or a lower weight, or add nodes",
+            moves.name, moves.bootstraps
+        )));
+    }
+    Ok(())
+}
+
+fn check_loss(lost: PartitionSet, accepted: &[u8]) -> Result<(), ServiceError> {
+    let accepted = accepted.iter().copied().map(PartitionId::new).collect();
+    let lost = lost.difference(accepted);
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "no member has the partitions {:?}; start a node with their data, restore a backup, or \
+         give them up with `grapevine cluster rebalance --accept-loss`",
+        numbers(lost)
+    );
+    Err(ServiceError::conflict(Some("accept_loss"), detail))
+}

@@ -1,0 +1,75 @@
+//! A layout that cannot work is refused with the reason, and nothing moves.
+
+use grapevine_api::RebalanceBody;
+use grapevine_config::LinkKind;
+use grapevine_model::Layout;
+use grapevine_node::Node;
+
+use crate::support::{
+    nodes::{Site, close, nobody, sees_alive, start},
+    wait::until,
+};
+
+/// Waits until a dry run is refused for `reason`, and checks that the real request is too.
+async fn assert_refused(node: &Node, replication_factor: Option<u8>, reason: &str) {
+    let rebalance = async |dry_run| {
+        let body = RebalanceBody {
+            replication_factor,
+            dry_run,
+            ..RebalanceBody::default()
+        };
+        match node.handle().rebalance(&body).await {
+            Err(error) if error.to_string().contains(reason) => Ok(()),
+            other => Err(other),
+        }
+    };
+    until(reason, || rebalance(true)).await;
+    until(reason, || rebalance(false)).await;
+    let stored = node.store().snapshot().entity(&Layout::entity_id());
+    assert_eq!(stored.expect("the store can be read"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebalance_needs_enough_members_with_a_weight_and_all_must_respond() {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    let mut config = site.config("bob", &[&ann]);
+    config.weight = 0;
+    let bob = start(config).await;
+    until("bob on the member list", async || {
+        let members = ann.handle().layout().await.expect("a layout").members;
+        (members.len() == 2).then_some(()).ok_or(members)
+    })
+    .await;
+    assert_refused(&ann, None, "give a replication factor").await;
+    assert_refused(&ann, Some(2), "needs 2 members with a weight above 0").await;
+    bob.shutdown().await;
+    assert_refused(&ann, Some(1), "the member bob does not respond").await;
+    ann.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebalance_names_a_member_with_a_metered_link() {
+    let site = Site::new();
+    let home = site.start("home", &[]).await;
+    let mut config = site.config("ship", &[&home]);
+    config.link = LinkKind::Metered;
+    let ship = start(config).await;
+    assert_refused(&home, Some(1), "the member ship has a metered link").await;
+    close(vec![ship, home]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebalance_names_a_member_that_only_a_relay_reaches() {
+    let site = Site::new();
+    let home = site.start("home", &[]).await;
+    let behind_nat = |name| {
+        let mut config = site.config(name, &[&home]);
+        config.advertise_peer = Some(nobody().replace("http://", ""));
+        start(config)
+    };
+    let (east, west) = (behind_nat("east").await, behind_nat("west").await);
+    sees_alive(&east, &["east", "home", "west"]).await;
+    assert_refused(&east, Some(1), "the member west has no direct link").await;
+    close(vec![east, west, home]).await;
+}
