@@ -113,7 +113,7 @@ pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
 }
 
 /// How to resolve a conflict.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Settlement {
     /// Show the value that lost.
     Choose,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_api::{AddressBody, ContactBody, EmailBody, PhoneBody, UrlBody};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -28,7 +28,7 @@ const OTHER_ID: &str = "must be the id in the path, or missing: an id never chan
 
 /// All fields of a contact that a client can write. A draft from [`ContactDraft::new`] is within
 /// the limits.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContactDraft {
     /// The full name; not blank.
     pub name: String,

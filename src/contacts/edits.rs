@@ -3,6 +3,7 @@
 
 use grapevine_crdt::{Dot, Entity, FieldCell, LwwMap, Timestamp, Value, VersionVector};
 use grapevine_model::{Difference, difference, merged};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Region,
@@ -37,7 +38,7 @@ pub struct WriteStamp<'a> {
 }
 
 /// The effect of an edit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// The contact was not visible before.
     Created,

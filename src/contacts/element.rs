@@ -112,7 +112,7 @@ pub(super) struct Element {
 
 /// A wanted element. Without an id, it gets the id of an existing element with the same content, or
 /// a new one.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ElementDraft {
     /// The id, if the client gave one.
     pub id: Option<String>,

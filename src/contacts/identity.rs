@@ -15,6 +15,7 @@
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 use uuid::Uuid;
 
@@ -39,7 +40,7 @@ const SUM_BYTES: usize = 16;
 const SOURCE_BYTES: usize = 2 * SUM_BYTES;
 
 /// The contact that a card belongs to, as far as the card alone can tell.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CardIdentity {
     /// The id of the contact.
     pub id: String,
@@ -285,7 +286,7 @@ pub fn is_same_person(current: &Contact, card: &ContactDraft, in_one_file: bool)
 
 /// The cards of an import that a contact was made from. For each card: a hash over all cards up to
 /// it, and the hash of its text.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source(Vec<[u8; SOURCE_BYTES]>);
 
 impl Source {

@@ -260,7 +260,7 @@ pub fn hide_deleted_groups<E>(
 }
 
 /// A change of the membership of a contact in a group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum MembershipChange {
     /// The contact enters the group with this name.
     Enter(GroupName),

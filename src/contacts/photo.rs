@@ -19,6 +19,7 @@ pub(crate) mod view;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_crdt::{Entity, FieldCell};
+use serde::{Deserialize, Serialize};
 
 use super::{
     attributes::{self, Attributes},
@@ -41,7 +42,7 @@ const MAX_HEAD_BYTES: usize = 256;
 pub const MAX_PHOTO_BYTES: usize = (MAX_RAW_PROPERTY_BYTES - MAX_HEAD_BYTES) / 4 * 3;
 
 /// A valid photo that a client wants to set.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewPhoto(RawProperty);
 
 /// The reason why a photo is refused. No state changed.

@@ -25,6 +25,8 @@ pub(crate) mod version;
 
 use std::io::{self, BufRead};
 
+use serde::{Deserialize, Serialize};
+
 use super::{
     draft::ContactDraft,
     identity::{CardIdentity, CardText},
@@ -53,7 +55,7 @@ pub struct CardFile {
 }
 
 /// A card that can be imported.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Card {
     /// Decides which contact the card belongs to.
     pub identity: CardIdentity,
@@ -72,7 +74,7 @@ pub struct Card {
 }
 
 /// The format that a card was read from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CardForm {
     /// A vCard, with its version if that is one that can be written; `None` for 2.1.
     Card(Option<CardVersion>),

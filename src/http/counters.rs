@@ -90,7 +90,7 @@ pub(super) async fn get(
         return Err(Problem::malformed("wait", detail));
     }
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     let counter = match least {
         None => reader.counter(&id)?,
         Some(least) => {

@@ -79,7 +79,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     reader.value(&id, |value| {
         let value = value.ok_or_else(|| Problem::not_found("there is no value for this key"))?;
         tagged_response(&preconditions, &value_tag(&value), || {

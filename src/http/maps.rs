@@ -56,7 +56,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     let (fields, expires_ms) = reader.map(&id, |map| Ok((map.to_json(), map.expires_ms)))?;
     let mut response = read_response(&preconditions, &fields)?;
     set_expiry(response.headers_mut(), expires_ms);
@@ -152,7 +152,7 @@ pub(super) async fn delete(PathOf(key): PathOf<String>, request: ApiRequest) -> 
 )]
 pub(super) async fn conflicts(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     let items = reader.lost_fields(&id)?;
     json(StatusCode::OK, &Page { items, next: None })
 }
@@ -172,7 +172,7 @@ pub(super) async fn get_field(
 ) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     let value = reader.map(&id, |map| map.get(&field).ok_or_else(no_field))?;
     read_response(&preconditions, &value.to_json())
 }

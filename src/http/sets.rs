@@ -47,7 +47,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 pub(super) async fn get(PathOf(key): PathOf<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&key.id()).await?;
     read_response(&preconditions, &reader.set(&key)?)
 }
 
@@ -85,7 +85,7 @@ pub(super) async fn members(
     let kind = ListKind::Entities(Collection::Sets);
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let page_request = request.query.page(kind)?;
-    let reader = request.read().await?;
+    let reader = request.read_near(&key.id()).await?;
     let members = reader.members(key, page_request, |member| to_json(&member.to_json()));
     page(kind, members.await?)
 }
@@ -108,7 +108,9 @@ pub(super) async fn member(
 ) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request
+        .read_entity(&key.member_id(member.as_bytes()))
+        .await?;
     if !reader.has_member(&key, member.as_bytes())? {
         return Err(Problem::not_found("this is not a member of the set"));
     }

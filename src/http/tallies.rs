@@ -38,7 +38,7 @@ pub(super) async fn list(
 ) -> ApiResult {
     let id = counter_id(name)?;
     let page_request = request.query.page(ListKind::Tallies)?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     let mut items = reader.tallies(&id)?;
     if let Some(after) = page_request.after {
         items.retain(|tally| tally.writer > after);
@@ -65,7 +65,7 @@ pub(super) async fn list(
 pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     let tally = reader.tally(&id, &writer)?;
     let absent = || Problem::not_found("this writer has sent no count for this counter");
     read_response(&preconditions, &tally.ok_or_else(absent)?)

@@ -42,7 +42,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
 pub(super) async fn get(PathOf(topic): PathOf<String>, request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&topic.settings_id()).await?;
     read_response(&preconditions, &reader.topic(&topic)?)
 }
 

@@ -124,7 +124,7 @@ pub(super) async fn list(
         }
     };
     let page_request = query.cursor.page(kind, query.limit.0)?;
-    let reader = request.read().await?;
+    let reader = request.read_near(&topic.settings_id()).await?;
     let messages = reader.messages(topic, since, order, page_request, to_json);
     page(kind, messages.await?)
 }
@@ -158,7 +158,7 @@ pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
 pub(super) async fn get(PathOf(path): PathOf<(String, String)>, request: ApiRequest) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&topic.message_id(&id)).await?;
     let message = reader.message(&topic, id)?;
     let bytes = to_json(&message)?;
     tagged_response(&preconditions, &message_tag(&message), || {

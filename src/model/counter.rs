@@ -4,6 +4,7 @@ use grapevine_crdt::{
     CounterError, Dot, Entity, FieldCell, KeyedCount, LwwMap, MAX_WRITER_BYTES, OutsideEdit,
     PnCounter, RequestKey, TallyCount, Timestamp,
 };
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -27,7 +28,7 @@ pub(super) const HOOKS: Hooks = Hooks {
 };
 
 /// The idempotency key of a request that counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountKey {
     /// A digest of the key.
     pub name: [u8; 14],

@@ -253,6 +253,12 @@ impl Grant {
         (stored.role != Role::Admin || stored.limit.is_none()).then_some(Self { id, ..stored })
     }
 
+    /// Sets the id, which the encoding of a grant leaves out.
+    #[must_use]
+    pub fn with_id(self, id: GrantId) -> Self {
+        Self { id, ..self }
+    }
+
     /// Returns the cell of the write `dot` at `time` that stores the grant.
     #[must_use]
     pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {

@@ -8,6 +8,7 @@ mod offline;
 use std::borrow::Cow;
 
 use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use super::{
     CollectionRules, Hooks, expiry_index,
@@ -94,8 +95,9 @@ impl<'a> KeyValue<'a> {
 }
 
 /// A checked value with its deadline, ready for [`put`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncodedValue {
+    #[serde(with = "serde_bytes")]
     bytes: Vec<u8>,
     /// The time at which the value expires, in milliseconds since 1970-01-01T00:00:00Z.
     pub expires_ms: Option<u64>,

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, OrMapWrite, Timestamp};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value, json};
 
 use super::{
@@ -70,10 +71,10 @@ fn depth(json: &Value) -> usize {
 }
 
 /// The value of a field.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum FieldValue {
     /// Text, or other bytes.
-    Bytes(Vec<u8>),
+    Bytes(#[serde(with = "serde_bytes")] Vec<u8>),
     /// A JSON value that is neither a string nor null.
     Json(Value),
 }

@@ -1,10 +1,12 @@
 //! Numbers: values that are whole numbers in decimal digits, so that clients can add to them.
 
+use serde::{Deserialize, Serialize};
+
 /// Maximum number of digits of a number, with its sign.
 const MAX_NUMBER_BYTES: usize = 40;
 
 /// The reason why a number cannot be changed. No state changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum AddError {
     /// The value is a text or other bytes.

@@ -19,6 +19,7 @@ use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OrMap, OrMapWrite,
     OutsideEdit, Rank, Timestamp, Value as CellValue, VersionVector,
 };
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -83,7 +84,7 @@ pub struct OfflineEdit {
 }
 
 /// The result of an edit.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EditOutcome {
     /// The edit is written. These later edits stay visible, and the values of this edit are listed
     /// as conflicts.

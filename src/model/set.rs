@@ -12,6 +12,7 @@
 mod offline;
 
 use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
@@ -72,7 +73,7 @@ pub enum InvalidSet {
 /// assert_eq!(ada.key(), "users/online\0=ada");
 /// # Ok::<(), grapevine_model::set::InvalidSet>(())
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SetKey(String);
 
 impl SetKey {

@@ -6,33 +6,41 @@
 
 use std::{
     convert::Infallible,
-    sync::atomic::{AtomicU64, Ordering},
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
-use grapevine_contacts::membership::MembershipChange;
+use grapevine_contacts::{IndexList, membership::MembershipChange};
 use grapevine_model::{Collection, EntityId};
-use grapevine_service::search::renamed_groups;
-use grapevine_store::{Store, StoreError, WriteError};
+use grapevine_service::{Service, search::renamed_groups};
+use grapevine_store::{Rows, Snapshot, Store, StoreError, Table, WriteError};
 
 use super::worker::{Worker, blocking};
 
 /// The pause before each search for members with an old name.
 const UPDATE_PERIOD: Duration = Duration::from_millis(500);
+/// The same with a layout, where a search asks other nodes.
+const SHARDED_UPDATE_PERIOD: Duration = Duration::from_secs(3);
 /// The maximum number of members that are updated in one commit.
 const MEMBERS_PER_COMMIT: usize = 200;
 
 /// The loop that updates the names of groups in their members.
 pub(super) struct GroupNameWorker {
     store: Store,
+    service: Arc<Service>,
     /// The last commit that was searched.
     searched: AtomicU64,
 }
 
 impl GroupNameWorker {
-    pub(super) const fn new(store: Store) -> Self {
+    pub(super) const fn new(store: Store, service: Arc<Service>) -> Self {
         Self {
             store,
+            service,
             searched: AtomicU64::new(u64::MAX),
         }
     }
@@ -66,7 +74,11 @@ impl GroupNameWorker {
 
 impl Worker for GroupNameWorker {
     fn period(&self) -> Duration {
-        UPDATE_PERIOD
+        if self.service.is_sharded() {
+            SHARDED_UPDATE_PERIOD
+        } else {
+            UPDATE_PERIOD
+        }
     }
 
     fn failure(&self) -> &'static str {
@@ -77,6 +89,17 @@ impl Worker for GroupNameWorker {
         let snapshot = self.store.snapshot();
         let commit = snapshot.changed();
         if self.searched.swap(commit, Ordering::Relaxed) == commit {
+            return Ok(());
+        }
+        if self.service.is_sharded() {
+            // The card of a group or a member has changed on some replica, and that one searches.
+            let owner = self.service.admit_owner();
+            if has_groups(&snapshot)?
+                && let Err(error) = self.service.update_group_names(&owner).await
+            {
+                tracing::debug!(%error, "{}", self.failure());
+                self.searched.store(u64::MAX, Ordering::Relaxed);
+            }
             return Ok(());
         }
         for group in blocking(move || renamed_groups(&*snapshot)).await? {
@@ -90,4 +113,17 @@ impl Worker for GroupNameWorker {
         }
         Ok(())
     }
+}
+
+/// Returns true if this node has the card of a group, or a member of one.
+fn has_groups(snapshot: &Snapshot) -> Result<bool, StoreError> {
+    let mut has_groups = false;
+    for list in [IndexList::GroupNames, IndexList::Memberships] {
+        let start = list.start("", true);
+        snapshot.scan(Table::Search, &start, false, &[], &mut |key, _| {
+            has_groups |= key.starts_with(&start);
+            ControlFlow::Break(())
+        })?;
+    }
+    Ok(has_groups)
 }

@@ -62,7 +62,8 @@ impl Handle {
 
     /// Returns the contact `id`, if it exists.
     pub async fn contact(&self, id: &str) -> Result<Option<Contact>> {
-        optional(self.reader().await?.contact(&contact_id(id)?))
+        let id = contact_id(id)?;
+        optional(self.read_entity(&id).await?.contact(&id))
     }
 
     /// Lists the contacts that `search` finds, the best matches first. If it is empty, lists all
@@ -104,11 +105,8 @@ impl Handle {
 
     /// Returns the value of a counter. One that was never changed stands at 0.
     pub async fn counter(&self, name: &str) -> Result<i128> {
-        Ok(self
-            .reader()
-            .await?
-            .counter(&id(Collection::Counters, name)?)?
-            .value)
+        let id = id(Collection::Counters, name)?;
+        Ok(self.read_entity(&id).await?.counter(&id)?.value)
     }
 
     /// Lists the names and values of the counters whose names begin with `prefix`.
@@ -146,11 +144,9 @@ impl Handle {
 
     /// Returns the bytes of a key-value, if it exists.
     pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>> {
-        self.reader()
-            .await?
-            .value(&id(Collection::Kv, key)?, |value| {
-                Some(value?.bytes.into_owned())
-            })
+        let id = id(Collection::Kv, key)?;
+        let reader = self.read_entity(&id).await?;
+        reader.value(&id, |value| Some(value?.bytes.into_owned()))
     }
 
     /// Lists the keys of the key-values that begin with `prefix`.
@@ -180,11 +176,9 @@ impl Handle {
 
     /// Returns the fields of a map, if it exists.
     pub async fn map(&self, key: &str) -> Result<Option<Map<String, Value>>> {
-        optional(
-            self.reader()
-                .await?
-                .map(&id(Collection::Maps, key)?, |map| Ok(map.to_json())),
-        )
+        let id = id(Collection::Maps, key)?;
+        let reader = self.read_entity(&id).await?;
+        optional(reader.map(&id, |map| Ok(map.to_json())))
     }
 
     /// Lists the maps whose keys begin with `prefix`.
@@ -232,9 +226,9 @@ impl Handle {
 
     /// Returns true if the set `key` has this member.
     pub async fn has_member(&self, key: &str, member: &str) -> Result<bool> {
-        self.reader()
-            .await?
-            .has_member(&SetKey::new(key)?, member.as_bytes())
+        let (set, member) = (SetKey::new(key)?, member.as_bytes());
+        let reader = self.read_entity(&set.member_id(member)).await?;
+        reader.has_member(&set, member)
     }
 
     /// Adds a member to the set `key`.
@@ -285,6 +279,11 @@ impl Handle {
             listener: listener.await?,
             pending: VecDeque::new(),
         })
+    }
+
+    async fn read_entity(&self, id: &EntityId) -> Result<Reader> {
+        let session = Session::default();
+        self.service.read_entity(&self.caller, &session, id).await
     }
 
     async fn reader(&self) -> Result<Reader> {

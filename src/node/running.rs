@@ -68,7 +68,7 @@ pub struct NodeCore {
     checkpoints: Arc<Checkpoints>,
     /// The background loops: they trim conflicts, apply the limits of topics, delete expired
     /// key-values, count entities, write checkpoints and update the names of groups.
-    loops: [WorkerHandle; 6],
+    loops: Vec<WorkerHandle>,
 }
 
 impl NodeCore {
@@ -112,6 +112,12 @@ impl NodeCore {
     #[must_use]
     pub const fn leasing(&self) -> &Leasing {
         &self.leasing
+    }
+
+    /// The operations that clients can ask of the node.
+    #[must_use]
+    pub const fn service(&self) -> &Arc<Service> {
+        &self.service
     }
 
     /// The data of the node.
@@ -240,6 +246,7 @@ impl NodeCore {
             ..ServiceOptions::from(config)
         };
         let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
+        let group_names = WorkerHandle::start(GroupNameWorker::new(store.clone(), service.clone()));
         let calls = tokio::spawn(Arc::clone(&service).serve_calls(membership_stopping.clone()));
         Ok(Self {
             name,
@@ -255,7 +262,7 @@ impl NodeCore {
             secrets,
             calls,
             checkpoints,
-            loops,
+            loops: loops.into_iter().chain([group_names]).collect(),
         })
     }
 }
@@ -304,8 +311,7 @@ fn start_loops(
     count: LastCount,
     checkpoints: CheckpointWorker,
     expiry: Expiry,
-) -> [WorkerHandle; 6] {
-    let group_names = GroupNameWorker::new(store.clone());
+) -> [WorkerHandle; 5] {
     let trimming = TrimWorker {
         store: store.clone(),
         cluster: cluster.clone(),
@@ -325,7 +331,6 @@ fn start_loops(
     };
     [
         WorkerHandle::start(trimming),
-        WorkerHandle::start(group_names),
         WorkerHandle::start(keeping),
         WorkerHandle::start(expiry),
         WorkerHandle::start(census),

@@ -341,6 +341,7 @@ async fn exec(client: &mut Client, pipeline: &mut Pipeline) -> Result<Reply, Red
     for (index, arguments) in transaction.finish()? {
         let _none_runs_alone = add(client, index, arguments, pipeline);
     }
+    pipeline.check_transaction(&client.service)?;
     let mut replies = pipeline.run_some(&client.service, client.caller()).await;
     let full = "ERR not tried, because the commands before it are too large for one commit";
     pipeline.refuse(&mut replies, &RedisError::new(full));

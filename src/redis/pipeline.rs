@@ -6,7 +6,7 @@ use std::{collections::VecDeque, vec};
 use grapevine_model::EntityId;
 use grapevine_service::{
     Caller, Command, KeyOperation, KeyReply, KeysCommand, Preconditions, Reply as ServiceReply,
-    Service, ServiceError, Session, Write,
+    Service, ServiceError, Write,
 };
 
 use super::reply::{RedisError, Reply};
@@ -104,6 +104,12 @@ impl Pipeline {
             .push_back((Some(index), Step::Waiting(plan.render)));
     }
 
+    /// Drops all commands and returns an error, unless they can run as one transaction.
+    pub(super) fn check_transaction(&mut self, service: &Service) -> Result<(), RedisError> {
+        let checked = service.check_transaction(self.writes.iter().flatten());
+        Ok(checked.inspect_err(|_| *self = Self::default())?)
+    }
+
     /// Runs as many commands as fit in one read or one commit, and returns their replies. The
     /// others stay.
     pub(super) async fn run_some(
@@ -159,20 +165,8 @@ impl Pipeline {
     }
 
     async fn read(&mut self, service: &Service, caller: &Caller) -> Result<Results, RedisError> {
-        let reader = service.read(caller, &Session::default()).await?;
-        let (mut results, mut bytes) = (Vec::with_capacity(self.writes.len()), 0);
-        while bytes < MAX_READ_BYTES
-            && let Some(write) = self.writes.pop_front()
-        {
-            results.push(write.and_then(|write| match write.command {
-                Command::Keys(command) => {
-                    let replies = reader.keys(&command, &mut bytes)?;
-                    bytes += replies.iter().map(KeyReply::bytes).sum::<usize>();
-                    Ok(ServiceReply::Keys(replies))
-                }
-                _ => Err(ServiceError::internal("only keys are read")),
-            }));
-        }
+        let reading = service.read_some(caller, &mut self.writes, MAX_READ_BYTES);
+        let (results, bytes) = reading.await?;
         self.has_read_much = bytes >= MAX_READ_BYTES;
         Ok(results)
     }

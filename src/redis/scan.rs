@@ -147,8 +147,12 @@ impl Client {
     ) -> Result<Page, RedisError> {
         let set = set_key(key)?;
         let session = Session::default();
-        let reader = self.service.read(self.caller()?, &session).await?;
-        if !reader.can_be_set(&set)? {
+        let (caller, partition) = (self.caller()?, set.id().partition());
+        let reader = self
+            .service
+            .read_partition(caller, &session, partition)
+            .await?;
+        if !reader.can_be_set(&set).await? {
             return Err(WRONG_TYPE);
         }
         let request = PageRequest {

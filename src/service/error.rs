@@ -316,6 +316,10 @@ impl From<StoreError> for ServiceError {
             }
             StoreError::EntityTooLarge { .. } => Self::too_large(None, error.to_string()),
             StoreError::Overloaded => Self::Overloaded(error.to_string()),
+            StoreError::Remote(error) => match error.downcast() {
+                Ok(error) => *error,
+                Err(error) => Self::internal(error),
+            },
             StoreError::NotReplica(_) => Self::NotReplica(error.to_string()),
             // The store has logged this already.
             StoreError::NoSpace(_) => Self::NoSpace(error.to_string()),

@@ -52,10 +52,10 @@ pub use bundles::BundleImport;
 pub use caller::{AccessEnded, Caller};
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
-    CardCommand, Command, ContactCommand, CounterCommand, ExpiryCondition, KEY_COLLECTIONS,
-    KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S, MapCommand,
-    OfflineCommand, RecoverCommand, Replies, Reply, SetCommand, TopicCommand, Write, message_tag,
-    photo_tag, value_tag,
+    CardCommand, Command, ContactCommand, ContactStep, CounterCommand, ExpiryCondition,
+    ImportedCard, KEY_COLLECTIONS, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
+    KvCommand, MAX_TTL_S, MapCommand, OfflineCommand, RecoverCommand, Replies, Reply, SetCommand,
+    TopicCommand, Write, message_tag, photo_tag, value_tag,
 };
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};

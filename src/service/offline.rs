@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::{
     Caller, Command, OfflineCommand, Preconditions, Reply, Service, ServiceError, Session, Write,
-    Writes,
+    Writes, commands::Commits,
 };
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
@@ -44,12 +44,13 @@ impl Service {
         let (mut results, edits) = read_edits(caller, given);
         // The versions that the client had read may still be on their way to this node. If they do
         // not arrive, the client's own edit may be shown as a conflict.
-        let _not_here = self
-            .wait_until(caller, |snapshot| lacking(&edits, snapshot))
-            .await;
+        if !self.router.is_sharded() {
+            let lacking = |snapshot: &Snapshot| lacking(&edits, snapshot);
+            let _not_here = self.wait_until(caller, lacking).await;
+        }
         let partitions = edits.iter().map(|(_, edit)| edit.target.partition());
         let partitions: BTreeSet<PartitionId> = partitions.collect();
-        self.wait_for_writes(caller, &session, &partitions).await?;
+        let needs = self.prepare_writes(caller, &session, &partitions).await?;
 
         // If deletions take too much space, they are forgotten earlier. The traces of edits of the
         // same age are then forgotten too.
@@ -58,9 +59,7 @@ impl Service {
         let (mut indices, mut writes, mut own) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (index, edit) in edits {
             let (id, requested_time) = (edit.target.clone(), edit.adjusted_time(ahead_ms, now_ms));
-            if Rank::at(requested_time) <= forgotten
-                || now_ms.saturating_sub(requested_time.unix_ms()) > good_for_ms
-            {
+            if now_ms.saturating_sub(requested_time.unix_ms()) > good_for_ms {
                 caller
                     .begin(Role::Write, "merge")
                     .with_entity(&id)
@@ -70,6 +69,7 @@ impl Service {
             }
             let command = Command::Offline(Box::new(OfflineCommand {
                 edit,
+                json: given[index].clone(),
                 requested_time,
                 forgotten,
                 until: Timestamp::from_unix_ms(
@@ -88,7 +88,9 @@ impl Service {
         let (mut indices, mut all_written, mut later_bytes) =
             (indices.into_iter(), Writes::default(), 0);
         while !writes.is_empty() {
-            let result = self.commit(caller, writes).await?;
+            let result = self
+                .commit(caller, needs.as_ref(), writes, Commits::Many)
+                .await?;
             writes = result.rest;
             for (outcome, index) in result.replies.into_iter().zip(indices.by_ref()) {
                 match outcome {

@@ -46,7 +46,7 @@ impl fmt::Display for Tag {
 }
 
 /// The tags that a precondition names.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tags {
     /// Any tag: the entity exists.
     Any,
@@ -55,7 +55,7 @@ pub enum Tags {
 }
 
 /// A tag in a precondition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedTag {
     /// Whether it is weak.
     pub is_weak: bool,
@@ -86,7 +86,7 @@ impl Tags {
 }
 
 /// The preconditions of an operation (RFC 9110, section 13).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preconditions {
     /// The entity must have one of these tags.
     pub if_match: Option<Tags>,

@@ -1,21 +1,31 @@
 //! Reads: what a client can see of the data that this node holds at one moment.
 
 use std::{
+    cell::RefCell,
     sync::{Arc, LazyLock},
     thread::available_parallelism,
     time::Duration,
 };
 
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, Counter, EntityId, Role, Tally, counter, kv::KeyValue};
-use grapevine_store::{Listing, Snapshot};
+use grapevine_model::{
+    Collection, Counter, EntityId, PartitionId, PartitionSet, Role, Tally, counter, kv::KeyValue,
+};
+use grapevine_store::{Listing, group_size};
 use tokio::{
-    sync::Semaphore,
+    runtime::Handle,
+    sync::{OwnedSemaphorePermit, Semaphore},
     task::spawn_blocking,
     time::{Instant, timeout_at},
 };
 
-use super::{Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session};
+use super::{
+    Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session,
+    sharding::{DataView, Needs},
+};
+
+/// The number of rows that a page fetches in advance beside those of its items.
+const EXTRA_ROWS: usize = 32;
 
 /// Long reads run a few at a time. One core stays free for writes, peers and short requests,
 /// however many lists are requested at once.
@@ -24,6 +34,37 @@ static LONG_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     Arc::new(Semaphore::new(processors.saturating_sub(1).max(1)))
 });
 
+/// Long reads that wait for other nodes use no core, so many more of them can run.
+static REMOTE_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(32)));
+
+thread_local! {
+    /// The permit of the long read that runs on this thread.
+    static PERMIT: RefCell<Option<OwnedSemaphorePermit>> = const { RefCell::new(None) };
+}
+
+/// Releases the permit of this thread when it is dropped, also after a panic.
+struct PermitGuard;
+
+impl Drop for PermitGuard {
+    fn drop(&mut self) {
+        PERMIT.take();
+    }
+}
+
+/// Prepares the long read on this thread to wait for other nodes. Fails on any other thread, which
+/// must not block.
+pub(crate) fn begin_remote_read(runtime: &Handle) -> Result<(), ServiceError> {
+    PERMIT.with_borrow_mut(|permit| {
+        let outside = || ServiceError::internal("a row of another node was not fetched in advance");
+        let permit = permit.as_mut().ok_or_else(outside)?;
+        if Arc::ptr_eq(permit.semaphore(), &LONG_READS) {
+            let remote = runtime.block_on(Arc::clone(&REMOTE_READS).acquire_owned());
+            *permit = remote.map_err(ServiceError::internal)?;
+        }
+        Ok(())
+    })
+}
+
 /// Runs `read`, which may block, once it has a permit, and returns its result.
 pub async fn long_read<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
@@ -31,34 +72,97 @@ pub async fn long_read<T: Send + 'static>(
     let permit = Arc::clone(&LONG_READS).acquire_owned().await;
     let permit = permit.map_err(ServiceError::internal)?;
     let read = spawn_blocking(move || {
-        let read = read();
-        drop(permit);
-        read
+        PERMIT.set(Some(permit));
+        let _released = PermitGuard;
+        read()
     });
     read.await.map_err(ServiceError::internal)?
 }
 
-/// What this node holds at one moment, as far as a client may see it.
+/// The data that a client may see. Without a layout, it is one snapshot of this node.
 #[derive(Clone)]
 pub struct Reader {
-    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) view: DataView,
     pub(super) caller: Caller,
     pub(super) now_ms: u64,
 }
 
 impl Service {
-    /// Waits until this node holds what the session has written and read, and returns what it holds
-    /// then.
+    /// Returns a reader for lists. It shows the writes of the session.
     pub async fn read(&self, caller: &Caller, session: &Session) -> Result<Reader, ServiceError> {
-        caller.require(Role::Read)?;
-        self.wait_for_session(caller, session).await?;
-        Ok(self.reader(caller))
+        self.read_partitions(caller, session, PartitionSet::USER)
+            .await
     }
 
-    /// Returns what this node holds now.
+    /// Like [`Self::read`], for lists within one partition, such as the members of a set.
+    pub async fn read_partition(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partition: PartitionId,
+    ) -> Result<Reader, ServiceError> {
+        self.read_partitions(caller, session, partition.into())
+            .await
+    }
+
+    /// Like [`Self::read`], for the entity `id`. If that stands for a set, the reader has its size.
+    pub async fn read_entity(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        id: &EntityId,
+    ) -> Result<Reader, ServiceError> {
+        let reader = self.read_partition(caller, session, id.partition()).await?;
+        let view = &reader.view;
+        if matches!(view, DataView::Cluster(_)) {
+            // A refused client must not learn which partitions are reachable.
+            caller.check(id)?;
+            view.resolve(|| {
+                if id.collection() == Collection::Sets {
+                    group_size(view, id)?;
+                }
+                Ok(view.entity(id).map(drop)?)
+            })
+            .await?;
+        }
+        Ok(reader)
+    }
+
+    async fn read_partitions(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partitions: PartitionSet,
+    ) -> Result<Reader, ServiceError> {
+        let needs = self.begin_reading(caller, session, partitions).await?;
+        Ok(Reader {
+            view: self.view_with(needs)?,
+            caller: caller.clone(),
+            now_ms: self.clock.unix_ms(),
+        })
+    }
+
+    /// Waits until this node has the writes of the session. With a layout, it returns those to
+    /// `partitions` instead, and their replicas wait.
+    pub(crate) async fn begin_reading(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partitions: PartitionSet,
+    ) -> Result<Option<Needs>, ServiceError> {
+        caller.require(Role::Read)?;
+        if self.router.is_sharded() {
+            return Box::pin(self.needs(caller, session, partitions))
+                .await
+                .map(Some);
+        }
+        self.wait_for_session(caller, session).await.map(|()| None)
+    }
+
+    /// Returns the data of this node now. With a layout, that includes only some partitions.
     pub(super) fn reader(&self, caller: &Caller) -> Reader {
         Reader {
-            snapshot: self.store.snapshot(),
+            view: DataView::Local(self.store.snapshot()),
             caller: caller.clone(),
             now_ms: self.clock.unix_ms(),
         }
@@ -103,7 +207,21 @@ impl Reader {
     /// Returns an entity; an empty one if nothing is stored.
     pub(super) fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
         self.caller.check(id)?;
-        Ok(self.snapshot.entity(id)?.unwrap_or_default())
+        Ok(self.view.entity(id)?.unwrap_or_default())
+    }
+
+    /// Runs `read` as a long read. It fills a page of at most `limit` items, and has no other effect.
+    pub(super) async fn page<T: Send + 'static>(
+        self,
+        limit: usize,
+        read: impl Fn(&Self) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        long_read(move || {
+            let rows = limit.saturating_add(EXTRA_ROWS);
+            let complete = self.view.read_ahead(rows, || read(&self))?;
+            complete.unwrap_or_else(|| read(&self))
+        })
+        .await
     }
 
     /// Lists the entities of `collection`. `show` renders one, or returns `None` if it is hidden.
@@ -118,15 +236,15 @@ impl Reader {
         let Some(prefix) = self.caller.narrow(collection, &request.prefix)? else {
             return Ok(Page::default());
         };
-        long_read(move || {
+        self.page(request.limit, move |reader| {
             let listing = Listing {
                 collection,
                 prefix: &prefix,
                 after: request.after.as_deref(),
             };
             let mut page = PageBuilder::new(request.limit);
-            self.snapshot.list(&listing, &mut |id, entity| {
-                let flow = page.take(id.key(), || show(&self, &id, &entity));
+            reader.view.list(&listing, &mut |id, entity| {
+                let flow = page.take(id.key(), || show(reader, &id, &entity));
                 page.count(&entity);
                 flow
             })?;

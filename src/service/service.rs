@@ -207,6 +207,12 @@ impl Service {
         self.cluster.node()
     }
 
+    /// Returns true if the cluster has a layout.
+    #[must_use]
+    pub fn is_sharded(&self) -> bool {
+        self.router.is_sharded()
+    }
+
     /// Returns the feed, which counts the listeners.
     #[must_use]
     pub const fn feed(&self) -> &Feed {

@@ -7,7 +7,7 @@ use grapevine_model::{
     Collection, EntityId,
     set::{Member, SetKey},
 };
-use grapevine_store::{EntityRow, Range, Rows, StoreError, group_size, list_groups, list_range};
+use grapevine_store::{EntityRow, Listing, Range, Rows, StoreError, group_size, list_range};
 
 use super::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
@@ -20,7 +20,7 @@ impl Reader {
         self.caller.check(&key.id())?;
         Ok(SetEntry {
             key: key.text().to_owned(),
-            size: group_size(&*self.snapshot, &key.id())?,
+            size: group_size(&self.view, &key.id())?,
         })
     }
 
@@ -55,7 +55,7 @@ impl Reader {
                     member.as_ref().map(&render).transpose()
                 })
             };
-            list_members(&*self.snapshot, &key, after.as_deref(), &mut take)?;
+            list_members(&self.view, &key, after.as_deref(), &mut take)?;
             page.finish()
         })
         .await
@@ -70,20 +70,23 @@ impl Reader {
         let Some(prefix) = self.caller.narrow(Collection::Sets, &request.prefix)? else {
             return Ok(Page::default());
         };
-        long_read(move || {
+        self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let mut take = |name: &str, _partition| {
                 page.take(name, || {
                     let Ok(key) = SetKey::new(name) else {
                         return Ok(None);
                     };
-                    let entry = self.set(&key)?;
+                    let entry = reader.set(&key)?;
                     (entry.size > 0).then(|| render(&entry)).transpose()
                 })
             };
-            let after = request.after.as_deref();
-            let collection = Collection::Sets;
-            list_groups(&*self.snapshot, collection, &prefix, after, &mut take)?;
+            let listing = Listing {
+                collection: Collection::Sets,
+                prefix: &prefix,
+                after: request.after.as_deref(),
+            };
+            reader.view.list_groups(&listing, &mut take)?;
             page.finish()
         })
         .await
@@ -144,7 +147,8 @@ impl Service {
                 after: after.take(),
                 limit: MAX_MEMBERS_PER_WRITE,
             };
-            let reader = self.read(caller, &session).await?;
+            let reader = self.read_partition(caller, &session, key.id().partition());
+            let reader = reader.await?;
             let members = reader.members(key.clone(), request, |member| {
                 Ok(member.bytes.clone().unwrap_or_default())
             });

@@ -9,12 +9,12 @@ use grapevine_model::{
     TopicEntity, read_topic_key,
 };
 use grapevine_store::{
-    EntityRow, Range, Snapshot, StoreError, list_groups, list_range, list_range_reversed,
+    EntityRow, Listing, Range, Rows, StoreError, list_range, list_range_reversed, read_entity,
 };
 
 use super::{
     MAX_SCANNED_PER_PAGE, Page, PageBuilder, PageRequest, Reader, ServiceError,
-    commands::no_message, long_read,
+    commands::no_message,
 };
 
 /// Bounds for message ids: one before the first and one after the last.
@@ -51,7 +51,7 @@ impl Reader {
             (MessageOrder::Newest, Some(after)) => (false, since, after),
             (MessageOrder::Oldest | MessageOrder::Newest, None) => (false, since, end),
         };
-        long_read(move || {
+        self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let range = Range {
                 partition: topic.settings_id().partition(),
@@ -65,13 +65,13 @@ impl Reader {
                     if row.is_hidden() {
                         return Ok(None);
                     }
-                    let message = listed_message(&self.snapshot, &id, &row.read()?)?;
+                    let message = listed_message(&reader.view, &id, &row.read()?)?;
                     message.as_ref().map(&render).transpose()
                 })
             };
             match order {
-                MessageOrder::Oldest => list_range(&*self.snapshot, &range, &mut take)?,
-                MessageOrder::Newest => list_range_reversed(&self.snapshot, &range, &mut take)?,
+                MessageOrder::Oldest => list_range(&reader.view, &range, &mut take)?,
+                MessageOrder::Newest => list_range_reversed(&reader.view, &range, &mut take)?,
             }
             page.finish()
         })
@@ -93,20 +93,23 @@ impl Reader {
         let Some(prefix) = self.caller.narrow(Collection::Topics, &request.prefix)? else {
             return Ok(Page::default());
         };
-        long_read(move || {
+        self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
             let mut left = MAX_SCANNED_PER_PAGE;
             let mut take = |name: &str, partition| {
                 page.take(name, || match Topic::new(name) {
-                    Ok(topic) if is_visible(&self.snapshot, &topic, partition, &mut left)? => {
-                        render(&self.topic(&topic)?).map(Some)
+                    Ok(topic) if is_visible(&reader.view, &topic, partition, &mut left)? => {
+                        render(&reader.topic(&topic)?).map(Some)
                     }
                     Ok(_) | Err(_) => Ok(None),
                 })
             };
-            let after = request.after.as_deref();
-            let collection = Collection::Topics;
-            list_groups(&*self.snapshot, collection, &prefix, after, &mut take)?;
+            let listing = Listing {
+                collection: Collection::Topics,
+                prefix: &prefix,
+                after: request.after.as_deref(),
+            };
+            reader.view.list_groups(&listing, &mut take)?;
             page.finish()
         })
         .await
@@ -116,7 +119,7 @@ impl Reader {
 /// Returns the message that is stored as `entity`. Returns `None` if it is none, or if the record
 /// of its idempotency key names another message.
 pub(super) fn listed_message(
-    snapshot: &Snapshot,
+    rows: &dyn Rows,
     id: &EntityId,
     entity: &Entity,
 ) -> Result<Option<Message>, StoreError> {
@@ -126,7 +129,7 @@ pub(super) fn listed_message(
         return Ok(None);
     };
     if let Some(request) = draft.request {
-        let record = snapshot.entity(&topic.request_id(&request))?;
+        let record = read_entity(rows, &topic.request_id(&request))?;
         let record = record.as_ref().and_then(PostRecord::read);
         if record.is_some_and(|record| record.id != id) {
             return Ok(None);
@@ -138,7 +141,7 @@ pub(super) fn listed_message(
 /// Returns true if anything in a topic is visible. Also returns true if finding out would take too
 /// long.
 fn is_visible(
-    snapshot: &Snapshot,
+    rows: &dyn Rows,
     topic: &Topic,
     partition: PartitionId,
     left: &mut usize,
@@ -152,7 +155,7 @@ fn is_visible(
         to: &format!("{prefix}~"),
     };
     let mut is_visible = false;
-    list_range(snapshot, &range, &mut |_, row| {
+    list_range(rows, &range, &mut |_, row| {
         is_visible = !row.is_hidden() || *left == 0;
         *left = left.saturating_sub(1);
         if is_visible {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use grapevine_crdt::{Dot, Entity, FieldCell, ReplicaId, Seq};
 use grapevine_model::{EntityId, PartitionId};
 use grapevine_store::Edit;
+use serde::{Deserialize, Serialize};
 
 /// The same as [`WriteReceipt`], added up for many writes. The memory is bounded, however many
 /// writes there are.
@@ -41,7 +42,7 @@ impl Writes {
 }
 
 /// The writes that a node must hold to show one write of a client.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WriteReceipt {
     partition: PartitionId,
     /// The write itself. `None` if nothing had to be written.
@@ -51,6 +52,11 @@ pub struct WriteReceipt {
 }
 
 impl WriteReceipt {
+    /// Returns the dot of the write; `None` if nothing had to be written.
+    pub(crate) const fn own(&self) -> Option<Dot> {
+        self.own
+    }
+
     /// Returns what a node must hold to show `entity` as it is.
     #[must_use]
     pub(crate) fn nothing(id: &EntityId, entity: &Entity) -> Self {

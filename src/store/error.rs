@@ -26,6 +26,9 @@ pub enum StoreError {
     /// The store is closing or has failed. It is unknown whether a write in progress is stored.
     #[error("the store is closed")]
     Closed,
+    /// The rows are on another node, and could not be read from there.
+    #[error("{0}")]
+    Remote(Box<dyn std::error::Error + Send + Sync>),
     /// This node does not have the whole partition, so it neither reads nor writes it.
     #[error("this node has no copy of partition {0}")]
     NotReplica(grapevine_model::PartitionId),

@@ -50,7 +50,7 @@ pub(crate) use reading::delta::{read_omitting, read_sound_delta};
 pub use reading::groups::{
     EntityRow, Range, group_size, group_size_by_name, list_groups, list_range, list_range_reversed,
 };
-pub(crate) use reading::history::read_history;
+pub use reading::history::read_history;
 pub use reading::index::indexed;
 pub(crate) use reading::listing::list_conflicting;
 pub use reading::listing::{Listing, list_entities};

@@ -8,12 +8,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::StoreError;
 
 /// The tables whose rows go through the memtable. `docs/storage.md` describes the key and the value
 /// of each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Table {
     /// (partition, collection, key) -> entity.
     Entities,
@@ -166,6 +167,27 @@ pub trait Rows {
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
         self.scan(table, from, exclusive, to, visit)
+    }
+
+    /// Like [`Self::scan`], in descending order. By default, it reads the whole range into memory.
+    fn scan_reversed(
+        &self,
+        table: Table,
+        from: &[u8],
+        exclusive: bool,
+        to: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StoreError> {
+        let mut rows = Vec::new();
+        self.scan(table, from, exclusive, to, &mut |key, value| {
+            rows.push((key.to_vec(), value.to_vec()));
+            ControlFlow::Continue(())
+        })?;
+        let _ended = rows
+            .iter()
+            .rev()
+            .try_for_each(|(key, value)| visit(key, value));
+        Ok(())
     }
 }
 

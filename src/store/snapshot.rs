@@ -257,6 +257,18 @@ impl Rows for Snapshot {
         let bounds = (from, exclusive, to);
         self.walk(table, bounds, Order::Ascending, false, visit)
     }
+
+    fn scan_reversed(
+        &self,
+        table: Table,
+        from: &[u8],
+        exclusive: bool,
+        to: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StoreError> {
+        let bounds = (from, exclusive, to);
+        self.walk(table, bounds, Order::Descending, true, visit)
+    }
 }
 
 /// Merges two sequences of rows in the same order. Of two rows with the same key it returns the one

@@ -17,6 +17,7 @@ use grapevine_contacts::{Region, SCHEMA};
 use grapevine_crdt::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp};
 use grapevine_http::{HttpLimits, HttpState, serve};
 use grapevine_model::{Claim, EntityCells, EntityId, Op, Root};
+use grapevine_node::Node;
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::{SystemClock, WallClock};
@@ -25,7 +26,7 @@ use serde_json::Value;
 use tokio::{net::TcpListener, task::JoinHandle, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{responses::send, wait::DEADLINE};
+use super::{nodes, responses::send, shards, wait::DEADLINE};
 
 pub(crate) const MAX_BODY_BYTES: usize = 256 * 1_024;
 /// The longest time that a node waits for the writes that a session token names.
@@ -85,6 +86,8 @@ pub(crate) struct TestServer {
     pub(crate) store: Store,
     pub(crate) cluster: Arc<FakeCluster>,
     pub(crate) http: HttpSide,
+    /// In a sharded run, the replicas and then the node behind `http`.
+    nodes: Vec<Node>,
     directory: tempfile::TempDir,
 }
 
@@ -123,9 +126,6 @@ impl TestServer {
         set: impl FnOnce(&mut ServiceOptions),
     ) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        let mut options = StoreOptions::new(directory.path(), SCHEMA);
-        tune(&mut options);
-        let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let cluster = Arc::new(FakeCluster::default());
         let mut limits = HttpLimits {
             max_body_bytes: MAX_BODY_BYTES,
@@ -140,16 +140,33 @@ impl TestServer {
             ..ServiceOptions::default()
         };
         set(&mut options);
-        let service = Service::new(store.clone(), cluster.clone(), options);
-        let state = HttpState::new(Arc::new(service), limits)
-            .allowing(vec!["https://a.example".to_owned()]);
+        let (store, service, nodes) = if shards::is_sharded_run() {
+            let nodes = start_sharded(directory.path(), options).await;
+            let gateway = nodes.last().expect("there are four");
+            (gateway.store().clone(), gateway.service().clone(), nodes)
+        } else {
+            let mut store_options = StoreOptions::new(directory.path(), SCHEMA);
+            tune(&mut store_options);
+            let store = Store::open(store_options, Arc::new(SystemClock));
+            let store = store.expect("a new store opens");
+            let service = Service::new(store.clone(), cluster.clone(), options);
+            (store, Arc::new(service), Vec::new())
+        };
+        let state = HttpState::new(service, limits).allowing(vec!["https://a.example".to_owned()]);
         Self {
             clock,
             store,
             cluster,
             http: HttpSide::start(state).await,
+            nodes,
             directory,
         }
+    }
+
+    /// Returns the store that has the entity `id`.
+    pub(crate) fn store_of(&self, id: &EntityId) -> &Store {
+        let owner = self.nodes.get(id.partition().index() % 3);
+        owner.map_or(&self.store, |node| node.store())
     }
 
     pub(crate) fn directory(&self) -> &Path {
@@ -175,7 +192,7 @@ impl TestServer {
     /// Writes `cells` as if a peer had sent them. They must be the first write of their replica to
     /// the partition.
     pub(crate) async fn arrives(&self, id: EntityId, cells: Vec<FieldCell>, announced: Timestamp) {
-        let dot = cells[0].cell.dot;
+        let (dot, store) = (cells[0].cell.dot, self.store_of(&id));
         let op = Op {
             partition: id.partition(),
             entities: vec![EntityCells {
@@ -190,7 +207,7 @@ impl TestServer {
                 needs: CausalContext::default(),
             },
         };
-        let outcome = self.store.enqueue(op, announced).await;
+        let outcome = store.enqueue(op, announced).await;
         let outcome = outcome.expect("the store is open").await;
         outcome
             .expect("the writer thread answers")
@@ -226,6 +243,22 @@ impl TestServer {
     pub(crate) fn begin_stop(&mut self) {
         drop(self.http.stop.take());
     }
+}
+
+/// Starts three replicas and a node without partitions, with the settings in `options`.
+async fn start_sharded(directory: &Path, options: ServiceOptions) -> Vec<Node> {
+    let milliseconds = |time: Duration| u64::try_from(time.as_millis()).expect("a short time");
+    let mut config = nodes::config(directory, "alpha", &[]);
+    config.default_region = options.region;
+    config.merge_cards = options.merges_cards;
+    config.max_listeners = options.max_listeners;
+    config.token_wait_ms = milliseconds(options.token_wait);
+    config.heartbeat_ms = milliseconds(options.heartbeat);
+    let gateway = Node::start_with_clock(config.clone(), options.clock.clone()).await;
+    let gateway = gateway.expect("the node starts");
+    let mut nodes = shards::start_behind(&gateway, &config, directory, options.clock).await;
+    nodes.push(gateway);
+    nodes
 }
 
 /// A cluster whose state the test sets.

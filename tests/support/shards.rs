@@ -1,9 +1,11 @@
 //! Sharded clusters in the test's own process.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, path::Path, sync::Arc};
 
+use grapevine_config::NodeConfig;
 use grapevine_model::{Layout, LayoutMember, PartitionId, PartitionSet};
 use grapevine_node::Node;
+use grapevine_util::clock::WallClock;
 
 use super::{
     nodes::{Site, close, secrets, start},
@@ -44,6 +46,31 @@ impl Shards {
         self.replicas.insert(0, self.gateway);
         close(self.replicas).await;
     }
+}
+
+/// Returns true if the tests of the protocols run through a node that has no partition.
+pub(crate) fn is_sharded_run() -> bool {
+    std::env::var_os("GRAPEVINE_TEST_SHARDED").is_some()
+}
+
+/// Starts three nodes in `directory` with the settings of `gateway`, and moves each partition to one
+/// of them.
+pub(crate) async fn start_behind(
+    gateway: &Node,
+    config: &NodeConfig,
+    directory: &Path,
+    clock: Arc<dyn WallClock>,
+) -> Vec<Node> {
+    let mut replicas = Vec::new();
+    for name in ["shard0", "shard1", "shard2"] {
+        let mut config = config.clone();
+        (config.name, config.data) = (name.to_owned(), directory.join(name));
+        config.seeds = vec![gateway.peer_addr().to_string()];
+        let node = Node::start_with_clock(config, clock.clone()).await;
+        replicas.push(node.expect("the node starts"));
+    }
+    apply(&replicas.iter().collect::<Vec<_>>(), &[gateway], 1).await;
+    replicas
 }
 
 /// Applies a layout in which `owners` take turns as primaries, and `others` own nothing. Waits until

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::{Entity, FieldCell, FieldKey, LwwMap, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use super::{
     TAG_PROPERTY,
@@ -44,7 +45,7 @@ const MAX_FORMER_NAMES: usize = 8;
 const OWN_PROPERTIES: [&str; 6] = ["VERSION", "KIND", "MEMBER", "FN", "N", TAG_PROPERTY];
 
 /// The card of a group that a program sent.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SentGroup {
     /// The name of the group.
     pub name: String,
@@ -136,7 +137,7 @@ impl SentGroup {
 }
 
 /// The write of the card of a group, without its members.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GroupWrite {
     /// The name of the card; `None` if the card was sent under the name of a contact.
     pub name: Option<String>,

@@ -27,7 +27,7 @@ const COPYING: [&str; 2] = ["vdirsyncer", "pimsync"];
 const WITHOUT_GROUP_CARDS: [&str; 2] = ["thunderbird", "evolution"];
 
 /// An address book program on one device, as far as its requests tell it apart from others.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Program {
     /// The `User-Agent` in lower case and without digits, so that it survives an update.
     agent: String,
@@ -114,7 +114,7 @@ impl Program {
 }
 
 /// The precondition of a write.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub enum CardCondition {
     /// The program replaces the card with this tag.
     Replaces(CardTag),
@@ -126,7 +126,7 @@ pub enum CardCondition {
 }
 
 /// The version that a program had read before it sent a card.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum CardRead {
     /// The card with this tag.
     Version(CardTag),
@@ -137,7 +137,7 @@ pub enum CardRead {
 }
 
 /// The writer of a card, and all that it says about the version that it edited.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CardSender {
     /// The program.
     pub program: Program,

@@ -6,6 +6,7 @@
 //! conflict.
 
 use grapevine_crdt::{Cell, Entity, FieldCell, LwwMap, Value};
+use serde::{Deserialize, Serialize};
 
 use super::{
     changes::{CardChanges, is_derived, link_lines},
@@ -34,7 +35,7 @@ use crate::{
 const APPLE: &str = "Apple";
 
 /// The write of a card.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CardWrite {
     /// The name of the card; `None` if the card was sent under the name of another contact.
     pub name: Option<String>,

@@ -5,6 +5,7 @@
 
 use encoding_rs::WINDOWS_1252;
 use grapevine_crdt::{Entity, LwwMap};
+use serde::{Deserialize, Serialize};
 
 use super::{
     TAG_PROPERTY,
@@ -37,7 +38,7 @@ const UNREADABLE: &str = "X-GRAPEVINE-UNREADABLE";
 pub(super) const OMITTED: &str = "X-GRAPEVINE-OMITTED";
 
 /// A card that a program sent.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SentCard {
     pub(super) card: Card,
     /// The version that the program had read, if the card says it.

@@ -2,6 +2,7 @@
 
 use grapevine_crdt::{Entity, FieldCell, FieldKey, LwwMap};
 use grapevine_model::merged;
+use serde::{Deserialize, Serialize};
 
 use super::{Card, CardForm, export::export_card, text_of, version::CardVersion};
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
 };
 
 /// The contact that a card belongs to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CardOwner {
     /// The id of the contact.
     pub id: String,

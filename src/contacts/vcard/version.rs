@@ -1,7 +1,9 @@
 //! The versions of vCard for exports.
 
+use serde::{Deserialize, Serialize};
+
 /// A version of vCard for exports. Version 2.1 can only be imported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CardVersion {
     /// RFC 2426.
     V3,

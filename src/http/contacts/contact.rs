@@ -77,7 +77,7 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
 pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     read_response(&preconditions, &reader.contact(&id)?)
 }
 

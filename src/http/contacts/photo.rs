@@ -49,7 +49,7 @@ use crate::{
 pub(crate) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
-    let reader = request.read().await?;
+    let reader = request.read_entity(&id).await?;
     let photo = reader.photo(&id)?;
     let tag = photo_tag(&photo);
     let (media_type, bytes) = match photo {

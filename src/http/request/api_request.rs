@@ -80,9 +80,26 @@ impl<Q> ApiRequest<Q> {
         idempotency::key(&self.parts.headers)
     }
 
-    /// Returns what this node holds, as soon as it has the writes of the session.
+    /// Returns a reader for lists, which shows the writes of the session.
     pub(crate) fn read(&self) -> impl Future<Output = Result<Reader, ServiceError>> {
         self.state.read(&self.caller, &self.session)
+    }
+
+    /// Like [`Self::read`], for a list within the partition of `id`.
+    pub(crate) fn read_near(
+        &self,
+        id: &EntityId,
+    ) -> impl Future<Output = Result<Reader, ServiceError>> {
+        self.state
+            .read_partition(&self.caller, &self.session, id.partition())
+    }
+
+    /// Like [`Self::read`], for one entity.
+    pub(crate) fn read_entity(
+        &self,
+        id: &EntityId,
+    ) -> impl Future<Output = Result<Reader, ServiceError>> {
+        self.state.read_entity(&self.caller, &self.session, id)
     }
 
     /// Runs a command, under the lease that the request names, and answers with what it returns.

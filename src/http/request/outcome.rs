@@ -57,7 +57,8 @@ impl<'a> Outcome<'a> {
             | Reply::Keys(_)
             | Reply::Merged { .. }
             | Reply::Restored { .. }
-            | Reply::Recovered(_) => (None, false, None),
+            | Reply::Recovered(_)
+            | Reply::Imported(_) => (None, false, None),
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
             Reply::Number { number, tag, .. } => (
                 Some(ResponseValue::Number(number)),

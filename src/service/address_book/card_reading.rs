@@ -16,12 +16,15 @@ use crate::{
     address_book::{cards::card_id, group_cards::contact_id},
     long_read,
     search::next_group,
+    sharding::{DataView, ViewSource},
 };
 
 /// A chunk ends after the card with which it reaches this size.
 const CHUNK_BYTES: usize = 256 * 1_024;
 /// The maximum number of contacts, deleted ones included, that are read from one snapshot.
 const MAX_READ_AT_ONCE: usize = 1_000;
+/// The number of named cards that are fetched from other nodes at once.
+const READ_AHEAD_CARDS: usize = 100;
 /// The maximum size in bytes of the changed contacts that are in memory at once.
 const MAX_BYTES_AT_ONCE: usize = 8 * 1_024 * 1_024;
 
@@ -86,6 +89,7 @@ enum Source {
 /// The cards of a response, as an iterator over its chunks. Making one may block.
 pub struct Cards {
     store: Store,
+    views: ViewSource,
     caller: Caller,
     source: Source,
     output: Output,
@@ -123,7 +127,7 @@ impl Output {
 
     fn add_card(
         &mut self,
-        snapshot: &Snapshot,
+        data: &DataView,
         name: &str,
         id: &str,
         entity: &Entity,
@@ -131,7 +135,7 @@ impl Output {
         if id == BOOK_KEY {
             return ControlFlow::Continue(());
         }
-        match ServedCard::read(snapshot, (&self.caller, &self.viewer), id, entity) {
+        match ServedCard::read(data, (&self.caller, &self.viewer), id, entity) {
             Ok(Some(card)) => self.add(CardEvent::Card(name, &card)),
             Ok(None) => self.add(CardEvent::Missing(name)),
             Err(error) => {
@@ -149,19 +153,22 @@ impl Output {
 impl Cards {
     /// Reads cards until there is a chunk or the limit of one snapshot is reached.
     fn read_some(&mut self) -> Result<(), ServiceError> {
-        let snapshot = self.store.snapshot();
+        let data = self.views.view()?;
         let output = &mut self.output;
         match &mut self.source {
             Source::All { prefix, after } => {
-                output.add_all(&snapshot, prefix, after)?;
+                output.add_all(&data, prefix, after)?;
                 if after.is_none() {
                     self.source = Source::Groups(String::new());
                 }
             }
-            Source::Groups(after) => output.add_next_group(&snapshot, after)?,
-            Source::ByName(names) => output.add_by_name(&snapshot, &self.caller, names)?,
-            Source::Changed(changes) => output.add_changed(&snapshot, &self.caller, changes)?,
+            Source::Groups(after) => output.add_next_group(&data, after)?,
+            Source::ByName(names) => output.add_by_name(&data, &self.caller, names)?,
+            Source::Changed(changes) => {
+                output.add_changed((&self.store.snapshot(), &data), &self.caller, changes)?;
+            }
         }
+        data.check()?;
         output.failure.take().map_or(Ok(()), Err)
     }
 }
@@ -169,7 +176,7 @@ impl Cards {
 impl Output {
     fn add_all(
         &mut self,
-        snapshot: &Snapshot,
+        data: &DataView,
         prefix: &str,
         after: &mut Option<String>,
     ) -> Result<(), ServiceError> {
@@ -180,10 +187,10 @@ impl Output {
             after: from.as_deref(),
         };
         let mut read = 0;
-        snapshot.list(&listing, &mut |id, entity| {
+        data.list(&listing, &mut |id, entity| {
             read += 1;
             let flow = if entity.is_visible() {
-                self.add_card(snapshot, &card_name(id.key(), &entity), id.key(), &entity)
+                self.add_card(data, &card_name(id.key(), &entity), id.key(), &entity)
             } else {
                 ControlFlow::Continue(())
             };
@@ -196,37 +203,31 @@ impl Output {
         Ok(())
     }
 
-    fn add_next_group(
-        &mut self,
-        snapshot: &Snapshot,
-        after: &mut String,
-    ) -> Result<(), ServiceError> {
-        let Some(group) = next_group(snapshot, after)?.filter(|_| self.lists_all_groups) else {
+    fn add_next_group(&mut self, data: &DataView, after: &mut String) -> Result<(), ServiceError> {
+        let Some(group) = next_group(data, after)?.filter(|_| self.lists_all_groups) else {
             self.end(None, false);
             return Ok(());
         };
         after.clone_from(&group);
-        self.add_group(snapshot, group, |entity, exists| {
-            exists && !entity.is_visible()
-        })
+        self.add_group(data, group, |entity, exists| exists && !entity.is_visible())
     }
 
     /// Adds the card of a group if `is_listed` returns true for its entity and whether it exists.
     fn add_group(
         &mut self,
-        snapshot: &Snapshot,
+        data: &DataView,
         group: String,
         is_listed: impl Fn(&Entity, bool) -> bool,
     ) -> Result<(), ServiceError> {
         let Some(id) = contact_id(group).ok().filter(|id| self.caller.may_see(id)) else {
             return Ok(());
         };
-        let entity = snapshot.entity(&id)?.unwrap_or_default();
+        let entity = data.entity(&id)?.unwrap_or_default();
         if entity.is_empty() && !self.lists_all_groups {
             return Ok(());
         }
         let name = card_name(id.key(), &entity);
-        let card = ServedCard::read(snapshot, (&self.caller, &self.viewer), id.key(), &entity)?;
+        let card = ServedCard::read(data, (&self.caller, &self.viewer), id.key(), &entity)?;
         let card = card.filter(|_| self.lists_all_groups || entity.is_visible());
         if is_listed(&entity, card.is_some()) {
             let card = card.as_ref();
@@ -238,26 +239,49 @@ impl Output {
 
     fn add_by_name(
         &mut self,
-        snapshot: &Snapshot,
+        data: &DataView,
         caller: &Caller,
         names: &mut vec::IntoIter<String>,
     ) -> Result<(), ServiceError> {
-        for name in names.by_ref() {
+        let next = &names.as_slice()[..names.len().min(READ_AHEAD_CARDS)];
+        let entities = || {
+            next.iter()
+                .filter_map(|name| data.entity(&card_id(name).ok()?).ok())
+        };
+        data.read_ahead(READ_AHEAD_CARDS, || entities().count())?;
+        for name in names.by_ref().take(READ_AHEAD_CARDS) {
             let id = card_id(&name).ok().filter(|id| caller.may_see(id));
-            let entity = id.as_ref().map(|id| snapshot.entity(id)).transpose()?;
+            let entity = id.as_ref().map(|id| data.entity(id)).transpose()?;
             let entity = entity.flatten().unwrap_or_default();
             let id = id.as_ref().map_or("", EntityId::key);
-            if self.add_card(snapshot, &name, id, &entity).is_break() {
+            if self.add_card(data, &name, id, &entity).is_break() {
                 return Ok(());
             }
         }
-        self.end(None, false);
+        if names.as_slice().is_empty() {
+            self.end(None, false);
+        }
+        Ok(())
+    }
+
+    /// Fetches the rows that the cards of `entities` need.
+    fn read_ahead(
+        &self,
+        data: &DataView,
+        entities: &[(EntityId, Entity)],
+    ) -> Result<(), ServiceError> {
+        let client = (&self.caller, &self.viewer);
+        let read =
+            |(id, entity): &(EntityId, _)| ServedCard::read(data, client, id.key(), entity).is_ok();
+        data.read_ahead(entities.len(), || {
+            entities.iter().filter(|it| read(it)).count()
+        })?;
         Ok(())
     }
 
     fn add_changed(
         &mut self,
-        snapshot: &Snapshot,
+        (snapshot, data): (&Snapshot, &DataView),
         caller: &Caller,
         changes: &mut Changes,
     ) -> Result<(), ServiceError> {
@@ -272,19 +296,20 @@ impl Output {
             .positions
             .read(snapshot, position, since, budget, &includes)?;
         changes.remaining -= page.entities.len().min(changes.remaining);
+        self.read_ahead(data, &page.entities)?;
         // A page is limited already, so all of it goes into one chunk.
         for (id, entity) in &page.entities {
             if is_group_card(entity) {
                 changes.groups.insert(id.key().to_owned());
                 continue;
             }
-            let _flow = self.add_card(snapshot, &card_name(id.key(), entity), id.key(), entity);
+            let _flow = self.add_card(data, &card_name(id.key(), entity), id.key(), entity);
             changes.groups.extend(touched_groups(entity));
         }
         let has_more = page.has_more();
         if !has_more || changes.remaining == 0 {
             for group in std::mem::take(&mut changes.groups) {
-                self.add_group(snapshot, group, |_, exists| exists || !changes.is_first)?;
+                self.add_group(data, group, |_, exists| exists || !changes.is_first)?;
             }
             self.end(Some(page.since.to_text()), has_more);
         }
@@ -355,6 +380,7 @@ impl Service {
         };
         let mut cards = Cards {
             store: self.store.clone(),
+            views: self.view_source(None),
             caller: caller.clone(),
             source,
             output: Output {

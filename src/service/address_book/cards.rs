@@ -3,8 +3,8 @@
 use grapevine_contacts::{
     CardVersion,
     cards::{
-        BOOK_KEY, CardCondition, CardSender, CardTag, CardWrite, MAX_CARD_NAME_BYTES, Program,
-        SentCard, SentGroup, book_name, contact_of_card, has_uid, is_group_card,
+        BOOK_KEY, CardCondition, CardSender, CardTag, CardWrite, Group, MAX_CARD_NAME_BYTES,
+        Program, SentCard, SentGroup, book_name, contact_of_card, has_uid, is_group_card,
     },
     identity::id_of_uid,
     read_contact,
@@ -20,6 +20,7 @@ use crate::{
     address_book::{group_cards::contact_id, served_card::view},
     commands::{CardOperation, header_tag, sent_tag},
     search::{contact_with_id, contact_with_uid, load_group},
+    sharding::DataView,
 };
 
 /// The result of the write of a card.
@@ -55,7 +56,7 @@ impl Service {
         let digests =
             PartitionId::user_partitions().map(|id| snapshot.state().partition(id).digest);
         let state = digests.fold(0, u128::wrapping_add);
-        let name = snapshot.entity(&book_id())?.as_ref().and_then(book_name);
+        let name = book_name(&self.view_entity(&book_id()).await?.1);
         let (holder, may_write) = match caller.principal() {
             Principal::Open | Principal::Owner => (String::new(), true),
             Principal::By(grant) => (grant.name().to_owned(), grant.role() >= Role::Write),
@@ -77,13 +78,16 @@ impl Service {
         name: &str,
         version: CardVersion,
     ) -> Result<(Tag, String), ServiceError> {
-        let reader = self.read(caller, &Session::default()).await?;
+        caller.require(Role::Read)?;
         let id = card_id(name)?;
-        let entity = reader.entity(&id)?;
+        caller.check(&id)?;
+        let (data, entity) = self.view_entity(&id).await?;
         let client = (caller, &self.viewer(program));
-        let card = ServedCard::read(&reader.snapshot, client, id.key(), &entity)?;
-        let card = card.ok_or_else(no_card)?;
-        Ok((card.tag(), card.text(version)))
+        data.resolve(|| {
+            let card = ServedCard::read(&data, client, id.key(), &entity)?.ok_or_else(no_card)?;
+            Ok((card.tag(), card.text(version)))
+        })
+        .await
     }
 
     /// Gives the address book a name, or takes it away.
@@ -123,7 +127,7 @@ impl Service {
             group
         } else {
             let sent = SentCard::read(card)?;
-            if !self.is_group(&id)? {
+            if !self.is_group(&id).await? {
                 let write = CardWrite {
                     name: Some(name.to_owned()),
                     sender: sender(sent.tag()),
@@ -142,15 +146,29 @@ impl Service {
             .await
     }
 
-    fn is_group(&self, id: &EntityId) -> Result<bool, ServiceError> {
-        let snapshot = self.store.snapshot();
-        let entity = snapshot.entity(id)?.unwrap_or_default();
-        Ok(is_group_card(&entity) || load_group(&*snapshot, id.key(), &entity)?.is_some())
+    async fn is_group(&self, id: &EntityId) -> Result<bool, ServiceError> {
+        let (entity, group) = self.read_group(id).await?;
+        Ok(is_group_card(&entity) || group.is_some())
+    }
+
+    /// Returns the entity `id`, and its group if it stands for one.
+    pub(super) async fn read_group(
+        &self,
+        id: &EntityId,
+    ) -> Result<(Entity, Option<Group>), ServiceError> {
+        let (data, entity) = self.view_entity(id).await?;
+        let group = data.resolve(|| Ok(load_group(&data, id.key(), &entity)?));
+        let group = group.await?;
+        Ok((entity, group))
     }
 
     /// Waits for the version that the program had read, which may still be on its way to this node.
     /// If it does not arrive, the program's own edit may be shown as a conflict.
     async fn wait_for_read(&self, caller: &Caller, id: &EntityId, sender: &CardSender) {
+        if self.router.is_sharded() {
+            // The replica waits.
+            return;
+        }
         let lacking = |snapshot: &Snapshot| {
             let vector = &snapshot.state().partition(id.partition()).vector;
             sender.tags().map(|tag| tag.version().lacking(vector)).sum()
@@ -162,11 +180,17 @@ impl Service {
         &self,
         caller: &Caller,
         named: EntityId,
-        mut write: CardWrite,
+        write: CardWrite,
         preconditions: Preconditions,
     ) -> Result<CardWritten, ServiceError> {
         self.wait_for_read(caller, &named, &write.sender).await;
-        let id = self.card_target(caller, &named, &mut write)?;
+        let (data, _) = self.view_entity(&named).await?;
+        let target = data.resolve(|| {
+            let mut write = write.clone();
+            Ok((self.card_target(&data, caller, &named, &mut write)?, write))
+        });
+        let (id, mut write) = target.await?;
+        drop(data);
         let put = async |write: &CardWrite| {
             let operation = CardOperation::Put(Box::new(write.clone()), self.merges_cards);
             let write = Write {
@@ -180,13 +204,15 @@ impl Service {
             written => written?,
         };
         let is_new = reply == Reply::Card { is_new: true };
-        let snapshot = self.store.snapshot();
-        let stored = snapshot.entity(&id)?.unwrap_or_default();
-        let stored = view(&snapshot, &self.viewer(&write.sender.program), &stored)?;
-        let tag = write
-            .sent
-            .tag_if_stored(id.key(), &stored)
-            .filter(|_| id == named);
+        let (data, viewer) = (self.view()?, self.viewer(&write.sender.program));
+        let tag = data.resolve(|| {
+            let stored = data.entity(&id)?.unwrap_or_default();
+            Ok(write
+                .sent
+                .tag_if_stored(id.key(), &*view(&data, &viewer, &stored)?))
+        });
+        // The card is stored. Without a tag, the program reads it again.
+        let tag = tag.await.ok().flatten().filter(|_| id == named);
         let tag = tag.as_ref().map(header_tag);
         Ok(CardWritten { is_new, tag })
     }
@@ -195,16 +221,16 @@ impl Service {
     /// that the name of the card stands for, `named`, unless the card belongs to another one.
     fn card_target(
         &self,
+        data: &DataView,
         caller: &Caller,
         named: &EntityId,
         write: &mut CardWrite,
     ) -> Result<EntityId, ServiceError> {
-        let snapshot = self.store.snapshot();
-        let entity = snapshot.entity(named)?.unwrap_or_default();
+        let entity = data.entity(named)?.unwrap_or_default();
         let uid = write.sent.uid();
         let new_uid = uid.filter(|uid| !has_uid(named.key(), &entity, uid));
         let was_read = write.sender.tags().next().is_some() || !entity.is_empty();
-        let merged_into = contact_with_id(&*snapshot, named.key())?.map(contact_id);
+        let merged_into = contact_with_id(data, named.key())?.map(contact_id);
         let merged_into = merged_into.transpose()?.filter(|id| id != named);
         if let Some(id) =
             merged_into.filter(|id| self.merges_cards && was_read && caller.may_see(id))
@@ -212,11 +238,15 @@ impl Service {
             write.redirect(named.key(), &entity);
             return Ok(id);
         }
+        if self.merges_cards && entity.is_visible() && new_uid.is_none() {
+            // No other partition matters.
+            return Ok(named.clone());
+        }
         if new_uid.is_some() {
             // A new `UID` is a second name of the contact, which no prefix limits.
             caller.check_all(Collection::Contacts, "")?;
         }
-        let owner = uid.map(|uid| contact_with_uid(&*snapshot, uid));
+        let owner = uid.map(|uid| contact_with_uid(data, uid));
         let owner = owner.transpose()?.flatten().filter(|id| id != named.key());
         if !self.merges_cards && owner.is_some() {
             let detail = "another card of the address book has this UID";
@@ -237,7 +267,7 @@ impl Service {
         let Some(other) = other.map(contact_id).transpose()? else {
             return Ok(named.clone());
         };
-        let stored = snapshot.entity(&other)?.unwrap_or_default();
+        let stored = data.entity(&other)?.unwrap_or_default();
         if entity.is_visible() || (caller.may_see(&other) && is_described(other.key(), &stored)) {
             write.redirect(named.key(), &entity);
             return Ok(other);
@@ -257,10 +287,7 @@ impl Service {
         let id = card_id(name)?;
         caller.check(&id)?;
         caller.require(Role::Write)?;
-        let snapshot = self.store.snapshot();
-        let entity = snapshot.entity(&id)?.unwrap_or_default();
-        let group = load_group(&*snapshot, id.key(), &entity)?;
-        drop(snapshot);
+        let (entity, group) = self.read_group(&id).await?;
         let now = group.as_ref().map(|group| group.tag(&entity));
         let now = now.or_else(|| entity.is_visible().then(|| CardTag::from_entity(&entity)));
         if let Some(read) = sent_tag(&preconditions).filter(|_| self.merges_cards) {

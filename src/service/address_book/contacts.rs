@@ -12,6 +12,7 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::{Entity, ReplicaId, Timestamp};
 use grapevine_model::{Collection, EntityId, rfc3339};
+use grapevine_store::read_history;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +51,10 @@ impl Service {
     ) -> Result<Page, ServiceError> {
         let after = request.after.as_deref().map(ConflictCursor::from_text);
         let after = after.transpose()?;
-        let reader = self.read(caller, session).await?;
+        let reader = match &contact {
+            Some(id) => self.read_entity(caller, session, id).await?,
+            None => self.read(caller, session).await?,
+        };
         let names = self.node_names().await;
         let mut page = PageBuilder::new(request.limit);
         long_read(move || {
@@ -92,7 +96,7 @@ impl Service {
                 let after = after.as_ref().map(|after| after.contact.as_str());
                 let visit = &mut |id: EntityId, entity: Entity| add(&id, &entity);
                 reader
-                    .snapshot
+                    .view
                     .list_conflicting(Collection::Contacts, after, visit)?;
             }
             page.finish()
@@ -113,13 +117,13 @@ impl Service {
             .after
             .map(|after| after.parse().map_err(|_not_a_time| foreign_cursor()));
         let before = before.transpose()?.map(Timestamp::from_u64);
-        let reader = self.read(caller, session).await?;
+        let reader = self.read_entity(caller, session, &id).await?;
         let names = self.node_names().await;
         let now = Timestamp::from_unix_ms(reader.now_ms);
         let forgotten = self.store.history_limits().forgotten_before(now);
         long_read(move || {
             let entity = reader.entity(&id)?;
-            let mut versions = reader.snapshot.history(&id)?;
+            let mut versions = read_history(&reader.view, &id)?;
             versions.retain(|(at, _)| *at >= forgotten);
             if versions.is_empty() && !entity.is_visible() {
                 return Err(no_contact());

@@ -13,10 +13,10 @@ use grapevine_contacts::{
     export_card,
 };
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Listing, Store, StoreError};
+use grapevine_model::{Collection, EntityId, PartitionSet};
+use grapevine_store::Listing;
 
-use crate::{Caller, Service, ServiceError, Session};
+use crate::{Caller, Service, ServiceError, Session, sharding::ViewSource};
 
 /// A chunk ends after the contact with which it reaches this size.
 const CHUNK_BYTES: usize = 256 * 1_024;
@@ -25,7 +25,7 @@ const MAX_SCANNED_AT_ONCE: usize = 10_000;
 
 /// A running export: an iterator over the chunks of the file. Making one may block.
 pub struct Export {
-    store: Store,
+    source: ViewSource,
     format: ExportFormat,
     query: ContactQuery,
     group: Option<String>,
@@ -51,9 +51,11 @@ impl Service {
         caller.check_all(Collection::Contacts, "")?;
         let query = ContactQuery::read(search);
         let query = query.map_err(|error| ServiceError::malformed("q", error.to_string()))?;
-        self.read(caller, session).await?;
+        let needs = self
+            .begin_reading(caller, session, PartitionSet::USER)
+            .await?;
         Ok(Export {
-            store: self.store.clone(),
+            source: self.view_source(needs),
             format,
             query,
             group: group.map(str::to_owned),
@@ -98,12 +100,12 @@ impl Export {
     }
 
     /// Reads contacts from one snapshot until there is a chunk or the scan limit is reached.
-    fn read_some(&mut self) -> Result<(), StoreError> {
+    fn read_some(&mut self) -> Result<(), ServiceError> {
         if let Some(ids) = &mut self.ids {
             let next = ids.pop_first();
             self.has_ended = next.is_none();
             if let Some(id) = next
-                && let Some(entity) = self.store.snapshot().entity(&id)?
+                && let Some(entity) = self.source.view()?.entity(&id)?
                 && self.includes(&entity)
             {
                 self.write(&id, &entity);
@@ -117,7 +119,7 @@ impl Export {
             after: after.as_deref(),
         };
         let mut scanned = 0;
-        self.store.snapshot().list(&listing, &mut |id, entity| {
+        self.source.view()?.list(&listing, &mut |id, entity| {
             if self.includes(&entity) {
                 self.write(&id, &entity);
             }
@@ -140,7 +142,7 @@ impl Iterator for Export {
         while !self.has_ended {
             if let Err(error) = self.read_some() {
                 self.has_ended = true;
-                return Some(Err(error.into()));
+                return Some(Err(error));
             }
             if !self.chunk.is_empty() {
                 return Some(Ok(std::mem::take(&mut self.chunk)));

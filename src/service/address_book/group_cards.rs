@@ -12,12 +12,12 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, Role};
-use grapevine_store::Snapshot;
+use grapevine_store::Rows;
 
 use super::cards::{CardWritten, card_write};
 use crate::{
     Caller, ContactCommand, Preconditions, Service, ServiceError, Session, Write, Writes,
-    commands::{CardOperation, header_tag, waiting_groups},
+    commands::{CardOperation, header_tag},
     long_read,
     search::{contact_with_uid, derived_group, load_group, outdated_members, renamed_groups},
 };
@@ -39,7 +39,7 @@ struct MemberChanges {
 impl MemberChanges {
     /// Compares the members on the card `sent` with those that the program had read.
     fn new(
-        snapshot: &Snapshot,
+        rows: &dyn Rows,
         (entity, group): (&Entity, Option<&Group>),
         sent: &SentGroup,
         sender: &CardSender,
@@ -55,7 +55,7 @@ impl MemberChanges {
         let now = group.map(|group| group.tag(entity)).unwrap_or_default();
         let seen = SeenMembers::new(&read, &now);
         for uid in uids {
-            let (own_id, contact) = (id_of_uid(uid), contact_with_uid(snapshot, uid)?);
+            let (own_id, contact) = (id_of_uid(uid), contact_with_uid(rows, uid)?);
             let is_awaited = awaited.remove(&own_id).is_some();
             let id = contact.as_ref().unwrap_or(&own_id).clone();
             // If the program had read it and it is gone now, somebody else has removed it.
@@ -87,8 +87,7 @@ impl Service {
     ) -> Result<CardWritten, ServiceError> {
         caller.require(Role::Write)?;
         caller.check_all(Collection::Contacts, "")?;
-        let snapshot = self.store.snapshot();
-        let mut entity = snapshot.entity(&id)?.unwrap_or_default();
+        let (mut entity, mut group) = self.read_group(&id).await?;
         let is_taken = entity.is_visible() && group_of_card(&entity).is_none();
         if is_taken && !self.merges_cards {
             let detail = "a contact has this card; it cannot become a group";
@@ -96,22 +95,26 @@ impl Service {
         } else if is_taken {
             // The contact stays, and the group gets a card of its own.
             id = contact_id(id_of_uid(&format!("\0\0group\0{name}")))?;
-            entity = snapshot.entity(&id)?.unwrap_or_default();
+            (entity, group) = self.read_group(&id).await?;
             sent.omit_uid();
         }
-        let group = load_group(&*snapshot, id.key(), &entity)?;
         if !self.merges_cards {
             let tag = group.as_ref().map(|group| header_tag(&group.tag(&entity)));
             preconditions.check_write(|| Ok(tag))?;
         }
-        let mut members = MemberChanges::new(&snapshot, (&entity, group.as_ref()), &sent, &sender)?;
-        // A new card takes over the group that contacts have under its name.
-        let (namesake, _) = derived_group(&*snapshot, &sent.name)?;
-        let adopted = load_group(&*snapshot, &namesake, &Entity::default())?;
+        let data = self.view()?;
+        let changes = data.resolve(|| {
+            let members = MemberChanges::new(&data, (&entity, group.as_ref()), &sent, &sender)?;
+            // A new card takes over the group that contacts have under its name.
+            let (namesake, _) = derived_group(&data, &sent.name)?;
+            let adopted = load_group(&data, &namesake, &Entity::default())?;
+            Ok((members, namesake, adopted))
+        });
+        let (mut members, namesake, adopted) = changes.await?;
         let adopted = adopted.filter(|_| group.is_none() && entity.is_empty());
         let adopted: Vec<String> = adopted.into_iter().flat_map(|it| it.members).collect();
         members.entering.extend(adopted.iter().cloned());
-        drop(snapshot);
+        drop(data);
         let (is_new, content) = (group.is_none(), sent.content(members.sent.iter()));
         let write = GroupWrite {
             name: (!is_taken).then(|| name.to_owned()),
@@ -131,9 +134,8 @@ impl Service {
             .await?;
         self.change_members(caller, &namesake, adopted, &MembershipChange::Leave)
             .await?;
-        let snapshot = self.store.snapshot();
-        let entity = snapshot.entity(&id)?.unwrap_or_default();
-        let tag = load_group(&*snapshot, id.key(), &entity)?.map(|group| group.tag(&entity));
+        let (entity, group) = self.read_group(&id).await?;
+        let tag = group.map(|group| group.tag(&entity));
         let tag = tag.filter(|tag| !is_taken && tag.has_same_content(&content));
         let tag = tag.as_ref().map(header_tag);
         Ok(CardWritten { is_new, tag })
@@ -162,7 +164,7 @@ impl Service {
         }
         let deleted = GroupName {
             text: None,
-            since: Timestamp::from_u64(self.store.snapshot().state().clock().as_u64() + 1),
+            since: Timestamp::from_u64(self.store.clock().as_u64() + 1),
         };
         self.rename_members(caller, id.key(), deleted).await?;
         let write = Write {
@@ -174,33 +176,6 @@ impl Service {
         Ok(())
     }
 
-    /// Adds imported contacts to the groups whose cards wait for their `UID`s.
-    pub(super) async fn join_groups(
-        &self,
-        caller: &Caller,
-        contacts: Vec<(EntityId, String)>,
-        written: &mut Writes,
-    ) -> Result<(), ServiceError> {
-        let (snapshot, mut writes) = (self.store.snapshot(), Vec::new());
-        for (id, uid) in contacts {
-            if !waiting_groups(&*snapshot, &uid)?.is_empty() {
-                writes.push(Write {
-                    id,
-                    command: ContactCommand::JoinGroups.into(),
-                    preconditions: Preconditions::default(),
-                });
-            }
-        }
-        drop(snapshot);
-        if writes.is_empty() {
-            return Ok(());
-        }
-        let session = Session::default();
-        let replies = self.write_in_commits(caller, &session, writes, written);
-        let mut replies = replies.await?.into_iter();
-        replies.try_for_each(|reply| reply.map(drop))
-    }
-
     /// Writes the card of a group, and returns its name afterwards.
     async fn write_group(
         &self,
@@ -210,17 +185,21 @@ impl Service {
     ) -> Result<GroupName, ServiceError> {
         let write = card_write(id.clone(), CardOperation::PutGroup(Box::new(write)));
         self.write(caller, Session::default(), write).await?;
-        let entity = self.store.snapshot().entity(id)?;
-        entity.as_ref().and_then(group_of_card).ok_or_else(|| {
+        let (_, entity) = self.view_entity(id).await?;
+        group_of_card(&entity).ok_or_else(|| {
             let detail = "somebody has just deleted the group; send the card again";
             ServiceError::Unavailable(detail.to_owned())
         })
     }
 
-    /// Shows restored groups in their members at once. A background loop would do it a bit later.
-    pub(crate) async fn update_group_names(&self, caller: &Caller) -> Result<(), ServiceError> {
-        let snapshot = self.store.snapshot();
-        for group in long_read(move || Ok(renamed_groups(&*snapshot)?)).await? {
+    /// Gives all members of renamed and restored groups the present names.
+    pub async fn update_group_names(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let data = self.view()?;
+        let renamed = long_read(move || {
+            let complete = data.read_ahead(CONTACTS_AT_ONCE, || renamed_groups(&data))?;
+            Ok(complete.unwrap_or_else(|| renamed_groups(&data))?)
+        });
+        for group in renamed.await? {
             let change = MembershipChange::Rename(group.name);
             self.change_members(caller, &group.id, group.members, &change)
                 .await?;
@@ -234,7 +213,10 @@ impl Service {
         group: &str,
         name: GroupName,
     ) -> Result<(), ServiceError> {
-        let members = outdated_members(&*self.store.snapshot(), group, &name)?;
+        let data = self.view()?;
+        let members = data.resolve(|| Ok(outdated_members(&data, group, &name)?));
+        let members = members.await?;
+        drop(data);
         self.change_members(caller, group, members, &MembershipChange::Rename(name))
             .await
     }

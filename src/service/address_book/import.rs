@@ -11,24 +11,26 @@ use std::{
 };
 
 use encoding_rs::Encoding;
-use grapevine_api::{CardReport, CardStatus, ImportCounts, InvalidField};
+use grapevine_api::{CardReport, CardStatus, ImportCounts};
 use grapevine_contacts::{
-    Card, CardReader, Change, Groups, Region, RejectedCard, Source, UnreadableFile, WriteStamp,
-    add_author,
+    Card, CardReader, Change, Groups, IndexList, RejectedCard, Source, UnreadableFile,
     csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
-    vcard::edit::{self, CardOwner},
+    vcard::edit::CardOwner,
 };
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, Role};
-use grapevine_store::{BatchWriter, StoreError, WriteError};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     task::spawn_blocking,
 };
 
 use crate::{
-    Caller, Service, ServiceError, Session, WriteReceipt, Writes, audit::AuditEntry,
-    caller::author, commands::assign_current_groups, search::find_card_owner,
+    Caller, ContactCommand, Preconditions, Reply, Service, ServiceError, Session, Write,
+    WriteReceipt, Writes,
+    audit::AuditEntry,
+    commands::ImportedCard,
+    search::{find_card_owner, read_first_rows},
+    sharding::{DataView, Needs},
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
@@ -191,6 +193,8 @@ pub struct ImportPermit {
 pub struct Import {
     service: Arc<Service>,
     session: Session,
+    /// The writes of the session, if the cluster has a layout.
+    needs: Option<Needs>,
     counts: ImportCounts,
     written: Writes,
     /// The cards that each contact got so far, by a hash of its id.
@@ -227,8 +231,8 @@ impl Service {
         format: ImportFormat,
     ) -> Result<Import, ImportError> {
         // The contacts in the file are not known yet, so every partition must be up to date.
-        let all: BTreeSet<PartitionId> = PartitionId::all().collect();
-        self.wait_for_writes(&permit.caller, &session, &all).await?;
+        let all: BTreeSet<PartitionId> = PartitionId::user_partitions().collect();
+        let needs = self.prepare_writes(&permit.caller, &session, &all).await?;
         let opened = spawn_blocking(move || format.open(&file)).await;
         let reader = opened.map_err(ServiceError::internal)??;
         let counts = ImportCounts {
@@ -240,6 +244,7 @@ impl Service {
         Ok(Import {
             service: Arc::clone(self),
             session,
+            needs,
             counts,
             written: Writes::default(),
             sources: BTreeMap::new(),
@@ -291,7 +296,8 @@ impl Import {
             return Err(ServiceError::too_large(Some("body"), detail).into());
         }
         let mut reports = Vec::with_capacity(cards.len());
-        let mut placed: Vec<ResolvedCard> = Vec::with_capacity(cards.len());
+        let mut data = self.read_ahead(&cards).await?;
+        let mut placed = Vec::with_capacity(cards.len());
         let mut ids = BTreeSet::new();
         for (index, card) in (first..).zip(cards) {
             let card = match card {
@@ -301,12 +307,14 @@ impl Import {
                     continue;
                 }
             };
-            let mut found = self.find_card_owner(&card)?;
+            let mut found = self.find_card_owner(&data, &card).await?;
             if ids.contains(&card.identity.id) || ids.contains(&found.0.id) {
-                self.write(std::mem::take(&mut placed), &mut reports)
-                    .await?;
+                let changed = self.write(std::mem::take(&mut placed), &mut reports);
+                let changed = changed.await?;
+                let refreshed = data.refresh(&self.service.store, &changed);
+                refreshed.map_err(ServiceError::from)?;
                 ids.clear();
-                found = self.find_card_owner(&card)?;
+                found = self.find_card_owner(&data, &card).await?;
             }
             let (holder, entity) = found;
             let source = self.source_of(holder.merged.as_ref().unwrap_or(&holder.id));
@@ -316,20 +324,24 @@ impl Import {
             let id = id.map_err(|error| ServiceError::key("id", error))?;
             let is_known = entity.filter(|entity| holder.has_all(entity, &source));
             ids.extend([card.identity.id.clone(), holder.id.clone()]);
-            let card = ResolvedCard {
-                index,
-                id,
-                card,
-                holder,
-                source,
-            };
+            let report = report(index, &holder, &card);
             if let Some(entity) = is_known {
-                self.written.add(WriteReceipt::nothing(&card.id, &entity));
-                reports.push(card.report(Ok(Change::Unchanged)));
+                self.written.add(WriteReceipt::nothing(&id, &entity));
+                reports.push(report);
             } else {
-                placed.push(card);
+                let owner = holder;
+                placed.push((
+                    id,
+                    ImportedCard {
+                        card,
+                        owner,
+                        source,
+                    },
+                    report,
+                ));
             }
         }
+        drop(data);
         self.write(placed, &mut reports).await?;
         reports.sort_unstable_by_key(|card| card.index);
         for card in &reports {
@@ -338,18 +350,32 @@ impl Import {
         Ok(Some(reports))
     }
 
+    /// Returns the data, with the rows that [`Self::find_card_owner`] reads for `cards`.
+    async fn read_ahead(
+        &self,
+        cards: &[Result<Card, RejectedCard>],
+    ) -> Result<DataView, ServiceError> {
+        let data = self.service.view_with(self.needs.clone())?;
+        data.prefetch(1, || read_first_rows(&data, IndexList::Merged))
+            .await?;
+        let find = |card: &&Card| find_card_owner(&data, card, false).is_ok();
+        data.prefetch(4 * cards.len(), || {
+            cards.iter().flatten().filter(find).count()
+        })
+        .await?;
+        Ok(data)
+    }
+
     /// Returns the contact that the card belongs to, as far as this node knows.
-    fn find_card_owner(
+    async fn find_card_owner(
         &mut self,
+        data: &DataView,
         card: &Card,
     ) -> Result<(CardOwner, Option<Entity>), ServiceError> {
         let before = self.source_of(&card.identity.id);
         let in_one_file = before.has_others(&card.identity);
-        Ok(find_card_owner(
-            &*self.service.store.snapshot(),
-            card,
-            in_one_file,
-        )?)
+        data.resolve(|| Ok(find_card_owner(data, card, in_one_file)?))
+            .await
     }
 
     fn source_of(&mut self, id: &str) -> &mut Source {
@@ -361,53 +387,29 @@ impl Import {
         self.sources.entry(u128::from_be_bytes(*first)).or_default()
     }
 
-    /// Imports cards of different contacts. They share a commit, unless they are too large for one.
+    /// Imports cards of different contacts, and returns their ids. They share a commit, unless they
+    /// are too large for one.
     async fn write(
         &mut self,
-        mut cards: Vec<ResolvedCard>,
+        cards: Vec<(EntityId, ImportedCard, CardReport)>,
         reports: &mut Vec<CardReport>,
-    ) -> Result<(), ServiceError> {
-        let _writing = self.service.begin_writing()?;
-        let mut created = Vec::new();
-        let region = self.service.region;
-        let author = self.permit.caller.grant().map(|grant| author(grant));
-        // `pop` takes the last card first.
-        cards.reverse();
-        while !cards.is_empty() {
-            let author = author.clone();
-            let write = move |batch: &mut BatchWriter<'_, '_>| {
-                let mut results = Vec::with_capacity(cards.len());
-                while let Some(card) = cards.pop() {
-                    match card.write(batch, region, author.as_deref()) {
-                        Err(WriteError::Store(StoreError::Overloaded)) if !results.is_empty() => {
-                            cards.push(card);
-                            break;
-                        }
-                        result => results.push((card, result)),
-                    }
-                }
-                (results, cards)
-            };
-            let results;
-            (results, cards) = self.service.store.write_batch(write).await?;
-            for (card, result) in results {
-                let change = match result {
-                    Ok((change, written)) => {
-                        self.written.add(written);
-                        Ok(change)
-                    }
-                    Err(WriteError::Rejected(invalid)) => Err(invalid),
-                    Err(WriteError::Store(error)) => return Err(error.into()),
-                };
-                if let (Ok(Change::Created), Some(uid)) = (&change, &card.card.uid) {
-                    created.push((card.id.clone(), uid.clone()));
-                }
-                reports.push(card.report(change));
-            }
+    ) -> Result<Vec<EntityId>, ServiceError> {
+        let (mut ids, mut writes, mut drafts) = (Vec::new(), Vec::new(), Vec::new());
+        for (id, card, report) in cards {
+            ids.push(id.clone());
+            drafts.push(report);
+            writes.push(Write {
+                id,
+                command: ContactCommand::Import(Box::new(card)).into(),
+                preconditions: Preconditions::default(),
+            });
         }
-        let caller = &self.permit.caller;
-        let joining = self.service.join_groups(caller, created, &mut self.written);
-        joining.await
+        let (service, caller) = (&self.service, &self.permit.caller);
+        let replies = service.write_in_commits(caller, &self.session, writes, &mut self.written);
+        for (report, reply) in drafts.into_iter().zip(replies.await?) {
+            reports.push(complete(report, reply)?);
+        }
+        Ok(ids)
     }
 
     fn count(&mut self, card: &CardReport) {
@@ -426,74 +428,42 @@ impl Import {
     }
 }
 
-/// A card, and the contact that it belongs to.
-struct ResolvedCard {
-    index: usize,
-    id: EntityId,
-    card: Card,
-    holder: CardOwner,
-    source: Source,
+/// Returns the report on a card that changes nothing in its contact.
+fn report(index: usize, owner: &CardOwner, card: &Card) -> CardReport {
+    CardReport {
+        index,
+        id: Some(owner.id.clone()),
+        name: Some(card.draft.name.clone()),
+        status: CardStatus::Unchanged,
+        taken: card.taken_names.clone(),
+        kept: card.raw.iter().map(|raw| raw.property.clone()).collect(),
+        rejected: card.rejected.clone(),
+        problem: None,
+    }
 }
 
-impl ResolvedCard {
-    fn write(
-        &self,
-        batch: &mut BatchWriter<'_, '_>,
-        region: Option<Region>,
-        author: Option<&str>,
-    ) -> Result<(Change, WriteReceipt), WriteError<InvalidField>> {
-        batch.check_space()?;
-        let written = batch.write(&self.id, |context| {
-            let stamp = WriteStamp {
-                dot: context.dot,
-                time: context.time,
-                collected: Some(&context.frontier.vector),
-                region,
-            };
-            let to = (&self.holder, &self.source);
-            let (mut cells, change) = edit::import(context.entity, &self.card, to, stamp)?;
-            if let Err(error) = assign_current_groups(&context, &mut cells) {
-                return Ok((Vec::new(), Err(error)));
-            }
-            if let Some(author) = author {
-                add_author(context.entity, &mut cells, author);
-            }
-            let written = WriteReceipt::new(&self.id, &context, &cells);
-            Ok((cells, Ok((change, written))))
-        });
-        Ok(written??)
-    }
-
-    fn report(self, change: Result<Change, InvalidField>) -> CardReport {
-        let card = self.card;
-        let report = CardReport {
-            index: self.index,
-            id: Some(self.holder.id),
-            name: Some(card.draft.name),
-            status: CardStatus::Rejected,
-            taken: Vec::new(),
-            kept: Vec::new(),
-            rejected: Vec::new(),
-            problem: None,
-        };
-        match change {
-            Ok(change) => CardReport {
-                status: match change {
-                    Change::Created => CardStatus::Created,
-                    Change::Updated => CardStatus::Updated,
-                    Change::Unchanged => CardStatus::Unchanged,
-                },
-                taken: card.taken_names,
-                kept: card.raw.into_iter().map(|raw| raw.property).collect(),
-                rejected: card.rejected,
+/// Adds the reply to the write of a card to its report.
+fn complete(
+    report: CardReport,
+    reply: Result<Reply, ServiceError>,
+) -> Result<CardReport, ServiceError> {
+    let status = match reply {
+        Ok(Reply::Imported(Change::Created)) => CardStatus::Created,
+        Ok(Reply::Imported(Change::Updated)) => CardStatus::Updated,
+        Ok(_) => CardStatus::Unchanged,
+        Err(ServiceError::Invalid { detail, .. }) => {
+            return Ok(CardReport {
+                status: CardStatus::Rejected,
+                taken: Vec::new(),
+                kept: Vec::new(),
+                rejected: Vec::new(),
+                problem: Some(detail),
                 ..report
-            },
-            Err(invalid) => CardReport {
-                problem: Some(invalid.to_string()),
-                ..report
-            },
+            });
         }
-    }
+        Err(error) => return Err(error),
+    };
+    Ok(CardReport { status, ..report })
 }
 
 /// The report on a card that does not become a contact.

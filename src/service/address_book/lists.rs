@@ -110,11 +110,7 @@ impl ContactList {
         let mut visit = |id: &EntityId, entity: &Entity| {
             Ok::<_, ServiceError>(taken(page.take(id.key(), || show(id, entity))))
         };
-        let (rows, group, after) = (
-            &*reader.snapshot,
-            self.group.as_deref(),
-            self.after.as_deref(),
-        );
+        let (rows, group, after) = (&reader.view, self.group.as_deref(), self.after.as_deref());
         let next = if self.query.readings().is_empty() {
             list_contacts(rows, self.order, group, after, &mut visit)?
         } else {
@@ -150,7 +146,9 @@ impl Service {
         };
         let list = contacts.list;
         let page = if contacts.prefix.is_empty() {
-            long_read(move || contacts.read(&reader, show)).await?
+            reader
+                .page(contacts.limit, move |reader| contacts.read(reader, &show))
+                .await?
         } else {
             let after = contacts.after.map(String::from_utf8).transpose();
             let request = PageRequest {
@@ -179,7 +177,7 @@ impl Service {
     ) -> Result<ContactsSummary, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let reader = self.read(caller, session).await?;
-        long_read(move || Ok(summarize(&*reader.snapshot)?)).await
+        long_read(move || Ok(summarize(&reader.view)?)).await
     }
 
     /// Lists groups of contacts that may be the same person.
@@ -194,16 +192,17 @@ impl Service {
         caller.check_all(Collection::Contacts, "")?;
         let after = decode_cursor(after.as_deref())?;
         let reader = self.read(caller, session).await?;
-        long_read(move || {
-            let mut page = PageBuilder::new(limit);
-            let next = list_duplicates(&*reader.snapshot, after, &mut |group| {
-                Ok::<_, ServiceError>(taken(page.take(&group.value, || show(&group).map(Some))))
-            })?;
-            let items = page.finish()?.items;
-            let next = encode_cursor(next)?;
-            Ok(Page { items, next })
-        })
-        .await
+        reader
+            .page(limit, move |reader| {
+                let mut page = PageBuilder::new(limit);
+                let next = list_duplicates(&reader.view, Option::clone(&after), &mut |group| {
+                    Ok::<_, ServiceError>(taken(page.take(&group.value, || show(&group).map(Some))))
+                })?;
+                let items = page.finish()?.items;
+                let next = encode_cursor(next)?;
+                Ok(Page { items, next })
+            })
+            .await
     }
 }
 

@@ -7,14 +7,15 @@ use grapevine_contacts::{
     cards::{CardTag, Group, Program, served_card, uid_of_card},
 };
 use grapevine_crdt::Entity;
-use grapevine_store::Snapshot;
 
 use super::group_cards::contact_id;
-use crate::{Caller, ServiceError, Tag, commands::header_tag, search::load_group};
+use crate::{
+    Caller, ServiceError, Tag, commands::header_tag, search::load_group, sharding::DataView,
+};
 
 /// The card of a contact or of a group.
 pub struct ServedCard<'a> {
-    snapshot: &'a Snapshot,
+    data: &'a DataView,
     id: &'a str,
     entity: Cow<'a, Entity>,
     /// The group, if it is the card of one.
@@ -25,20 +26,20 @@ pub struct ServedCard<'a> {
 impl<'a> ServedCard<'a> {
     /// Reads the card `id`; `None` if there is none.
     pub(crate) fn read(
-        snapshot: &'a Snapshot,
+        data: &'a DataView,
         (caller, viewer): (&Caller, &Program),
         id: &'a str,
         entity: &'a Entity,
     ) -> Result<Option<Self>, ServiceError> {
-        let mut group = load_group(snapshot, id, entity)?;
+        let mut group = load_group(data, id, entity)?;
         if let Some(group) = group.as_mut().filter(|_| caller.limit().is_some()) {
             let may_see = |id: &String| contact_id(id.clone()).is_ok_and(|id| caller.may_see(&id));
             group.members.retain(may_see);
         }
-        let entity = view(snapshot, viewer, entity)?;
+        let entity = view(data, viewer, entity)?;
         let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
         Ok((has_members || entity.is_visible()).then(|| Self {
-            snapshot,
+            data,
             id,
             entity,
             group,
@@ -69,21 +70,24 @@ impl<'a> ServedCard<'a> {
         }
     }
 
-    /// Returns the `UID`s of members. A member that cannot be read is left out.
+    /// Returns the `UID`s of members. A member that cannot be read is left out, so call
+    /// [`DataView::check`] afterwards.
     fn uids(&self, members: &BTreeSet<String>) -> Vec<String> {
-        let uids = members.iter().filter_map(|member| {
-            let entity = self.snapshot.entity(&contact_id(member.clone()).ok()?);
+        let uid = |member: &String| {
+            let entity = self.data.entity(&contact_id(member.clone()).ok()?);
             Some(uid_of_card(member, &entity.ok()??))
-        });
-        uids.collect()
+        };
+        let uids = || members.iter().filter_map(uid).collect();
+        let complete = self.data.read_ahead(members.len(), uids);
+        complete.ok().flatten().unwrap_or_else(uids)
     }
 }
 
 /// Returns a contact as the program `viewer` gets it.
 pub(super) fn view<'a>(
-    snapshot: &Snapshot,
+    data: &DataView,
     viewer: &Program,
     entity: &'a Entity,
 ) -> Result<Cow<'a, Entity>, ServiceError> {
-    viewer.view(entity, |group| Ok(snapshot.entity(&contact_id(group)?)?))
+    viewer.view(entity, |group| Ok(data.entity(&contact_id(group)?)?))
 }

@@ -10,7 +10,7 @@ use grapevine_model::{Collection, EntityId, Role, rfc3339};
 
 use crate::{
     Caller, ContactCommand, MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest, Preconditions, Reply,
-    Service, ServiceError, Session, Write, Writes, long_read, search::list_trash,
+    Service, ServiceError, Session, Write, Writes, search::list_trash,
 };
 
 /// The maximum number of contacts and groups that one request restores by the time of deletion.
@@ -68,12 +68,13 @@ impl Service {
             };
             show(&entry).map(Some)
         };
-        long_read(move || {
-            let page = PageBuilder::new(request.limit);
-            let after = request.after.as_deref();
-            list_trash(&*reader.snapshot, since, after, page, &item)
-        })
-        .await
+        reader
+            .page(request.limit, move |reader| {
+                let page = PageBuilder::new(request.limit);
+                let after = request.after.as_deref();
+                list_trash(&reader.view, since, after, page, &item)
+            })
+            .await
     }
 
     /// Restores contacts and groups, and returns the result and the new session token. A contact
@@ -124,36 +125,41 @@ impl Service {
     ) -> Result<(Vec<EntityId>, Option<String>), ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let reader = self.read(caller, session).await?;
-        long_read(move || match selection {
-            TrashSelection::Ids(ids) => {
-                if ids.len() > MAX_PAGE_LIMIT {
-                    let detail = format!("ids must have at most {MAX_PAGE_LIMIT} items");
-                    return Err(ServiceError::malformed("ids", detail));
-                }
-                for id in &ids {
-                    let entity = reader.entity(id)?;
-                    if !entity.is_visible() && Deletion::from_entity(&entity).is_none() {
+        reader
+            .page(MAX_RESTORED_PER_REQUEST, move |reader| match &selection {
+                TrashSelection::Ids(ids) => {
+                    if ids.len() > MAX_PAGE_LIMIT {
+                        let detail = format!("ids must have at most {MAX_PAGE_LIMIT} items");
+                        return Err(ServiceError::malformed("ids", detail));
+                    }
+                    let mut missing = None;
+                    for id in ids {
+                        let entity = reader.entity(id)?;
+                        if !entity.is_visible() && Deletion::from_entity(&entity).is_none() {
+                            missing.get_or_insert(id);
+                        }
+                    }
+                    if let Some(id) = missing {
                         let detail = format!("{} is not in the trash", id.key());
                         return Err(ServiceError::NotFound(detail));
                     }
+                    Ok((ids.clone(), None))
                 }
-                Ok((ids, None))
-            }
-            TrashSelection::Since { since, after } => {
-                let page = PageBuilder::new(MAX_RESTORED_PER_REQUEST);
-                let key = |id: &EntityId, _: &Entity, deletion: Deletion| {
-                    let is_selected = deletion.merged_into.is_none();
-                    Ok(is_selected.then(|| id.key().as_bytes().to_vec()))
-                };
-                let page = list_trash(&*reader.snapshot, since, after.as_deref(), page, &key)?;
-                let ids = page.items.iter().map(|key| {
-                    let id = EntityId::new(Collection::Contacts, String::from_utf8_lossy(key));
-                    id.map_err(ServiceError::internal)
-                });
-                Ok((ids.collect::<Result<_, _>>()?, page.next))
-            }
-        })
-        .await
+                TrashSelection::Since { since, after } => {
+                    let page = PageBuilder::new(MAX_RESTORED_PER_REQUEST);
+                    let key = |id: &EntityId, _: &Entity, deletion: Deletion| {
+                        let is_selected = deletion.merged_into.is_none();
+                        Ok(is_selected.then(|| id.key().as_bytes().to_vec()))
+                    };
+                    let page = list_trash(&reader.view, *since, after.as_deref(), page, &key)?;
+                    let ids = page.items.iter().map(|key| {
+                        let id = EntityId::new(Collection::Contacts, String::from_utf8_lossy(key));
+                        id.map_err(ServiceError::internal)
+                    });
+                    Ok((ids.collect::<Result<_, _>>()?, page.next))
+                }
+            })
+            .await
     }
 }
 

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use grapevine_contacts::{
-    cards::{group_of_card, stop_awaiting, uid_of_card},
+    cards::{group_of_card, uid_of_card},
     identity::id_of_uid,
     membership::MembershipChange,
-    release_merged,
 };
 use grapevine_model::EntityId;
 use grapevine_store::{Rows, StoreError};
 
-use super::{Writer, contacts::stamp};
+use super::{ContactStep, Writer};
 use crate::{
     ServiceError,
     address_book::group_cards::contact_id,
@@ -34,18 +33,16 @@ impl Arrival {
             return Ok(());
         }
         if self.was_merged
-            && let Some((into, _)) = merged_into(writer.batch.rows(), key)?
+            && let Some((into, _)) = merged_into(writer.all_rows(), key)?
         {
             let into = contact_id(into)?;
             if writer.may_write(&into) {
-                writer.write(&into, |edit| {
-                    Ok((release_merged(edit.entity, key, stamp(edit, None)), ()))
-                })?;
+                writer.then(&into, ContactStep::release_merged(key))?;
             }
         }
-        for (group, uid) in waiting_groups(writer.batch.rows(), &uid_of_card(key, &entity))? {
+        for (group, uid) in waiting_groups(writer.all_rows(), &uid_of_card(key, &entity))? {
             let card = contact_id(group)?;
-            let Some(name) = group_of_card(&writer.entity(&card)?) else {
+            let Some(name) = group_of_card(&writer.other_entity(&card)?) else {
                 continue;
             };
             let enter = MembershipChange::Enter(name);
@@ -56,9 +53,7 @@ impl Arrival {
                 ))
             })?;
             if writer.may_write(&card) {
-                writer.write(&card, |edit| {
-                    Ok((stop_awaiting(edit.entity, &uid, stamp(edit, None)), ()))
-                })?;
+                writer.then(&card, ContactStep::stop_awaiting(uid))?;
             }
         }
         Ok(())
@@ -66,10 +61,7 @@ impl Arrival {
 }
 
 /// Returns the ids of the groups that wait for `uid`, each with its own spelling of the `UID`.
-pub(crate) fn waiting_groups(
-    rows: &dyn Rows,
-    uid: &str,
-) -> Result<Vec<(String, String)>, StoreError> {
+fn waiting_groups(rows: &dyn Rows, uid: &str) -> Result<Vec<(String, String)>, StoreError> {
     let uid = uid.strip_prefix("urn:uuid:").unwrap_or(uid);
     let spellings = BTreeSet::from([uid.to_owned(), uid.to_lowercase(), uid.to_uppercase()]);
     let (id, mut groups) = (id_of_uid(uid), Vec::new());

@@ -5,9 +5,10 @@ use grapevine_contacts::{
     cards::{CardTag, CardWrite, GroupWrite, has_uid},
     membership::{MembershipChange, assign_groups},
 };
-use grapevine_crdt::{Entity, FieldCell, Timestamp};
+use grapevine_crdt::{Entity, FieldCell, Timestamp, VersionVector};
 use grapevine_model::EntityId;
 use grapevine_store::{Edit, StoreError};
+use serde::{Deserialize, Serialize};
 
 use super::{Reply, contacts::stamp, trash::hide_deleted_groups};
 use crate::{Preconditions, ServiceError, Tag, Tags, search::find_group};
@@ -17,10 +18,10 @@ use crate::{Preconditions, ServiceError, Tag, Tags, search::find_group};
 const FORMER_NAME_LIFETIME_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
 /// A change by an address book program.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CardCommand(pub(crate) CardOperation);
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum CardOperation {
     /// Adds or replaces the card of a contact. If the flag is false, an edit of an earlier version
     /// is refused, as RFC 9110 says.
@@ -38,6 +39,16 @@ impl CardCommand {
             CardOperation::PutGroup(_) => "contacts put group card",
             CardOperation::Membership(..) => "contacts set group",
         }
+    }
+
+    /// Counts the writes that the program had read and that `vector` does not cover.
+    pub(super) fn lacking(&self, vector: &VersionVector) -> u64 {
+        let sender = match &self.0 {
+            CardOperation::Put(write, _) => &write.sender,
+            CardOperation::PutGroup(write) => &write.sender,
+            CardOperation::Membership(..) => return 0,
+        };
+        sender.tags().map(|tag| tag.version().lacking(vector)).sum()
     }
 
     pub(super) fn run(
@@ -89,7 +100,7 @@ fn check_strictly(
 }
 
 /// Puts the memberships that `cells` add into the groups that have these names now.
-pub(crate) fn assign_current_groups(
+pub(super) fn assign_current_groups(
     edit: &Edit<'_>,
     cells: &mut Vec<FieldCell>,
 ) -> Result<(), StoreError> {

@@ -1,15 +1,17 @@
 //! The writes that clients ask for, and the rights that they need.
 
-use grapevine_model::{Collection, EntityId, Role, read_topic_key};
+use grapevine_model::{Collection, EntityId, PartitionId, Role, read_topic_key};
+use grapevine_store::Snapshot;
+use serde::{Deserialize, Serialize};
 
 use super::{
     ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, OfflineCommand,
     RecoverCommand, Reply, SetCommand, TopicCommand, Writer,
 };
-use crate::{Caller, Preconditions, ServiceError, audit::AuditEntry, fencing};
+use crate::{Caller, Preconditions, ServiceError, WriteReceipt, audit::AuditEntry, fencing};
 
 /// A change that a client asks for.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// Changes a key-value.
     Kv(KvCommand),
@@ -62,7 +64,7 @@ impl From<ContactCommand> for Command {
 }
 
 /// A write that a client asks for.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Write {
     /// The entity to change.
     pub id: EntityId,
@@ -73,6 +75,44 @@ pub struct Write {
 }
 
 impl Write {
+    /// Returns the partitions of the entities that the client names.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        let (keys, other) = match &self.command {
+            Command::Keys(KeysCommand(operations)) => (operations.as_slice(), None),
+            Command::Contact(ContactCommand::Merge(other) | ContactCommand::Unmerge(other)) => {
+                (&[][..], Some(&other.0))
+            }
+            _ => (&[][..], None),
+        };
+        let ids = keys.iter().map(|(id, _)| id).chain(other).chain([&self.id]);
+        ids.map(EntityId::partition)
+    }
+
+    /// Counts the writes that the client had read before this edit and that `snapshot` lacks. Without
+    /// them, the client's own edit may be shown as a conflict.
+    pub(super) fn lacking(&self, snapshot: &Snapshot) -> u64 {
+        let vector = &snapshot.state().partition(self.id.partition()).vector;
+        match &self.command {
+            Command::Offline(command) => command.edit.version.lacking(vector),
+            Command::Contact(ContactCommand::Card(command)) => command.lacking(vector),
+            _ => 0,
+        }
+    }
+
+    /// Returns true if this is the second half of a request, which fails without it.
+    pub(super) const fn is_required_step(&self) -> bool {
+        matches!(&self.command, Command::Contact(ContactCommand::Step(step)) if step.is_required())
+    }
+
+    /// Notes what a replica has written for this write, for later edits of the same request.
+    pub(super) fn note_forwarded(&self, receipts: &[WriteReceipt]) {
+        if let Command::Offline(command) = &self.command {
+            command
+                .own()
+                .extend(receipts.first().and_then(WriteReceipt::own));
+        }
+    }
+
     /// Refuses a write that the access token does not allow.
     pub(super) fn authorize(&self, caller: &Caller) -> Result<(), ServiceError> {
         let only = caller.limit().map(|limit| limit.collection);
@@ -108,6 +148,8 @@ impl Write {
                 let changes = command.changes();
                 changes.map(|(id, name)| begin(&id, name)).collect()
             }
+            // An import has one entry for the whole file.
+            Command::Contact(ContactCommand::Import(_)) => Vec::new(),
             command => vec![begin(&self.id, command.name())],
         }
     }

@@ -1,16 +1,16 @@
 //! Runs the writes of a request in one durable commit.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
-use grapevine_model::{EditOutcome, PartitionId, Role};
+use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
 
 use super::{
-    Reply, SharedCommits, Write,
+    Commits, Reply, SharedCommits, Write,
     joined::{authorize_and_join, reply_to_all},
-    request::{CommitResult, run_all},
+    request::{CommitResult, Outcome, run_all},
     writer::Context,
 };
-use crate::{Caller, Service, ServiceError, Session, Writes, audit::AuditEntry};
+use crate::{Caller, Service, ServiceError, Session, Writes, audit::AuditEntry, sharding::Needs};
 
 impl Service {
     /// Makes one write, and returns its reply and the new session token once the write is durable.
@@ -39,7 +39,7 @@ impl Service {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
         let (mut writes, joined) = authorize_and_join(writes, caller);
-        let partitions = writes.iter().flatten().map(|write| write.id.partition());
+        let partitions = writes.iter().flatten().flat_map(Write::partitions);
         let partitions: BTreeSet<PartitionId> = partitions.collect();
         if partitions.is_empty() {
             let refused = writes.into_iter().filter_map(Result::err).map(Err);
@@ -48,12 +48,15 @@ impl Service {
                 self.token_after(session, Writes::default()),
             ));
         }
-        self.wait_for_writes(caller, &session, &partitions).await?;
-        self.wait_for_earlier_holders(caller, &writes).await?;
-        for write in writes.iter_mut().flatten() {
-            self.renew_message_id(write)?;
+        let needs = self.prepare_writes(caller, &session, &partitions).await?;
+        if needs.is_none() {
+            self.wait_for_earlier_holders(caller, &writes).await?;
+            for write in writes.iter_mut().flatten() {
+                self.renew_message_id(write)?;
+            }
         }
-        let mut result = self.commit(caller, writes).await?;
+        let commit = self.commit(caller, needs.as_ref(), writes, Commits::One);
+        let mut result = commit.await?;
         if let Some(full) = result.full {
             let refused = result
                 .rest
@@ -84,12 +87,14 @@ impl Service {
     ) -> Result<Replies, ServiceError> {
         let _writing = self.begin_writing()?;
         let partitions = writes.iter().map(|write| write.id.partition()).collect();
-        self.wait_for_writes(caller, session, &partitions).await?;
+        let needs = self.prepare_writes(caller, session, &partitions).await?;
         let authorize = |write: Write| write.authorize(caller).map(|()| write);
         let mut rest: Vec<_> = writes.into_iter().map(authorize).collect();
         let mut replies = Vec::new();
         while !rest.is_empty() {
-            let result = self.commit(caller, rest).await?;
+            let result = self
+                .commit(caller, needs.as_ref(), rest, Commits::Many)
+                .await?;
             rest = result.rest;
             replies.extend(result.replies.into_iter().map(|outcome| {
                 let (reply, written) = outcome?;
@@ -118,27 +123,102 @@ impl Service {
             let write = write?;
             write.authorize(caller).map(|()| write)
         });
-        let context = self.context(caller);
         let writes: Vec<_> = authorized.collect();
         let audited = begin_audit(caller, &writes);
-        let shared = self
-            .shared_commits
-            .get_or_init(|| SharedCommits::start(self.store.clone()));
-        let result = shared.commit(writes, context).await?;
+        let result = if self.router.is_sharded() {
+            let needs = Needs::default();
+            forwarded(self.forward(caller, &needs, writes, Commits::Many).await)
+        } else {
+            let start = || SharedCommits::start(self.store.clone());
+            let shared = self.shared_commits.get_or_init(start);
+            shared.commit(writes, self.context(caller)).await?
+        };
         end_audit(audited, &result);
         let replies = result.replies.into_iter();
         let replies = replies.map(|outcome| outcome.map(|(reply, _written)| reply));
         Ok((replies.collect(), result.rest))
     }
 
-    /// Makes authorized writes in one durable commit, until it is full.
+    /// Runs commands on keys that only read, from the front of `reads`, until they and their replies
+    /// have about `max_bytes`. Returns their replies, at least one, and that size.
+    pub async fn read_some(
+        &self,
+        caller: &Caller,
+        reads: &mut VecDeque<Result<Write, ServiceError>>,
+        max_bytes: usize,
+    ) -> Result<(Replies, usize), ServiceError> {
+        let (mut replies, mut bytes) = (Vec::with_capacity(reads.len()), 0);
+        if self.router.is_sharded() {
+            caller.require(Role::Read)?;
+            let authorize =
+                |read: Result<Write, _>| read.and_then(|it| it.authorize(caller).map(|()| it));
+            let (needs, all) = (Needs::default(), reads.iter().cloned().map(authorize));
+            let outcomes = self.forward(caller, &needs, all.collect(), Commits::None);
+            for outcome in outcomes.await.into_iter().map_while(|outcome| outcome) {
+                bytes += outcome.as_ref().map_or(0, |(reply, _)| reply.bytes());
+                replies.push(outcome.map(|(reply, _)| reply));
+                reads.pop_front();
+            }
+            return Ok((replies, bytes));
+        }
+        let reader = self.read(caller, &Session::default()).await?;
+        while bytes < max_bytes
+            && let Some(read) = reads.pop_front()
+        {
+            replies.push(read.and_then(|read| reader.run_read(&read, &mut bytes)));
+        }
+        Ok((replies, bytes))
+    }
+
+    /// Refuses a transaction whose writes cannot share a commit in every layout.
+    pub fn check_transaction<'a>(
+        &self,
+        writes: impl Iterator<Item = &'a Write>,
+    ) -> Result<(), ServiceError> {
+        if !self.router.is_sharded() {
+            return Ok(());
+        }
+        let partitions: PartitionSet = writes.flat_map(Write::partitions).collect();
+        if partitions.len() > 1 {
+            return Err(ServiceError::CrossPartition);
+        }
+        Ok(())
+    }
+
+    /// Waits until this node has the session's earlier writes to `partitions`. With a layout, it
+    /// returns them instead, and their replicas wait.
+    pub(crate) async fn prepare_writes(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partitions: &BTreeSet<PartitionId>,
+    ) -> Result<Option<Needs>, ServiceError> {
+        if self.router.is_sharded() {
+            let partitions = partitions.iter().copied().collect();
+            return Box::pin(self.needs(caller, session, partitions))
+                .await
+                .map(Some);
+        }
+        let waiting = self.wait_for_writes(caller, session, partitions);
+        waiting.await.map(|()| None)
+    }
+
+    /// Makes authorized writes in one durable commit, until it is full. With `needs`, it sends all
+    /// of them to their replicas, which make `commits`.
     pub(crate) async fn commit(
         &self,
         caller: &Caller,
+        needs: Option<&Needs>,
         writes: Vec<Result<Write, ServiceError>>,
+        commits: Commits,
     ) -> Result<CommitResult, ServiceError> {
-        let context = self.context(caller);
         let audited = begin_audit(caller, &writes);
+        if let Some(needs) = needs {
+            let result = forwarded(self.forward(caller, needs, writes, commits).await);
+            end_audit(audited, &result);
+            return Ok(result);
+        }
+        let context = self.context(caller);
         let result = self.store.write_batch(move |batch| {
             run_all(writes, batch, |_, write, batch, read_bytes| {
                 write.run(&context, batch, read_bytes)
@@ -149,14 +229,25 @@ impl Service {
         Ok(result)
     }
 
-    fn context(&self, caller: &Caller) -> Context {
+    pub(super) fn context(&self, caller: &Caller) -> Context {
         Context {
             now_ms: self.clock.unix_ms(),
             region: self.region,
             writer: caller.writer(),
             only: caller.limit().map(|limit| limit.collection),
             grant: caller.grant().cloned(),
+            others: None,
         }
+    }
+}
+
+/// Returns the result of writes that have all run on their replicas.
+fn forwarded(outcomes: Vec<Option<Outcome>>) -> CommitResult {
+    CommitResult {
+        replies: outcomes.into_iter().flatten().collect(),
+        rest: Vec::new(),
+        full: None,
+        bytes: 0,
     }
 }
 

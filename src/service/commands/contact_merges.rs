@@ -1,11 +1,15 @@
 //! Merges of two contacts: the preview, the merge, and its undo. A merge and its undo change both
-//! contacts in one commit, so a node always has at least one of the two.
+//! contacts in one commit. With a layout, the other contact changes in a second commit.
+
+use std::collections::BTreeSet;
 
 use grapevine_contacts::{
-    Contact, ContactVersion, WriteStamp, has_merged, history, merge_into, read_contact, unmerge,
+    Contact, ContactVersion, WriteStamp, cards::stop_awaiting, edits, has_merged, history,
+    merge_into, read_contact, release_merged, unmerge,
 };
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use grapevine_model::{EntityId, Role, merged};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Command, ContactCommand, Reply, Write, Writer,
@@ -23,8 +27,65 @@ const MAX_PREVIEWED: usize = 100;
 
 /// The contact that is merged into another. Only this module makes it, after it has checked the
 /// rights to both.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OtherContact(pub(super) EntityId);
+
+/// The change of a second contact that completes a write. Only commands make it, after they have
+/// checked the rights.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ContactStep(Step);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Step {
+    /// Deletes the contact, which had the writes `dots` when it was merged.
+    DeleteMerged { into: String, dots: BTreeSet<Dot> },
+    /// Brings the contact back after the undo of its merge.
+    RestoreMerged,
+    /// Ends the merge of the contact with this id into this one.
+    ReleaseMerged(String),
+    /// Notes in the card of a group that the member with this `UID` has arrived.
+    StopAwaiting(String),
+}
+
+impl ContactStep {
+    pub(super) fn release_merged(id: &str) -> Self {
+        Self(Step::ReleaseMerged(id.to_owned()))
+    }
+
+    pub(super) const fn stop_awaiting(uid: String) -> Self {
+        Self(Step::StopAwaiting(uid))
+    }
+
+    /// Returns true if the request fails without this step. The others only tidy up.
+    pub(super) const fn is_required(&self) -> bool {
+        matches!(self.0, Step::DeleteMerged { .. } | Step::RestoreMerged)
+    }
+
+    pub(super) fn run(
+        self,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_, '_, '_>,
+    ) -> Result<(), ServiceError> {
+        match self.0 {
+            Step::DeleteMerged { into, dots } => writer.write(id, |edit| {
+                let is_unchanged = edit.entity.dots().into_iter().eq(dots);
+                if edit.entity.is_visible() && !is_unchanged {
+                    let detail = "the other contact has changed meanwhile; merge them again";
+                    return Err(ServiceError::conflict(Some("other"), detail));
+                }
+                let cells = edits::delete_merged(edit.entity, Some(&into), stamp(edit, None));
+                Ok((cells, ()))
+            }),
+            Step::RestoreMerged => restore_merged(id, writer),
+            Step::ReleaseMerged(other) => writer.write(id, |edit| {
+                Ok((release_merged(edit.entity, &other, stamp(edit, None)), ()))
+            }),
+            Step::StopAwaiting(uid) => writer.write(id, |edit| {
+                Ok((stop_awaiting(edit.entity, &uid, stamp(edit, None)), ()))
+            }),
+        }
+    }
+}
 
 impl Service {
     /// Merges the contact `other` into the contact `id`, and deletes it.
@@ -105,9 +166,6 @@ impl Service {
             return Err(ServiceError::malformed("other", detail));
         }
         caller.check(&other)?;
-        let _writing = self.begin_writing()?;
-        let partitions = [id.partition(), other.partition()].into();
-        self.wait_for_writes(caller, &session, &partitions).await?;
         let command = command(OtherContact(other.clone()));
         let audited = caller.begin(Role::Write, command.name());
         let audited = audited.with_entity(&other);
@@ -131,7 +189,7 @@ pub(super) fn run_merge(
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<Reply, ServiceError> {
     let region = writer.context.region;
-    let other_entity = writer.write(other, |edit| Ok((Vec::new(), edit.entity.clone())))?;
+    let other_entity = writer.other_entity(other)?;
     let reply = writer.write(id, |edit| {
         check(edit.entity)?;
         visible_contact(id, edit)?;
@@ -141,7 +199,11 @@ pub(super) fn run_merge(
         let cells = merge_into(edit.entity, other.key(), &other_entity, stamp(edit, region))?;
         changed(id, edit, cells, false)
     })?;
-    trash::delete_merged(other, id, writer)?;
+    let (into, dots) = (
+        id.key().to_owned(),
+        other_entity.dots().into_iter().collect(),
+    );
+    writer.then(other, ContactStep(Step::DeleteMerged { into, dots }))?;
     Ok(reply)
 }
 
@@ -150,6 +212,7 @@ pub(super) fn run_unmerge(
     check: Check<'_>,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<Reply, ServiceError> {
+    let other_entity = writer.other_entity(other)?;
     let (reply, was_merged) = writer.write(id, |edit| {
         check(edit.entity)?;
         visible_contact(id, edit)?;
@@ -157,21 +220,32 @@ pub(super) fn run_unmerge(
         let (cells, reply) = changed(id, edit, cells, false)?;
         Ok((cells, (reply, has_merged(edit.entity, other.key()))))
     })?;
-    let last: Option<ContactVersion> = writer.batch.last_change(other)?;
-    writer.write(other, |edit| {
+    if !other_entity.is_visible() && (!was_merged || other_entity.is_empty()) {
+        return Err(not_merged());
+    }
+    writer.then(other, ContactStep(Step::RestoreMerged))?;
+    Ok(reply)
+}
+
+fn restore_merged(id: &EntityId, writer: &mut Writer<'_, '_, '_, '_>) -> Result<(), ServiceError> {
+    let last: Option<ContactVersion> = writer.batch.last_change(id)?;
+    writer.write(id, |edit| {
         if edit.entity.is_visible() {
             return Ok((Vec::new(), ()));
         }
         let cells = history::restore(edit.entity, last.as_ref(), stamp(edit, None));
-        let mut cells = cells.filter(|_| was_merged).ok_or(ServiceError::NoSuch {
-            field: "other".to_owned(),
-            detail: "the other contact was not merged into this one, or is forgotten".to_owned(),
-        })?;
+        let mut cells = cells.ok_or_else(not_merged)?;
         trash::hide_deleted_groups(edit, &mut cells)?;
         assign_stale_groups(edit, &mut cells)?;
         Ok((cells, ()))
-    })?;
-    Ok(reply)
+    })
+}
+
+fn not_merged() -> ServiceError {
+    ServiceError::NoSuch {
+        field: "other".to_owned(),
+        detail: "the other contact was not merged into this one, or is forgotten".to_owned(),
+    }
 }
 
 /// Undoes the last change of the contact `id` if it is a merge, or the undo of one.

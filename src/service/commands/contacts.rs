@@ -8,11 +8,11 @@ use grapevine_contacts::{
 use grapevine_crdt::{Entity, FieldCell, Timestamp};
 use grapevine_model::{EntityId, merged};
 use grapevine_store::Edit;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    CardCommand, Reply, Writer,
-    arrivals::Arrival,
+    CardCommand, ContactStep, ImportedCard, Reply, Writer,
     cards::{assign_stale_groups, card_tag},
     contact_merges::{OtherContact, run_merge, run_unmerge, undo_merge},
     trash,
@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// A change of a contact.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ContactCommand {
     /// Creates the contact.
     Create {
@@ -56,14 +56,16 @@ pub enum ContactCommand {
     DeletePhoto,
     /// A change by an address book program.
     Card(CardCommand),
-    /// Adds an imported contact to the groups whose cards wait for it.
-    JoinGroups,
+    /// Adds a card of an imported file to the contact.
+    Import(Box<ImportedCard>),
+    /// Completes a change of another contact.
+    Step(ContactStep),
     /// Deletes the contact of a card.
     DeleteCard,
     /// Gives the address book a name, or takes it away.
     NameBook(Option<String>),
-    /// Merges another contact into this one, and deletes the other. Both happen in one commit, so a
-    /// node always has at least one of the two.
+    /// Merges another contact into this one, and then deletes the other. So the cluster always
+    /// has at least one of the two.
     Merge(OtherContact),
     /// Undoes the merge of another contact into this one, and restores the other.
     Unmerge(OtherContact),
@@ -82,7 +84,8 @@ impl ContactCommand {
             Self::SetPhoto(_) => "contacts put photo",
             Self::DeletePhoto => "contacts delete photo",
             Self::Card(command) => command.name(),
-            Self::JoinGroups => "contacts set group",
+            Self::Import(_) => "contacts import",
+            Self::Step(_) => "contacts complete",
             Self::DeleteCard => "contacts delete card",
             Self::NameBook(_) => "contacts name book",
             Self::Merge(_) => "contacts merge",
@@ -163,11 +166,8 @@ impl ContactCommand {
             Self::Card(command) => {
                 writer.write(id, |edit| command.run(id, edit, preconditions, region))
             }
-            Self::JoinGroups => {
-                let (id, was_merged) = (id.clone(), false);
-                writer.arrivals.push(Arrival { id, was_merged });
-                Ok(Reply::Card { is_new: false })
-            }
+            Self::Import(card) => card.run(id, writer),
+            Self::Step(step) => step.run(id, writer).map(|()| Reply::Deleted),
             Self::DeleteCard => writer.write(id, |edit| {
                 preconditions.check_write(|| Ok(card_tag(edit.entity)))?;
                 deleted(edit)

@@ -2,6 +2,7 @@
 
 use grapevine_crdt::{CounterError, Entity, KeyedCount, PnCounter, RequestKey, Timestamp};
 use grapevine_model::{CountKey, Direction, EntityId, counter};
+use serde::{Deserialize, Serialize};
 
 use super::{Reply, Writer};
 use crate::{Preconditions, ServiceError, Tag};
@@ -11,7 +12,7 @@ use crate::{Preconditions, ServiceError, Tag};
 const MAX_KEY_LIFETIME_MS: u64 = 60 * 60 * 1_000;
 
 /// A change of a counter.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum CounterCommand {
     /// Counts up or down.
     Count {

@@ -20,12 +20,13 @@ use grapevine_model::{
     map::{self, FieldValue},
     set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
 };
+use serde::{Deserialize, Serialize};
 
 use self::{
     lookup::{KeyEntities, LookupScope, SnapshotSource},
     operation::encode,
 };
-use super::{Reply, Writer};
+use super::{Command, Reply, Write, Writer};
 use crate::{Caller, Reader, ServiceError};
 
 pub use self::{listing::KEY_COLLECTIONS, query::KeyQuery};
@@ -34,11 +35,11 @@ pub use self::{listing::KEY_COLLECTIONS, query::KeyQuery};
 const MAX_RETURNED_BYTES: usize = 16 * 1_024 * 1_024;
 
 /// A command on one key or several. The ids name them in [`Collection::Kv`].
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct KeysCommand(pub Vec<(EntityId, KeyOperation)>);
 
 /// What a command does with a key.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum KeyOperation {
     /// Reads something of it.
     Read(KeyQuery),
@@ -81,7 +82,7 @@ pub enum KeyOperation {
 
 /// A condition for a change of the time at which a key expires. A key that never expires counts as
 /// the latest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExpiryCondition {
     /// None.
     Always,
@@ -96,7 +97,7 @@ pub enum ExpiryCondition {
 }
 
 /// The type of the value of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyType {
     /// A text, bytes or a number: a key-value or a counter.
     String,
@@ -107,14 +108,14 @@ pub enum KeyType {
 }
 
 /// The result of an operation on a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyReply {
     /// There is no such key, or a condition does not hold. Nothing was changed.
     Nothing,
     /// The operation took effect.
     Done,
     /// A value.
-    Value(Vec<u8>),
+    Value(#[serde(with = "serde_bytes")] Vec<u8>),
     /// A number.
     Number(i64),
     /// The values of some fields, in the order in which the command named them.
@@ -336,9 +337,18 @@ impl KeyReply {
 }
 
 impl Reader {
-    /// Runs a command that only reads. Adds the size of the entities that it reads to `read_bytes`,
-    /// and fails if that becomes too much.
-    pub fn keys(
+    /// Runs a command on keys that only reads. Adds the size of the entities that it reads, and of
+    /// its reply, to `bytes`. Fails if that becomes too much.
+    pub(super) fn run_read(&self, write: &Write, bytes: &mut usize) -> Result<Reply, ServiceError> {
+        let Command::Keys(command) = &write.command else {
+            return Err(ServiceError::internal("only keys are read"));
+        };
+        let reply = Reply::Keys(self.keys(command, bytes)?);
+        *bytes += reply.bytes();
+        Ok(reply)
+    }
+
+    fn keys(
         &self,
         command: &KeysCommand,
         read_bytes: &mut usize,

@@ -7,6 +7,7 @@ use grapevine_model::{
     kv::{self, EncodedValue, KeyValue},
     merged,
 };
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Reply, Writer};
@@ -16,7 +17,7 @@ use crate::{Preconditions, Service, ServiceError, Tag};
 pub const MAX_TTL_S: u64 = 3_153_600_000;
 
 /// A change of a key-value.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum KvCommand {
     /// Stores a value, and replaces the one that was there: see [`Service::put_value`].
     Put(EncodedValue),

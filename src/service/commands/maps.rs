@@ -8,6 +8,7 @@ use grapevine_model::{
     merged,
 };
 use grapevine_store::Edit;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
 
 use super::{Reply, Writer};
@@ -17,7 +18,7 @@ use crate::{
 };
 
 /// A change of a map.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum MapCommand {
     /// Replaces all fields, and sets when the map expires.
     Put {

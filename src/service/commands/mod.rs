@@ -12,13 +12,16 @@ mod commit;
 mod contact_merges;
 mod contacts;
 mod counters;
+mod forward;
 mod hot_keys;
+mod imports;
 mod joined;
 mod keys;
 mod kv;
 mod maps;
 mod offline;
 mod recovery;
+mod replica;
 mod reply;
 mod request;
 mod sets;
@@ -28,17 +31,14 @@ mod trash;
 mod writer;
 
 use self::writer::Writer;
-pub(super) use self::{
-    arrivals::waiting_groups,
-    cards::{CardOperation, assign_current_groups, header_tag, sent_tag},
-    topics::no_message,
-};
 pub use self::{
     cards::CardCommand,
     command::{Command, Write},
     commit::Replies,
+    contact_merges::ContactStep,
     contacts::{ContactCommand, photo_tag},
     counters::CounterCommand,
+    imports::ImportedCard,
     keys::{
         ExpiryCondition, KEY_COLLECTIONS, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
     },
@@ -48,6 +48,12 @@ pub use self::{
     reply::Reply,
     sets::SetCommand,
     topics::{TopicCommand, message_tag},
+};
+pub(super) use self::{
+    cards::{CardOperation, header_tag, sent_tag},
+    forward::Commits,
+    replica::WriteCall,
+    topics::no_message,
 };
 pub use offline::OfflineCommand;
 pub(super) use shared_commits::SharedCommits;

@@ -2,15 +2,21 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, Rank, Timestamp};
-use grapevine_model::{Collection, EntityId, MergeContext, OfflineEdit};
+use grapevine_model::{
+    Collection, EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{
-    Reply, Writer,
+    Command, Reply, Writer,
     cards::{assign_groups_at, assign_stale_groups},
+    writer::Context,
 };
 use crate::ServiceError;
 
@@ -20,9 +26,12 @@ const MAX_ONLINE_DELAY_MS: u64 = 10_000;
 
 /// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`]
 /// explains the times.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(into = "EncodedCommand", try_from = "EncodedCommand")]
 pub struct OfflineCommand {
     pub(crate) edit: OfflineEdit,
+    /// The edit as the client sent it.
+    pub(crate) json: Value,
     pub(crate) requested_time: Timestamp,
     pub(crate) forgotten: Rank,
     pub(crate) until: Timestamp,
@@ -31,16 +40,79 @@ pub struct OfflineCommand {
     pub(crate) own: Arc<Mutex<BTreeSet<Dot>>>,
 }
 
+/// A command as it is sent to a replica.
+#[derive(Serialize, Deserialize)]
+struct EncodedCommand {
+    json: Value,
+    requested_time: Timestamp,
+    forgotten: Rank,
+    until: Timestamp,
+    own: BTreeSet<Dot>,
+}
+
+impl From<OfflineCommand> for EncodedCommand {
+    fn from(command: OfflineCommand) -> Self {
+        let own = command.own().clone();
+        Self {
+            json: command.json,
+            requested_time: command.requested_time,
+            forgotten: command.forgotten,
+            until: command.until,
+            own,
+        }
+    }
+}
+
+impl TryFrom<EncodedCommand> for OfflineCommand {
+    type Error = String;
+
+    fn try_from(command: EncodedCommand) -> Result<Self, String> {
+        Ok(Self {
+            edit: OfflineEdit::from_json(&command.json, SCHEMA)?,
+            json: command.json,
+            requested_time: command.requested_time,
+            forgotten: command.forgotten,
+            until: command.until,
+            own: Arc::new(Mutex::new(command.own)),
+        })
+    }
+}
+
+/// The writes of the earlier edits of a request, as they were before one more edit.
+pub(super) struct EditDots(Arc<Mutex<BTreeSet<Dot>>>, BTreeSet<Dot>);
+
+impl EditDots {
+    /// Forgets the write of an edit that is undone. Its dot will name another write.
+    pub(super) fn restore(self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = self.1;
+    }
+}
+
+impl Command {
+    /// Returns what must be restored if this command runs again; `None` if it never does.
+    pub(super) fn edit_dots(&self, context: &Context) -> Option<EditDots> {
+        let (Self::Offline(command), Some(_)) = (self, &context.others) else {
+            return None;
+        };
+        Some(EditDots(Arc::clone(&command.own), command.own().clone()))
+    }
+}
+
 impl OfflineCommand {
+    pub(super) fn own(&self) -> MutexGuard<'_, BTreeSet<Dot>> {
+        self.own.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn run(
         self,
         id: &EntityId,
         writer: &mut Writer<'_, '_, '_, '_>,
     ) -> Result<Reply, ServiceError> {
-        let mut own = self
-            .own
-            .lock()
-            .expect("the store catches a panic of an edit");
+        if Rank::at(self.requested_time) <= self.forgotten {
+            let (outcome, version) = (EditOutcome::TooOld, EntityVersion::default());
+            return Ok(Reply::Merged { outcome, version });
+        }
+        let mut own = self.own();
         let context = writer.context;
         let (reply, written) = writer.write(id, |edit| {
             let (mut cells, outcome) = self.edit.bring(MergeContext {

@@ -12,12 +12,13 @@ use grapevine_model::{
     merged,
 };
 use grapevine_store::Edit;
+use serde::{Deserialize, Serialize};
 
 use super::{Reply, Writer, cards::assign_stale_groups, contacts::stamp, maps::write_of, trash};
 use crate::{ServiceError, recovery::plan};
 
 /// Writes what an entity of a backup shows.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RecoverCommand {
     pub(crate) backup: Entity,
     /// True if a different value is replaced.

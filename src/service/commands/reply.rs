@@ -1,16 +1,17 @@
 //! The replies to writes.
 
 use grapevine_api::{FieldNumber, Message, Number, RecoveryOutcome, SetChange, TopicSettings};
-use grapevine_contacts::{Contact, Photo};
+use grapevine_contacts::{Change, Contact, Photo};
 use grapevine_model::{
     Collection, Counter, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR, Tally,
 };
+use serde::{Deserialize, Serialize};
 
 use super::KeyReply;
 use crate::Tag;
 
 /// The reply to a write.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
     /// The entity does not exist any more.
     Deleted,
@@ -70,6 +71,8 @@ pub enum Reply {
         /// True if the write created the contact.
         is_new: bool,
     },
+    /// The effect of an imported card on its contact.
+    Imported(Change),
     /// The entries that a write restored from the trash.
     Restored {
         /// The number of contacts.
@@ -133,6 +136,7 @@ impl Reply {
             | Self::Tally(_)
             | Self::Topic(_)
             | Self::Card { .. }
+            | Self::Imported(_)
             | Self::Restored { .. }
             | Self::Recovered(_)
             | Self::Photo { .. } => 0,

@@ -1,9 +1,11 @@
 //! The writes of one request, as the writer runs them.
 
 use grapevine_store::{BatchWriter, StoreError};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Reply, Write,
+    offline::EditDots,
     writer::{Context, MAX_READ_BYTES, Writer, check_holder},
 };
 use crate::{ServiceError, WriteReceipt};
@@ -60,6 +62,8 @@ impl Write {
         if let Some(fence) = &fence {
             check_holder(fence, batch)?;
         }
+        let missed = || context.others.as_ref().map(|others| others.rows.missed());
+        let (missed_before, undo) = (missed(), self.command.edit_dots(context));
         batch.atomically(|batch| {
             let mut writer = Writer {
                 batch,
@@ -79,6 +83,11 @@ impl Write {
                 Ok(reply)
             });
             *read_bytes += writer.read_bytes;
+            if missed() != missed_before {
+                // The replica fetches the rows, and runs the write again.
+                undo.into_iter().for_each(EditDots::restore);
+                return Err(StoreError::Overloaded.into());
+            }
             reply.map(|reply| writer.not_found.map_or(Ok((reply, writer.written)), Err))
         })?
     }
@@ -97,7 +106,7 @@ pub(crate) struct CommitResult {
 }
 
 /// The reason why a commit takes no more writes.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Full {
     /// The replies are too large.
     Replies,

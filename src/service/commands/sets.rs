@@ -2,12 +2,13 @@
 
 use grapevine_api::SetChange;
 use grapevine_model::set::{self, SetKey};
+use serde::{Deserialize, Serialize};
 
 use super::{Reply, Writer};
 use crate::ServiceError;
 
 /// A change of a set.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum SetCommand {
     /// Adds members.
     Add(SetKey, Vec<Vec<u8>>),

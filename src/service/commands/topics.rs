@@ -10,12 +10,13 @@ use grapevine_crdt::LwwMap;
 use grapevine_model::{
     EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
 };
+use serde::{Deserialize, Serialize};
 
 use super::{Command, Reply, Write, Writer};
 use crate::{IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Tag};
 
 /// A change of a topic.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum TopicCommand {
     /// Posts a message: see [`Service::post_message`].
     Post {

@@ -2,7 +2,7 @@
 
 use grapevine_contacts::{
     cards::group_of_card,
-    edits, history,
+    history,
     membership::{self, MembershipChange, left_groups},
     trash::{Deletion, before_deletion, is_deleted_group},
 };
@@ -61,7 +61,7 @@ pub(super) fn restore_since(
             continue;
         };
         // If the group is deleted too, that happened later, and the same request restores it.
-        let Some(name) = group_of_card(&before_deletion(&writer.entity(&card)?)) else {
+        let Some(name) = group_of_card(&before_deletion(&writer.other_entity(&card)?)) else {
             continue;
         };
         let enter = MembershipChange::Enter(name);
@@ -70,16 +70,4 @@ pub(super) fn restore_since(
         })?;
     }
     Ok(reply)
-}
-
-/// Deletes the contact `id`, which was merged into the contact `into`.
-pub(super) fn delete_merged(
-    id: &EntityId,
-    into: &EntityId,
-    writer: &mut Writer<'_, '_, '_, '_>,
-) -> Result<(), ServiceError> {
-    writer.write(id, |edit| {
-        let cells = edits::delete_merged(edit.entity, Some(into.key()), stamp(edit, None));
-        Ok((cells, ()))
-    })
 }

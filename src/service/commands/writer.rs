@@ -5,10 +5,13 @@ use std::sync::Arc;
 use grapevine_contacts::{Region, add_author, trash::Deletion};
 use grapevine_crdt::{Entity, Fence, FieldCell, FieldKey, Value};
 use grapevine_model::{Collection, EntityId, Grant, register_cell};
-use grapevine_store::{BatchWriter, Edit};
+use grapevine_store::{BatchWriter, Edit, Rows, read_entity};
 
-use super::{arrivals::Arrival, assign_current_groups, maps::write_of};
-use crate::{ServiceError, WriteReceipt, caller::author, fencing};
+use super::{
+    ContactCommand, ContactStep, Write, arrivals::Arrival, cards::assign_current_groups,
+    maps::write_of, replica::OtherPartitions,
+};
+use crate::{Preconditions, ServiceError, WriteReceipt, caller::author, fencing};
 
 /// The approximate size limit for all entities that one request reads to change them. All other
 /// writes wait meanwhile, because there is only one writer.
@@ -29,6 +32,8 @@ pub(super) struct Context {
     pub(super) only: Option<Collection>,
     /// The access token, if the request has one.
     pub(super) grant: Option<Arc<Grant>>,
+    /// The rest of the cluster, if it has a layout and the request changes contacts.
+    pub(super) others: Option<Arc<OtherPartitions>>,
 }
 
 /// Makes the writes of a command, and records which writes a node must have to show the result.
@@ -78,7 +83,10 @@ impl Writer<'_, '_, '_, '_> {
         let (read_bytes, now_ms) = (&mut self.read_bytes, self.context.now_ms);
         let (fence, grant) = (self.fence.as_ref(), self.context.grant.as_deref());
         let arrivals = &mut self.arrivals;
+        let others = self.context.others.as_deref();
         let (value, written) = self.batch.write_under(fence, id, |context| {
+            let rows = others.map_or(context.rows, |others| &others.rows);
+            let context = Edit { rows, ..context };
             *read_bytes += bytes_of(context.entity);
             fencing::check(fence, context.entity)?;
             let (mut cells, value) = edit(&context)?;
@@ -111,6 +119,38 @@ impl Writer<'_, '_, '_, '_> {
         let entity = self.batch.entity(id)?;
         self.read_bytes += bytes_of(&entity);
         Ok(entity)
+    }
+
+    /// Returns the rows of all partitions. With a layout, they lack the changes of this commit, and
+    /// the partitions that have no replica.
+    pub(super) fn all_rows(&self) -> &dyn Rows {
+        match &self.context.others {
+            Some(others) => &others.rows,
+            None => self.batch.rows(),
+        }
+    }
+
+    /// Like [`Self::entity`], for an entity that may be in another partition than that of the write.
+    pub(super) fn other_entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
+        let Some(others) = &self.context.others else {
+            return self.entity(id);
+        };
+        let entity = read_entity(&others.rows, id)?;
+        others.rows.require(id)?;
+        Ok(entity.unwrap_or_default())
+    }
+
+    /// Changes another contact: in this commit, or with a layout after it.
+    pub(super) fn then(&mut self, id: &EntityId, step: ContactStep) -> Result<(), ServiceError> {
+        let Some(others) = &self.context.others else {
+            return step.run(id, self);
+        };
+        others.push(Write {
+            id: id.clone(),
+            command: ContactCommand::Step(step).into(),
+            preconditions: Preconditions::default(),
+        });
+        Ok(())
     }
 
     /// Returns true if the access token is not limited to other entities.

@@ -5,6 +5,7 @@ use std::{fs::File, io::BufReader, time::Duration};
 use grapevine_api::{
     MAX_RECOVERY_KEYS, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
 };
+use grapevine_contacts::IndexList;
 use grapevine_crdt::Entity;
 use grapevine_model::{
     Collection, EntityCells, EntityId, RecoveryFilter, Retention, Role, TopicEntity, read_topic_key,
@@ -19,7 +20,9 @@ use tokio::{
 use super::{plan, topic_cutoffs::TopicCutoffs};
 use crate::{
     Caller, Command, Preconditions, Reader, Reply, Service, ServiceError, Session, Write, Writes,
-    commands::RecoverCommand, long_read, search::merged_into,
+    commands::RecoverCommand,
+    long_read,
+    search::{merged_into, read_first_rows},
 };
 
 /// The maximum wait for a node that has just started to catch up.
@@ -87,7 +90,7 @@ impl Recovery<'_> {
     ) -> Result<(RecoveryReport, String), ServiceError> {
         let (service, caller) = (self.service, self.caller);
         self.wait_until_caught_up().await?;
-        service.wait_for_session(caller, &session).await?;
+        service.read(caller, &session).await?;
         let (sender, mut chunks) = mpsc::channel(1);
         let filter = self.filter.clone();
         let reading = spawn_blocking(move || {
@@ -97,7 +100,7 @@ impl Recovery<'_> {
         let mut report = RecoveryReport::default();
         let mut written = Writes::default();
         while let Some(chunk) = chunks.recv().await {
-            let (reader, retention) = (service.reader(caller), service.retention);
+            let (reader, retention) = (service.read(caller, &session).await?, service.retention);
             let overwrite = self.options.overwrite;
             let planned = long_read(move || plan_chunk(&reader, chunk, retention, overwrite));
             self.commit(planned.await?, &session, &mut written, &mut report)
@@ -173,7 +176,15 @@ fn plan_chunk(
     retention: Retention,
     overwrite: bool,
 ) -> Result<Vec<PlannedEntity>, ServiceError> {
-    let mut cutoffs = TopicCutoffs::new(&reader.snapshot, retention, reader.now_ms);
+    let view = &reader.view;
+    view.read_ahead(chunk.len() + 1, || {
+        let _speculative = read_first_rows(view, IndexList::Merged);
+        chunk
+            .iter()
+            .filter(|it| view.entity(&it.id).is_ok())
+            .count()
+    })?;
+    let mut cutoffs = TopicCutoffs::new(&reader.view, retention, reader.now_ms);
     let mut planned = Vec::new();
     for EntityCells { id, fence, cells } in chunk {
         let mut backup = Entity::default();
@@ -187,7 +198,7 @@ fn plan_chunk(
                 outcome = RecoveryOutcome::Expired;
             } else if id.collection() == Collection::Contacts
                 && !overwrite
-                && merged_into(&*reader.snapshot, id.key())?.is_some()
+                && merged_into(&reader.view, id.key())?.is_some()
             {
                 // The person is not missing, and would become a duplicate again.
                 outcome = RecoveryOutcome::Kept;

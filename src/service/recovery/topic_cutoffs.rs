@@ -6,13 +6,13 @@ use grapevine_crdt::{Entity, Timestamp};
 use grapevine_model::{
     Collection, EntityId, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
 };
-use grapevine_store::{Range, Snapshot, StoreError, list_range_reversed};
+use grapevine_store::{Range, Rows, StoreError, list_range_reversed, read_entity};
 
 use crate::topics::IDS;
 
 /// The oldest message that each topic of one chunk keeps.
 pub(super) struct TopicCutoffs<'a> {
-    snapshot: &'a Snapshot,
+    rows: &'a dyn Rows,
     max_retention: Retention,
     now_ms: u64,
     cutoffs: BTreeMap<Topic, MessageId>,
@@ -20,9 +20,9 @@ pub(super) struct TopicCutoffs<'a> {
 
 impl<'a> TopicCutoffs<'a> {
     /// `max_retention` has the limits of the node for all topics.
-    pub(super) const fn new(snapshot: &'a Snapshot, max_retention: Retention, now_ms: u64) -> Self {
+    pub(super) const fn new(rows: &'a dyn Rows, max_retention: Retention, now_ms: u64) -> Self {
         Self {
-            snapshot,
+            rows,
             max_retention,
             now_ms,
             cutoffs: BTreeMap::new(),
@@ -49,7 +49,7 @@ impl<'a> TopicCutoffs<'a> {
     }
 
     fn cutoff(&self, topic: &Topic) -> Result<MessageId, StoreError> {
-        let settings = self.snapshot.entity(&topic.settings_id())?;
+        let settings = read_entity(self.rows, &topic.settings_id())?;
         let retention = Retention::read(&settings.unwrap_or_default()).within(self.max_retention);
         let max_age_ms = retention.seconds.unwrap_or(u64::MAX).saturating_mul(1_000);
         let oldest = Timestamp::from_unix_ms(self.now_ms.saturating_sub(max_age_ms));
@@ -63,7 +63,7 @@ impl<'a> TopicCutoffs<'a> {
             to: &to,
         };
         let mut left = retention.count.unwrap_or(u64::MAX);
-        list_range_reversed(self.snapshot, &range, &mut |id, row| {
+        list_range_reversed(self.rows, &range, &mut |id, row| {
             left = left.saturating_sub(u64::from(!row.is_hidden()));
             if left > 0 {
                 return ControlFlow::Continue(());

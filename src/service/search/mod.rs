@@ -30,6 +30,7 @@ pub(crate) use trash::list_trash;
 #[cfg(test)]
 pub(crate) use walk::MAX_WORK_PER_PAGE;
 pub use walk::VisitOutcome;
+pub(crate) use walk::read_first_rows;
 pub use words::{SearchCursor, search};
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_contacts::{ContactTerms, IndexRow};
+use grapevine_contacts::{ContactTerms, IndexList, IndexRow};
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Rows, StoreError, Table, read_entity};
@@ -90,6 +90,16 @@ pub(super) fn walk<T, E: From<StoreError>>(
     })
     .map_err(E::from)?;
     ended
+}
+
+/// Reads the start of `list`. With a layout, that fetches a short list as a whole, and later lookups
+/// in it need no calls.
+pub(crate) fn read_first_rows(rows: &dyn Rows, list: IndexList) -> Result<(), StoreError> {
+    let start = list.start("", true);
+    let end = after_prefix(&start);
+    rows.scan(Table::Search, &start, false, &end, &mut |_, _| {
+        ControlFlow::Break(())
+    })
 }
 
 /// Returns the first key after all keys that begin with `prefix`. At least one byte of `prefix`

@@ -13,6 +13,10 @@ use uuid::Uuid;
 
 use crate::{Service, ServiceError};
 
+/// The time that a replica has for a call, after it has the writes that the call needs. The
+/// connection to a node that is cut off ends much earlier.
+const CALL_TIMEOUT: Duration = Duration::from_secs(25);
+
 /// The first byte of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallKind {
@@ -21,8 +25,6 @@ pub(crate) enum CallKind {
     Changes = 3,
     Vectors = 4,
     Confirm = 5,
-    Merge = 6,
-    Keys = 7,
     Capacity = 20,
 }
 
@@ -96,6 +98,11 @@ impl Service {
         Ok(response?)
     }
 
+    /// Returns the time after which a coordinator gives up a read or a write.
+    pub(crate) fn call_timeout(&self) -> Duration {
+        self.token_wait + CALL_TIMEOUT
+    }
+
     /// Decodes and runs a request, and returns the encoded response.
     pub(super) async fn respond<C: Call>(&self, request: &[u8]) -> Bytes {
         let response = async {
@@ -132,5 +139,7 @@ fn encode<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), ServiceErr
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ServiceError> {
-    ciborium::from_reader(bytes).map_err(ServiceError::internal)
+    // Some types borrow their bytes from this buffer, so it must have room for the longest.
+    let mut buffer = vec![0; bytes.len()];
+    ciborium::de::from_reader_with_buffer(bytes, &mut buffer).map_err(ServiceError::internal)
 }

@@ -16,6 +16,7 @@ use grapevine_model::{PartitionId, PartitionSet};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use super::attempts::Suspects;
 use crate::{Service, ServiceError};
 
 /// The replicas that serve the partitions of a request, each with its partitions.
@@ -25,6 +26,7 @@ pub(crate) type Routes = BTreeMap<Uuid, PartitionSet>;
 pub(crate) struct Router {
     pub(super) client: Option<CallClient>,
     shards: watch::Receiver<Option<Arc<ShardMap>>>,
+    pub(super) suspects: Suspects,
     pub(super) service: OnceLock<Weak<Service>>,
 }
 
@@ -34,6 +36,7 @@ impl Router {
         Self {
             client: driver.map(|driver| CallClient::new(driver.clone(), Channel::Replicas)),
             shards: driver.map_or_else(|| watch::channel(None).1, Driver::shards),
+            suspects: Suspects::default(),
             service: OnceLock::new(),
         }
     }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use grapevine_cluster::calls::{CallHandler, Channel, serve};
 use tokio_util::sync::CancellationToken;
 
-use super::{CallKind, capacity::CapacityCall};
-use crate::Service;
+use super::{CallKind, capacity::CapacityCall, rows::RowsCall};
+use crate::{Service, commands::WriteCall};
 
 /// The time between two checks for connections that nobody uses.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
@@ -46,6 +46,12 @@ impl CallHandler for Service {
         let is = |expected: CallKind| kind == expected as u8;
         if is(CallKind::Capacity) {
             return self.respond::<CapacityCall>(request).await;
+        }
+        if is(CallKind::Write) {
+            return self.respond::<WriteCall>(request).await;
+        }
+        if is(CallKind::Rows) {
+            return self.respond::<RowsCall>(request).await;
         }
         // The caller cannot decode an empty response, and reports that.
         Bytes::new()

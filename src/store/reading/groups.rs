@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, Partitioning};
 
-use crate::{Rows, Snapshot, StoreError, Table, Visit, layout, rows::Order};
+use crate::{Rows, StoreError, Table, Visit, layout};
 
 /// The encoded row of an entity.
 #[derive(Clone, Copy, Debug)]
@@ -54,13 +54,12 @@ pub fn list_range<R: Rows + ?Sized>(
 
 /// Like [`list_range`], in descending order.
 pub fn list_range_reversed(
-    snapshot: &Snapshot,
+    rows: &dyn Rows,
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
     scan_range(range, visit, |from, to, visit| {
-        let bounds = (from, range.exclusive, to);
-        snapshot.walk(Table::Entities, bounds, Order::Descending, true, visit)
+        rows.scan_reversed(Table::Entities, from, range.exclusive, to, visit)
     })
 }
 

@@ -11,7 +11,7 @@ use crate::{Rows, StoreError, Table, layout};
 /// Returns the stored versions of an entity, the newest change first, each with the time when this
 /// node received the change. `V` is the type that the collection encodes for its history. The
 /// limits of the store bound how many versions there are.
-pub(crate) fn read_history<R: Rows + ?Sized, V: DeserializeOwned>(
+pub fn read_history<R: Rows + ?Sized, V: DeserializeOwned>(
     rows: &R,
     id: &EntityId,
 ) -> Result<Vec<(Timestamp, V)>, StoreError> {

@@ -1,7 +1,10 @@
 //! One or several nodes, and requests with tokens.
 
+use std::sync::Arc;
+
 use grapevine_config::NodeConfig;
 use grapevine_node::Node;
+use grapevine_util::clock::SystemClock;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -9,6 +12,7 @@ use tempfile::TempDir;
 use crate::support::{
     nodes,
     responses::{expect, send},
+    shards,
 };
 
 /// The nodes of one cluster.
@@ -37,8 +41,12 @@ impl World {
         let mut config = nodes::config(directory.path(), "alone", &[]);
         config.cluster_secrets = nodes::secrets();
         set(&mut config);
-        let node = nodes::start(config).await;
-        Self::with(vec![node], directory)
+        let mut nodes = vec![nodes::start(config.clone()).await];
+        if shards::is_sharded_run() {
+            let clock = Arc::new(SystemClock);
+            nodes.extend(shards::start_behind(&nodes[0], &config, directory.path(), clock).await);
+        }
+        Self::with(nodes, directory)
     }
 
     fn with(nodes: Vec<Node>, directory: TempDir) -> Self {

@@ -54,13 +54,16 @@ impl Reader {
     }
 
     /// Returns true if a key has no other type than that of a set.
-    pub fn can_be_set(&self, set: &SetKey) -> Result<bool, ServiceError> {
+    pub async fn can_be_set(&self, set: &SetKey) -> Result<bool, ServiceError> {
         self.caller.check(&set.id())?;
         let id = EntityId::new(Collection::Kv, set.text());
         let id = id.map_err(|error| ServiceError::key("key", error))?;
-        let entities = self.find(&id)?;
-        let key_type = entities.visible().key_type();
-        Ok(key_type.is_none_or(|key_type| key_type == KeyType::Set))
+        let key_type = self
+            .view
+            .resolve(|| Ok(self.find(&id)?.visible().key_type()));
+        Ok(key_type
+            .await?
+            .is_none_or(|key_type| key_type == KeyType::Set))
     }
 
     /// Returns true if a key shows what `collection` has.

@@ -82,13 +82,13 @@ impl Source for SnapshotSource<'_> {
     }
 
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
-        let entity = self.reader.snapshot.entity(id)?.unwrap_or_default();
+        let entity = self.reader.view.entity(id)?.unwrap_or_default();
         *self.read_bytes += bytes_of(&entity);
         Ok(entity)
     }
 
     fn rows(&self) -> &impl Rows {
-        &*self.reader.snapshot
+        &self.reader.view
     }
 }
 

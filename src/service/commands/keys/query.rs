@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use grapevine_model::{Collection, map::Map, set::SetKey};
 use grapevine_store::group_size;
+use serde::{Deserialize, Serialize};
 
 use super::{
     KeyReply, KeyType, check_returned,
@@ -11,7 +12,7 @@ use super::{
 use crate::ServiceError;
 
 /// What a command reads of a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyQuery {
     /// The value: [`KeyReply::Value`].
     Value,

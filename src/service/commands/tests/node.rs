@@ -102,6 +102,7 @@ impl Node {
             writer: [0; 2],
             only: None,
             grant: None,
+            others: None,
         };
         let write = Write {
             id,

@@ -1,0 +1,313 @@
+//! The coordinator's half of a write in a cluster with a layout: sends each write to one replica of
+//! its partition.
+//!
+//! Invariant 27: a write that may have reached a replica is sent to no other. Only reads are repeated.
+//! The writes of one partition run in their order.
+
+use std::{collections::BTreeMap, mem};
+
+use futures_util::future::{BoxFuture, join_all};
+use grapevine_model::{Collection, PartitionSet};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{
+    Command, KeysCommand, Reply, Write,
+    replica::{WriteCall, WriteResponse},
+    request::{Full, Outcome},
+};
+use crate::{
+    Caller, Service, ServiceError,
+    sharding::{Attempts, Call, CallFailure, Needs, Routes},
+};
+
+/// The approximate size limit for the replies of all replicas to one request. Further writes are
+/// refused before they run.
+const MAX_GATHERED_BYTES: usize = 64 * 1_024 * 1_024;
+
+/// The number of commits that a replica makes for a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Commits {
+    /// None, because the commands only read. Those that do not fit in a response are not tried,
+    /// except the first of the request.
+    None,
+    /// One. The writes that do not fit are refused.
+    One,
+    /// As many as the writes need.
+    Many,
+}
+
+/// A write of a request, or the part of it that is in one partition.
+struct Part {
+    /// The index of the write in the request.
+    index: usize,
+    /// For a part of a command on keys, the indexes of its operations in the command.
+    operations: Option<Vec<usize>>,
+    write: Write,
+    /// The reason why the last replica did not run it.
+    refusal: Option<ServiceError>,
+}
+
+/// The state of one request.
+struct Forwarding<'a> {
+    service: &'a Service,
+    caller: &'a Caller,
+    needs: &'a Needs,
+    commits: Commits,
+    attempts: Attempts<'a>,
+    /// The parts that have not run, in their order.
+    pending: Vec<Part>,
+    /// The parts that have ended; without an outcome if they were not tried.
+    ended: Vec<(Part, Option<Outcome>)>,
+    /// The further writes that the replicas ask for, each with the index of its cause.
+    follow_ups: Vec<(usize, Write)>,
+    reply_bytes: usize,
+}
+
+impl Service {
+    /// Runs authorized writes on their replicas. Returns their outcomes in the same order. Only with
+    /// [`Commits::None`] can an outcome be missing.
+    pub(super) fn forward<'a>(
+        &'a self,
+        caller: &'a Caller,
+        needs: &'a Needs,
+        writes: Vec<Result<Write, ServiceError>>,
+        commits: Commits,
+    ) -> BoxFuture<'a, Vec<Option<Outcome>>> {
+        Box::pin(async move {
+            let mut outcomes = Vec::with_capacity(writes.len());
+            let mut pending = Vec::with_capacity(writes.len());
+            for (index, write) in writes.into_iter().enumerate() {
+                outcomes.push(
+                    write
+                        .map(|it| split(index, it, &mut pending))
+                        .err()
+                        .map(Err),
+                );
+            }
+            let mut forwarding = Forwarding {
+                service: self,
+                caller,
+                needs,
+                commits,
+                attempts: Attempts::new(&self.router),
+                pending,
+                ended: Vec::new(),
+                follow_ups: Vec::new(),
+                reply_bytes: 0,
+            };
+            while !forwarding.pending.is_empty() {
+                forwarding.round().await;
+            }
+            let (causes, follow_ups): (Vec<_>, Vec<_>) = forwarding.follow_ups.into_iter().unzip();
+            gather(forwarding.ended, &mut outcomes);
+            if !follow_ups.is_empty() {
+                self.follow_up(caller, needs, (causes, follow_ups), &mut outcomes)
+                    .await;
+            }
+            outcomes
+        })
+    }
+
+    /// Makes the writes to other partitions that complete some writes of a request.
+    async fn follow_up(
+        &self,
+        caller: &Caller,
+        needs: &Needs,
+        (causes, writes): (Vec<usize>, Vec<Write>),
+        outcomes: &mut [Option<Outcome>],
+    ) {
+        let are_required: Vec<bool> = writes.iter().map(Write::is_required_step).collect();
+        let writes = writes.into_iter().map(Ok).collect();
+        let results = self.forward(caller, needs, writes, Commits::Many).await;
+        for ((index, is_required), result) in causes.into_iter().zip(are_required).zip(results) {
+            match (&mut outcomes[index], result) {
+                (Some(Ok((_, receipts))), Some(Ok((_, more)))) => receipts.extend(more),
+                (outcome, Some(Err(error))) if is_required => {
+                    let detail = format!("only the first of the two contacts was changed: {error}");
+                    *outcome = Some(Err(ServiceError::Unavailable(detail)));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Forwarding<'_> {
+    /// Sends the pending parts to their replicas, in one call to each.
+    async fn round(&mut self) {
+        let partitions = self.pending.iter().map(|part| part.write.id.partition());
+        let (routes, _) = self.attempts.plan(partitions.collect()).await;
+        let mut groups: BTreeMap<Uuid, Vec<Part>> = BTreeMap::new();
+        for mut part in mem::take(&mut self.pending) {
+            let partition = part.write.id.partition();
+            if self.reply_bytes >= MAX_GATHERED_BYTES {
+                self.ended.push((part, Some(Err(Full::Replies.error()))));
+            } else if let Some((store, _)) = routes.iter().find(|(_, it)| it.contains(partition)) {
+                groups.entry(*store).or_default().push(part);
+            } else {
+                let error = part.refusal.take();
+                let error = error.unwrap_or_else(|| self.attempts.no_replica(partition));
+                self.ended.push((part, Some(Err(error))));
+            }
+        }
+        let this = &*self;
+        let calls = groups.into_iter().map(|(store, parts)| async move {
+            let started = Instant::now();
+            let response = this.call(store, &parts).await;
+            (store, parts, response, started.elapsed())
+        });
+        for (store, parts, response, took) in join_all(calls).await {
+            let failure = match response {
+                Ok(response) => {
+                    self.receive(store, parts, response);
+                    continue;
+                }
+                Err(failure) => failure,
+            };
+            let partitions = parts.iter().map(|it| it.write.id.partition()).collect();
+            let may_repeat = match &failure {
+                CallFailure::NotRun(_) => true,
+                CallFailure::NoResponse(_) => self.commits == Commits::None,
+                CallFailure::Failed(_) => false,
+            };
+            if !matches!(failure, CallFailure::Failed(_)) {
+                self.attempts.failed(store, partitions, took);
+            }
+            if may_repeat {
+                self.pending.extend(parts);
+            } else {
+                let error = ServiceError::from(failure);
+                let failed = parts.into_iter().map(|it| (it, Some(Err(error.clone()))));
+                self.ended.extend(failed);
+            }
+        }
+        self.pending.sort_by_key(|part| part.index);
+    }
+
+    async fn call(&self, store: Uuid, parts: &[Part]) -> Result<WriteResponse, CallFailure> {
+        let writes: Vec<Write> = parts.iter().map(|part| part.write.clone()).collect();
+        let partitions = writes.iter().flat_map(Write::partitions).collect();
+        let has_contacts = writes
+            .iter()
+            .any(|it| it.id.collection() == Collection::Contacts);
+        let routes = if has_contacts {
+            self.attempts.choose(PartitionSet::USER).0
+        } else {
+            Routes::new()
+        };
+        let service = self.service;
+        let call = WriteCall {
+            origin: service.origin(self.caller),
+            needs: self.needs.within(partitions),
+            routes,
+            is_read: self.commits == Commits::None,
+            writes,
+        };
+        if store == service.store.identity().store_id {
+            return Ok(call.run(service).await?);
+        }
+        service.call(store, &call, service.call_timeout()).await
+    }
+
+    fn receive(&mut self, store: Uuid, parts: Vec<Part>, response: WriteResponse) {
+        let mut results = response.results.into_iter();
+        let mut has_progressed = false;
+        for mut part in parts {
+            let Some((outcome, follow_ups)) = results.next().flatten() else {
+                match (self.commits, response.full) {
+                    (Commits::None, _) if part.index > 0 => self.ended.push((part, None)),
+                    (Commits::None | Commits::Many, _) if has_progressed => self.pending.push(part),
+                    (_, full) => {
+                        let error = full.unwrap_or(Full::Batch).error();
+                        self.ended.push((part, Some(Err(error))));
+                    }
+                }
+                continue;
+            };
+            has_progressed = true;
+            match outcome {
+                // The replica wrote nothing, and another one may accept the write.
+                Err(error @ (ServiceError::NotReplica(_) | ServiceError::NoSpace(_))) => {
+                    self.attempts
+                        .refused(store, part.write.id.partition().into());
+                    part.refusal = matches!(error, ServiceError::NoSpace(_)).then_some(error);
+                    self.pending.push(part);
+                }
+                outcome => {
+                    if let Ok((reply, receipts)) = &outcome {
+                        self.reply_bytes += reply.bytes();
+                        part.write.note_forwarded(receipts);
+                    }
+                    let index = part.index;
+                    self.follow_ups
+                        .extend(follow_ups.into_iter().map(|it| (index, it)));
+                    self.ended.push((part, Some(outcome)));
+                }
+            }
+        }
+    }
+}
+
+/// Adds the parts of `write` to `parts`: one for each partition of its keys.
+fn split(index: usize, write: Write, parts: &mut Vec<Part>) {
+    let part = |operations, write| Part {
+        index,
+        operations,
+        write,
+        refusal: None,
+    };
+    let is_spread = write.partitions().any(|it| it != write.id.partition());
+    let operations = match write.command {
+        Command::Keys(KeysCommand(operations)) if is_spread => operations,
+        _ => return parts.push(part(None, write)),
+    };
+    let mut by_partition: BTreeMap<_, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+    for (position, operation) in operations.into_iter().enumerate() {
+        let (positions, operations) = by_partition.entry(operation.0.partition()).or_default();
+        positions.push(position);
+        operations.push(operation);
+    }
+    for (positions, operations) in by_partition.into_values() {
+        let write = Write {
+            id: operations[0].0.clone(),
+            command: Command::Keys(KeysCommand(operations)),
+            preconditions: write.preconditions.clone(),
+        };
+        parts.push(part(Some(positions), write));
+    }
+}
+
+/// Puts the outcomes of the parts together. A write fails if one of its parts does.
+fn gather(ended: Vec<(Part, Option<Outcome>)>, outcomes: &mut [Option<Outcome>]) {
+    let mut split: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+    for (part, outcome) in ended {
+        match part.operations {
+            Some(positions) => split
+                .entry(part.index)
+                .or_default()
+                .push((positions, outcome)),
+            None => outcomes[part.index] = outcome,
+        }
+    }
+    for (index, parts) in split {
+        let parts = parts
+            .into_iter()
+            .map(|(positions, it)| Some((positions, it?)));
+        outcomes[index] = parts.collect::<Option<_>>().map(join_keys);
+    }
+}
+
+fn join_keys(parts: Vec<(Vec<usize>, Outcome)>) -> Outcome {
+    let (mut replies, mut receipts) = (BTreeMap::new(), Vec::new());
+    for (positions, outcome) in parts {
+        let (Reply::Keys(more), written) = outcome? else {
+            return Err(ServiceError::internal(
+                "a command on keys has another reply",
+            ));
+        };
+        replies.extend(positions.into_iter().zip(more));
+        receipts.extend(written);
+    }
+    Ok((Reply::Keys(replies.into_values().collect()), receipts))
+}

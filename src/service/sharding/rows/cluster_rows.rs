@@ -1,0 +1,419 @@
+//! The rows of the whole cluster, for one request.
+//!
+//! A read of a row that is not in the cache blocks until a replica has sent it. That is allowed only
+//! in a [`long_read`](crate::long_read). Other code *speculates*: it runs as if such rows did not
+//! exist, fetches all that it missed in one round of calls, and runs again.
+
+use std::{
+    collections::BTreeSet,
+    ops::ControlFlow,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use grapevine_model::{EntityId, PartitionSet};
+use grapevine_store::{Rows, StoreError, Table, Visit, read_entity};
+use tokio::{runtime::Handle, time::Instant};
+use uuid::Uuid;
+
+use super::{
+    RowsCall,
+    cache::{Coverage, RowCache, Segment},
+    fetch::{Query, RowPage, RowPages, Source, restored},
+};
+use crate::{
+    Service, ServiceError,
+    reader::begin_remote_read,
+    sharding::{Attempts, Call, CallFailure, Needs, router::Routes},
+};
+
+/// The number of rows that each replica sends for the first page of a scan. Each further page has
+/// four times as many, up to [`MAX_PAGE_ROWS`].
+const FIRST_PAGE_ROWS: usize = 128;
+const MAX_PAGE_ROWS: usize = 8_192;
+/// The first page of a scan within one partition, while a read speculates. It may have many of them.
+const SPECULATIVE_PAGE_ROWS: usize = 4;
+/// The maximum number of queries in one round of calls.
+const MAX_QUERIES: usize = 4_096;
+/// A cache of this size is emptied before it gets further rows, and stops reading ahead.
+const MAX_CACHE_BYTES: usize = 16 * 1_024 * 1_024;
+/// The maximum number of rounds, and of bytes, for a read that needs all its rows at once.
+const MAX_ROUNDS: usize = 64;
+const MAX_RESOLVED_BYTES: usize = 128 * 1_024 * 1_024;
+/// The maximum number of rounds that read ahead.
+const MAX_READ_AHEAD_ROUNDS: usize = 6;
+
+/// The rows of the whole cluster, for one request. They are not one snapshot.
+pub(crate) struct ClusterRows {
+    service: Arc<Service>,
+    runtime: Handle,
+    needs: Arc<Needs>,
+    /// For a write, the replicas that its coordinator has chosen. Such rows always speculate, because
+    /// the writer thread reads them. Partitions without a replica count as empty.
+    coordinator_routes: Option<Routes>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    cache: RowCache,
+    /// The rows that were missed, in their order; `None` unless a read speculates.
+    misses: Option<Vec<Query>>,
+    /// The partitions that were read as empty.
+    unreachable: PartitionSet,
+    /// The first error of a read that blocked.
+    failure: Option<ServiceError>,
+}
+
+impl ClusterRows {
+    pub(crate) fn new(service: Arc<Service>, runtime: Handle, needs: Arc<Needs>) -> Self {
+        Self {
+            service,
+            runtime,
+            needs,
+            coordinator_routes: None,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Returns the rows that the writes of one call read outside their own partitions.
+    pub(crate) fn for_writes(service: Arc<Service>, needs: Needs, routes: Routes) -> Self {
+        let mut rows = Self::new(service, Handle::current(), Arc::new(needs));
+        rows.coordinator_routes = Some(routes);
+        rows.state().misses = Some(Vec::new());
+        rows
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the number of rows that writes have missed since [`Self::fetch_missed`].
+    pub(crate) fn missed(&self) -> usize {
+        self.state().misses.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Fetches the rows that writes have missed.
+    pub(crate) async fn fetch_missed(&self) -> Result<(), ServiceError> {
+        let misses = self.state().misses.replace(Vec::new());
+        self.fetch(misses.unwrap_or_default(), MAX_QUERIES).await?;
+        self.check_size()
+    }
+
+    /// Refuses to use an entity that was read as empty because its partition has no replica.
+    pub(crate) fn require(&self, id: &EntityId) -> Result<(), ServiceError> {
+        if self.state().unreachable.contains(id.partition()) {
+            return Err(self.service.router.no_replica(id.partition()));
+        }
+        Ok(())
+    }
+
+    /// Returns an error if some read has failed.
+    pub(super) fn check(&self) -> Result<(), ServiceError> {
+        self.state().failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Drops an entity from the cache, because it has changed.
+    pub(super) fn forget(&self, id: &EntityId) {
+        let cache = std::mem::take(&mut self.state().cache);
+        let (_, misses) = self.speculate(|| read_entity(self, id));
+        let mut state = self.state();
+        state.cache = cache;
+        for miss in misses {
+            if let Query::Get(table, key) = miss {
+                state.cache.remove(table, key);
+            }
+        }
+    }
+
+    /// Runs `read` until it misses no row, and returns its last result.
+    pub(super) async fn resolve<T>(&self, read: impl Fn() -> T) -> Result<T, ServiceError> {
+        for round in 0..MAX_ROUNDS {
+            let misses = match self.speculate(&read) {
+                (result, misses) if misses.is_empty() => return Ok(result),
+                (_, misses) => misses,
+            };
+            if round == 0 {
+                self.trim();
+            }
+            self.check_size()?;
+            self.fetch(misses, MAX_QUERIES).await?;
+        }
+        Err(too_many_rows())
+    }
+
+    /// Fetches rows that `read` will need: at most `first` in the first round, and twice as many in
+    /// each further one. Returns the result of `read` if it missed no row in the end.
+    pub(super) async fn read_ahead<T>(
+        &self,
+        first: usize,
+        read: impl Fn() -> T,
+    ) -> Result<Option<T>, ServiceError> {
+        for round in 0..MAX_READ_AHEAD_ROUNDS {
+            let misses = match self.speculate(&read) {
+                (result, misses) if misses.is_empty() => return Ok(Some(result)),
+                (_, misses) => misses,
+            };
+            if self.state().cache.bytes >= MAX_CACHE_BYTES {
+                break;
+            }
+            let max_queries = first.saturating_mul(1 << round.saturating_sub(1));
+            self.fetch(misses, max_queries.min(MAX_QUERIES)).await?;
+        }
+        Ok(None)
+    }
+
+    /// Waits for `future` on the thread of a long read.
+    pub(super) fn block_on<T>(
+        &self,
+        future: impl Future<Output = Result<T, ServiceError>>,
+    ) -> Result<T, ServiceError> {
+        let result = begin_remote_read(&self.runtime).and_then(|()| self.runtime.block_on(future));
+        result.inspect_err(|error| {
+            self.state().failure.get_or_insert_with(|| error.clone());
+        })
+    }
+
+    pub(super) fn is_speculating(&self) -> bool {
+        self.state().misses.is_some()
+    }
+
+    fn speculate<T>(&self, read: impl FnOnce() -> T) -> (T, Vec<Query>) {
+        self.state().misses = Some(Vec::new());
+        let result = read();
+        (result, self.state().misses.take().unwrap_or_default())
+    }
+
+    fn trim(&self) {
+        let cache = &mut self.state().cache;
+        if cache.bytes >= MAX_CACHE_BYTES {
+            *cache = RowCache::default();
+        }
+    }
+
+    fn check_size(&self) -> Result<(), ServiceError> {
+        if self.state().cache.bytes > MAX_RESOLVED_BYTES {
+            return Err(too_many_rows());
+        }
+        Ok(())
+    }
+
+    /// Fetches the rows of `query` and returns true. While a read speculates, it only notes the
+    /// query and returns false.
+    fn miss(&self, query: Query) -> Result<bool, StoreError> {
+        if let Some(misses) = &mut self.state().misses {
+            misses.push(query);
+            return Ok(false);
+        }
+        self.trim();
+        let fetched = self.block_on(self.fetch(vec![query], 1));
+        fetched.map_err(|error| StoreError::Remote(Box::new(error)))?;
+        Ok(true)
+    }
+
+    /// Returns the segment that covers `from`; `None` if a read speculates and misses it.
+    fn segment(
+        &self,
+        source: &Source,
+        (from, to): (&[u8], &[u8]),
+    ) -> Result<Option<Arc<Segment>>, StoreError> {
+        loop {
+            let coverage = self.state().cache.coverage(source, from);
+            let is_small = *source == Source::Table(Table::Entities) && self.is_speculating();
+            let limit = match coverage {
+                Coverage::Covered(segment) => return Ok(Some(segment)),
+                Coverage::Adjacent(limit) => (4 * limit).clamp(FIRST_PAGE_ROWS, MAX_PAGE_ROWS),
+                Coverage::Missing if is_small => SPECULATIVE_PAGE_ROWS,
+                Coverage::Missing => FIRST_PAGE_ROWS,
+            };
+            let query = Query::Scan {
+                source: source.clone(),
+                from: Bytes::copy_from_slice(from),
+                to: Bytes::copy_from_slice(to),
+                limit,
+            };
+            if !self.miss(query)? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Calls `visit` for the rows of `source` with `from <= key < to`, until it breaks.
+    pub(super) fn walk(
+        &self,
+        source: &Source,
+        (from, to): (&[u8], &[u8]),
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StoreError> {
+        let is_past = |key: &[u8]| !to.is_empty() && key >= to;
+        let mut from = Bytes::copy_from_slice(from);
+        while !is_past(&from)
+            && let Some(segment) = self.segment(source, (&from, to))?
+        {
+            let first = segment.rows.partition_point(|(key, _)| *key < from);
+            for (key, value) in &segment.rows[first..] {
+                if is_past(key) || visit(key, value).is_break() {
+                    return Ok(());
+                }
+            }
+            if segment.end.is_empty() {
+                break;
+            }
+            from = segment.end.clone();
+        }
+        Ok(())
+    }
+
+    /// Sends the first `max_queries` different queries in one round of calls, and again if a replica
+    /// fails. At least the first one is in the cache afterwards.
+    async fn fetch(&self, mut queries: Vec<Query>, max_queries: usize) -> Result<(), ServiceError> {
+        let mut seen = BTreeSet::new();
+        queries.retain(|query| seen.len() < max_queries.max(1) && seen.insert(query.clone()));
+        let partitions = queries.iter().map(Query::partitions);
+        let partitions = partitions.fold(PartitionSet::EMPTY, PartitionSet::union);
+        let mut attempts = match &self.coordinator_routes {
+            Some(routes) => Attempts::preferring(&self.service.router, routes),
+            None => Attempts::new(&self.service.router),
+        };
+        loop {
+            let (routes, unreachable) =
+                match (&self.coordinator_routes, attempts.choose(partitions)) {
+                    (None, (_, unreachable)) if !unreachable.is_empty() => {
+                        attempts.plan(partitions).await
+                    }
+                    (_, plan) => plan,
+                };
+            if let Some(first) = unreachable.iter().next() {
+                if self.coordinator_routes.is_none() {
+                    return Err(attempts.no_replica(first));
+                }
+                let mut state = self.state();
+                state.unreachable = state.unreachable.union(unreachable);
+            }
+            if let Some(pages) = self.scatter(&queries, routes, &mut attempts).await? {
+                let cache = &mut self.state().cache;
+                for (query, pages) in queries.into_iter().zip(pages) {
+                    if let Some(pages) = pages {
+                        cache.insert(query, pages);
+                    }
+                }
+                return Ok(());
+            }
+        }
+    }
+
+    /// Calls the replicas at once. Returns for each query the pages of all its replicas, or `None`
+    /// if one had no room for it. Returns `None` as a whole if a replica failed.
+    async fn scatter(
+        &self,
+        queries: &[Query],
+        routes: Routes,
+        attempts: &mut Attempts<'_>,
+    ) -> Result<Option<Vec<Option<Vec<RowPage>>>>, ServiceError> {
+        let calls = routes.into_iter().map(|(store, partitions)| async move {
+            let is_asked =
+                |(_, it): &(usize, &Query)| !it.partitions().intersection(partitions).is_empty();
+            let own = queries.iter().enumerate().filter(is_asked);
+            let (indexes, queries): (Vec<_>, _) =
+                own.map(|(index, it)| (index, it.clone())).unzip();
+            let call = RowsCall {
+                partitions,
+                needs: self.needs.within(partitions),
+                queries,
+            };
+            let started = Instant::now();
+            let response = self.call(store, call).await;
+            (store, partitions, indexes, response, started.elapsed())
+        });
+        let mut all: Vec<_> = queries.iter().map(|_| Some(Vec::new())).collect();
+        let mut has_failed = false;
+        for (store, partitions, indexes, response, took) in join_all(calls).await {
+            let mut pages = match response {
+                Ok(RowPages(pages)) => pages.into_iter(),
+                Err(CallFailure::Failed(error)) if !is_of_one_node(&error) => return Err(error),
+                Err(_) => {
+                    attempts.failed(store, partitions, took);
+                    has_failed = true;
+                    continue;
+                }
+            };
+            for index in indexes {
+                match (pages.next(), &mut all[index]) {
+                    (Some(page), Some(pages)) => pages.push(page),
+                    (_, incomplete) => *incomplete = None,
+                }
+            }
+        }
+        Ok((!has_failed).then_some(all))
+    }
+
+    async fn call(&self, store: Uuid, call: RowsCall) -> Result<RowPages, CallFailure> {
+        let service = &*self.service;
+        if store == service.store.identity().store_id {
+            return Ok(call.run(service).await?);
+        }
+        service.call(store, &call, service.call_timeout()).await
+    }
+}
+
+/// Returns true if another replica may not have this error.
+const fn is_of_one_node(error: &ServiceError) -> bool {
+    matches!(
+        error,
+        ServiceError::Unavailable(_) | ServiceError::ClockOff(_)
+    )
+}
+
+fn too_many_rows() -> ServiceError {
+    let detail = "this request reads too much data from other nodes; send a smaller one";
+    ServiceError::too_large(None, detail)
+}
+
+impl Rows for ClusterRows {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let key = (table, Bytes::copy_from_slice(key));
+        loop {
+            if let Some(row) = self.state().cache.get(&key) {
+                return Ok(row.clone());
+            }
+            if !self.miss(Query::Get(table, key.1.clone()))? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Except in the search index, `from` and `to` must be in one partition.
+    fn scan(
+        &self,
+        table: Table,
+        from: &[u8],
+        exclusive: bool,
+        to: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StoreError> {
+        let from = [from, &[0][..usize::from(exclusive)]].concat();
+        self.walk(&Source::Table(table), (&from, to), visit)
+    }
+
+    fn scan_reversed(
+        &self,
+        table: Table,
+        from: &[u8],
+        exclusive: bool,
+        to: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StoreError> {
+        let from = [from, &[0][..usize::from(exclusive)]].concat();
+        let source = Source::Reversed(table, from.into(), Bytes::copy_from_slice(to));
+        self.walk(&source, (&[], &[]), &mut |key, value| {
+            restored(key).map_or(ControlFlow::Continue(()), |key| visit(&key, value))
+        })
+    }
+}
+
+impl std::fmt::Debug for ClusterRows {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ClusterRows").finish_non_exhaustive()
+    }
+}

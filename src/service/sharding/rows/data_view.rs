@@ -1,0 +1,278 @@
+//! The data of users as one request reads it: a local snapshot, or the rows of the whole cluster.
+
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning};
+use grapevine_store::{
+    Listing, Rows, Snapshot, Store, StoreError, Table, Visit, list_groups, read_entity,
+};
+use grapevine_util::codec;
+use tokio::runtime::Handle;
+
+use super::{ClusterRows, fetch::Source};
+use crate::{Service, ServiceError, sharding::Needs};
+
+type VisitEntity<'a> = dyn FnMut(EntityId, Entity) -> ControlFlow<()> + 'a;
+
+/// The data of users as one request reads it. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) enum DataView {
+    /// The cluster has no layout, so this node has everything.
+    Local(Arc<Snapshot>),
+    /// Reads may block, and belong in a long read, or in [`DataView::resolve`].
+    Cluster(Arc<ClusterRows>),
+}
+
+/// Makes a new view for each part of a long response, so that none is kept for long.
+#[derive(Clone)]
+pub(crate) struct ViewSource {
+    store: Store,
+    service: Weak<Service>,
+    runtime: Handle,
+    needs: Arc<Needs>,
+}
+
+impl Service {
+    /// Returns the data now. A replica serves it once it has the writes in `needs`.
+    pub(crate) fn view_with(&self, needs: Option<Needs>) -> Result<DataView, ServiceError> {
+        let snapshot = self.store.snapshot();
+        if !self.router.is_sharded() {
+            snapshot.require(PartitionSet::ALL)?;
+            return Ok(DataView::Local(snapshot));
+        }
+        let service = self.shared().ok_or_else(ServiceError::closing)?;
+        let rows = ClusterRows::new(service, Handle::current(), needs.unwrap_or_default().into());
+        Ok(DataView::Cluster(Arc::new(rows)))
+    }
+
+    /// Returns the data now, for a request without a session.
+    pub(crate) fn view(&self) -> Result<DataView, ServiceError> {
+        self.view_with(None)
+    }
+
+    /// Like [`Self::view`], and fetches the entity `id`.
+    pub(crate) async fn view_entity(
+        &self,
+        id: &EntityId,
+    ) -> Result<(DataView, Entity), ServiceError> {
+        let view = self.view()?;
+        let entity = view.resolve(|| Ok(view.entity(id)?)).await?;
+        Ok((view, entity.unwrap_or_default()))
+    }
+
+    pub(crate) fn view_source(&self, needs: Option<Needs>) -> ViewSource {
+        ViewSource {
+            store: self.store.clone(),
+            service: self.router.service.get().cloned().unwrap_or_default(),
+            runtime: Handle::current(),
+            needs: needs.unwrap_or_default().into(),
+        }
+    }
+}
+
+impl ViewSource {
+    /// Returns the data now.
+    pub(crate) fn view(&self) -> Result<DataView, ServiceError> {
+        let snapshot = self.store.snapshot();
+        let Some(service) = self.service.upgrade().filter(|it| it.router.is_sharded()) else {
+            snapshot.require(PartitionSet::ALL)?;
+            return Ok(DataView::Local(snapshot));
+        };
+        let rows = ClusterRows::new(service, self.runtime.clone(), Arc::clone(&self.needs));
+        Ok(DataView::Cluster(Arc::new(rows)))
+    }
+}
+
+impl DataView {
+    /// Returns the stored cells of an entity, hidden or not; `None` if there are none.
+    pub(crate) fn entity(&self, id: &EntityId) -> Result<Option<Entity>, StoreError> {
+        match self {
+            Self::Local(snapshot) => snapshot.entity(id),
+            Self::Cluster(rows) => read_entity(&**rows, id),
+        }
+    }
+
+    /// Returns the result of `read`, without blocking. With a layout, `read` runs several times,
+    /// until the rows that it reads are fetched.
+    pub(crate) async fn resolve<T: Send>(
+        &self,
+        read: impl Fn() -> Result<T, ServiceError> + Send + Sync,
+    ) -> Result<T, ServiceError> {
+        match self {
+            Self::Local(_) => read(),
+            Self::Cluster(rows) => Box::pin(rows.resolve(read)).await?,
+        }
+    }
+
+    /// Fetches, in a few rounds of calls, the rows that `read` will need. It reads about `rows`
+    /// rows. Without a layout, `read` does not run.
+    pub(crate) async fn prefetch<T>(
+        &self,
+        rows: usize,
+        read: impl Fn() -> T + Send + Sync,
+    ) -> Result<(), ServiceError> {
+        match self {
+            Self::Local(_) => Ok(()),
+            Self::Cluster(cluster) => Box::pin(cluster.read_ahead(rows, || drop(read())))
+                .await
+                .map(drop),
+        }
+    }
+
+    /// Like [`Self::prefetch`], on the thread of a long read. Returns the result of `read` if all its rows were fetched.
+    pub(crate) fn read_ahead<T>(
+        &self,
+        rows: usize,
+        read: impl Fn() -> T,
+    ) -> Result<Option<T>, ServiceError> {
+        match self {
+            Self::Cluster(cluster) if !cluster.is_speculating() => {
+                cluster.block_on(cluster.read_ahead(rows, read))
+            }
+            Self::Cluster(_) | Self::Local(_) => Ok(None),
+        }
+    }
+
+    /// Returns an error if some read from another node has failed, also if its caller ignored that.
+    pub(crate) fn check(&self) -> Result<(), ServiceError> {
+        match self {
+            Self::Local(_) => Ok(()),
+            Self::Cluster(rows) => rows.check(),
+        }
+    }
+
+    /// Makes the view show the changes that this request has made to the entities `ids`.
+    pub(crate) fn refresh(&mut self, store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
+        match self {
+            Self::Local(snapshot) => {
+                *snapshot = store.snapshot();
+                snapshot.require(PartitionSet::ALL)?;
+            }
+            Self::Cluster(rows) => ids.iter().for_each(|id| rows.forget(id)),
+        }
+        Ok(())
+    }
+
+    /// Like [`Snapshot::list`].
+    pub(crate) fn list(
+        &self,
+        listing: &Listing<'_>,
+        visit: &mut VisitEntity<'_>,
+    ) -> Result<(), StoreError> {
+        match self {
+            Self::Local(snapshot) => snapshot.list(listing, visit),
+            Self::Cluster(rows) => list_entities(rows, listing, false, visit),
+        }
+    }
+
+    /// Like [`Snapshot::list_conflicting`].
+    pub(crate) fn list_conflicting(
+        &self,
+        collection: Collection,
+        after: Option<&str>,
+        visit: &mut VisitEntity<'_>,
+    ) -> Result<(), StoreError> {
+        let listing = Listing {
+            collection,
+            prefix: "",
+            after,
+        };
+        match self {
+            Self::Local(snapshot) => snapshot.list_conflicting(collection, after, visit),
+            Self::Cluster(rows) => list_entities(rows, &listing, true, visit),
+        }
+    }
+
+    /// Like [`list_groups`].
+    pub(crate) fn list_groups(
+        &self,
+        listing: &Listing<'_>,
+        visit: &mut dyn FnMut(&str, PartitionId) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        let (collection, prefix, after) = (listing.collection, listing.prefix, listing.after);
+        let rows = match self {
+            Self::Local(rows) => return list_groups(&**rows, collection, prefix, after, visit),
+            Self::Cluster(rows) => rows,
+        };
+        let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
+            return Ok(());
+        };
+        let from = after.map_or_else(String::new, |name| format!("{name}{separator}\0"));
+        let prefix = prefix.to_owned();
+        let source = Source::Groups { collection, prefix };
+        rows.walk(&source, (from.as_bytes(), &[]), &mut |key, value| {
+            let key = String::from_utf8_lossy(key);
+            match (key.strip_suffix(separator), value) {
+                (Some(name), [partition]) => visit(name, PartitionId::new(*partition)),
+                _ => ControlFlow::Continue(()),
+            }
+        })
+    }
+
+    fn rows(&self) -> &dyn Rows {
+        match self {
+            Self::Local(snapshot) => &**snapshot,
+            Self::Cluster(rows) => &**rows,
+        }
+    }
+}
+
+fn list_entities(
+    rows: &ClusterRows,
+    listing: &Listing<'_>,
+    only_conflicting: bool,
+    visit: &mut VisitEntity<'_>,
+) -> Result<(), StoreError> {
+    let source = Source::Entities {
+        collection: listing.collection,
+        prefix: listing.prefix.to_owned(),
+        only_conflicting,
+    };
+    let from = listing
+        .after
+        .map_or_else(String::new, |key| format!("{key}\0"));
+    let mut result = Ok(());
+    rows.walk(&source, (from.as_bytes(), &[]), &mut |key, value| {
+        let id = EntityId::new(listing.collection, String::from_utf8_lossy(key));
+        result = match (id, codec::decode(value)) {
+            (Ok(id), Ok(entity)) => return visit(id, entity),
+            (Err(_), _) => Err(StoreError::Key(Table::Entities.name())),
+            (_, Err(error)) => Err(error.into()),
+        };
+        ControlFlow::Break(())
+    })?;
+    result
+}
+
+impl Rows for DataView {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.rows().get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        from: &[u8],
+        exclusive: bool,
+        to: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StoreError> {
+        self.rows().scan(table, from, exclusive, to, visit)
+    }
+
+    fn scan_reversed(
+        &self,
+        table: Table,
+        from: &[u8],
+        exclusive: bool,
+        to: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), StoreError> {
+        self.rows().scan_reversed(table, from, exclusive, to, visit)
+    }
+}

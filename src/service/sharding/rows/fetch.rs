@@ -1,0 +1,299 @@
+//! The call `Rows`: a replica returns single rows, and pages of sorted sources.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use grapevine_contacts::SCHEMA;
+use grapevine_crdt::Entity;
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning};
+use grapevine_store::{Listing, Rows, Snapshot, StoreError, Table, list_groups};
+use grapevine_util::codec;
+use serde::{Deserialize, Serialize};
+use tokio::{sync::Semaphore, task::spawn_blocking};
+
+use crate::{
+    Service, ServiceError,
+    sharding::{Call, CallKind, Needs},
+};
+
+/// A page ends after the row with which it reaches this size.
+const MAX_PAGE_BYTES: usize = 1_024 * 1_024;
+/// A response ends after the page with which it reaches this size.
+const MAX_RESPONSE_BYTES: usize = 4 * 1_024 * 1_024;
+/// A page ends after this many rows of partitions that the call does not name.
+const MAX_SKIPPED_ROWS: usize = 50_000;
+/// A call for at most this many single rows runs without a thread of its own.
+const MAX_INLINE_ROWS: usize = 4;
+
+/// Limits the calls that have a thread of their own.
+static REPLICA_READS: Semaphore = Semaphore::const_new(16);
+
+/// A key and its value.
+pub(super) type Row = (Bytes, Bytes);
+
+/// Rows in the order of their keys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Source {
+    /// The rows of a table.
+    Table(Table),
+    /// The rows of a table from the first key to the second, exclusive, in descending order. Their
+    /// keys are inverted.
+    Reversed(Table, Bytes, Bytes),
+    /// The encoded entities of all partitions, by their own keys.
+    Entities {
+        collection: Collection,
+        prefix: String,
+        only_conflicting: bool,
+    },
+    /// The names of the groups of all partitions, each with its separator. The value is the number
+    /// of the partition.
+    Groups {
+        collection: Collection,
+        prefix: String,
+    },
+}
+
+/// The rows that a request lacks.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Query {
+    /// One row of a table whose keys begin with their partition.
+    Get(Table, Bytes),
+    /// At most `limit` rows with `from <= key < to`. An empty `to` means no upper bound.
+    Scan {
+        source: Source,
+        from: Bytes,
+        to: Bytes,
+        limit: usize,
+    },
+}
+
+impl Query {
+    /// Returns the partitions that have its rows.
+    pub(super) fn partitions(&self) -> PartitionSet {
+        let key = match self {
+            Self::Get(_, key) => key,
+            Self::Scan { source, from, .. } => match source {
+                Source::Table(Table::Search) | Source::Entities { .. } | Source::Groups { .. } => {
+                    return PartitionSet::USER;
+                }
+                Source::Table(_) => from,
+                Source::Reversed(_, from, _) => from,
+            },
+        };
+        PartitionId::new(key.first().copied().unwrap_or_default()).into()
+    }
+}
+
+/// The rows that one replica has for a query.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct RowPage {
+    pub(super) rows: Vec<Row>,
+    /// The first key that was not read; `None` if the page has all rows of the query.
+    pub(super) stopped_at: Option<Bytes>,
+}
+
+/// Asks for the rows that some partitions have.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RowsCall {
+    pub(super) partitions: PartitionSet,
+    pub(super) needs: Needs,
+    pub(super) queries: Vec<Query>,
+}
+
+/// The pages for the first queries of a call: for at least one, and for all unless they are large.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RowPages(pub(super) Vec<RowPage>);
+
+impl Call for RowsCall {
+    const KIND: CallKind = CallKind::Rows;
+    type Response = RowPages;
+
+    async fn run(self, service: &Service) -> Result<RowPages, ServiceError> {
+        service.wait_for_needs(self.partitions, &self.needs).await?;
+        let is_get = |query: &Query| matches!(query, Query::Get(..));
+        if self.queries.len() <= MAX_INLINE_ROWS && self.queries.iter().all(is_get) {
+            return Ok(self.read(&service.store.snapshot())?);
+        }
+        let permit = REPLICA_READS.acquire().await;
+        let snapshot = service.store.snapshot();
+        let pages = spawn_blocking(move || {
+            let _permit = permit;
+            self.read(&snapshot)
+        });
+        Ok(pages.await.map_err(ServiceError::internal)??)
+    }
+}
+
+impl RowsCall {
+    fn read(&self, snapshot: &Snapshot) -> Result<RowPages, StoreError> {
+        snapshot.require(self.partitions)?;
+        let (mut pages, mut bytes) = (Vec::new(), 0);
+        for query in &self.queries {
+            if bytes >= MAX_RESPONSE_BYTES {
+                break;
+            }
+            let mut page = RowPageBuilder::new(self.partitions, query);
+            match query {
+                Query::Get(table, key) => {
+                    if let Some(value) = snapshot.get(*table, key)? {
+                        page.bytes = value.len();
+                        page.page.rows.push((Bytes::new(), value));
+                    }
+                }
+                Query::Scan {
+                    source, from, to, ..
+                } => page.scan(snapshot, source, (from, to))?,
+            }
+            bytes += page.bytes;
+            pages.push(page.page);
+        }
+        Ok(RowPages(pages))
+    }
+}
+
+/// Fills a page with the rows of some partitions.
+struct RowPageBuilder {
+    partitions: PartitionSet,
+    limit: usize,
+    page: RowPage,
+    bytes: usize,
+    skipped: usize,
+}
+
+impl RowPageBuilder {
+    fn new(partitions: PartitionSet, query: &Query) -> Self {
+        Self {
+            partitions,
+            limit: match query {
+                Query::Get(..) => 1,
+                Query::Scan { limit, .. } => (*limit).max(1),
+            },
+            page: RowPage::default(),
+            bytes: 0,
+            skipped: 0,
+        }
+    }
+
+    const fn is_full(&self) -> bool {
+        self.page.rows.len() >= self.limit
+            || self.bytes >= MAX_PAGE_BYTES
+            || self.skipped >= MAX_SKIPPED_ROWS
+    }
+
+    /// Adds a row of `partition`, unless the page is full.
+    fn add(&mut self, partition: Option<PartitionId>, key: &[u8], value: &[u8]) -> ControlFlow<()> {
+        if self.is_full() {
+            self.page.stopped_at = Some(Bytes::copy_from_slice(key));
+            return ControlFlow::Break(());
+        }
+        if partition.is_some_and(|partition| self.partitions.contains(partition)) {
+            self.bytes += key.len() + value.len();
+            let row = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+            self.page.rows.push(row);
+        } else {
+            self.skipped += 1;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn scan(
+        &mut self,
+        snapshot: &Snapshot,
+        source: &Source,
+        (from, to): (&[u8], &[u8]),
+    ) -> Result<(), StoreError> {
+        let partition = |key: &[u8]| key.first().copied().map(PartitionId::new);
+        match source {
+            Source::Table(Table::Search) => {
+                snapshot.scan(Table::Search, from, false, to, &mut |key, value| {
+                    let entity = SCHEMA.indexed_entity(key);
+                    self.add(entity.map(|id| id.partition()), key, value)
+                })
+            }
+            Source::Table(table) => snapshot.scan(*table, from, false, to, &mut |key, value| {
+                self.add(partition(key), key, value)
+            }),
+            Source::Reversed(table, first, end) => {
+                // The key `from` is included, so the end is just after it.
+                let resumed = restored(from).map(|key| [&key[..], &[0]].concat());
+                let end = resumed.as_deref().unwrap_or(end);
+                snapshot.scan_reversed(*table, first, false, end, &mut |key, value| {
+                    self.add(partition(key), &inverted(key), value)
+                })
+            }
+            Source::Entities {
+                collection,
+                prefix,
+                only_conflicting,
+            } => self.list(snapshot, (*collection, prefix), from, *only_conflicting),
+            Source::Groups { collection, prefix } => {
+                let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
+                    return Ok(());
+                };
+                let after = resume_after(from);
+                let after = after.as_deref().and_then(|it| it.strip_suffix(separator));
+                list_groups(snapshot, *collection, prefix, after, &mut |name, id| {
+                    let key = format!("{name}{separator}");
+                    self.add_and_stop_after(id, key.as_bytes(), &[id.get()])
+                })
+            }
+        }
+    }
+
+    fn list(
+        &mut self,
+        snapshot: &Snapshot,
+        (collection, prefix): (Collection, &str),
+        from: &[u8],
+        only_conflicting: bool,
+    ) -> Result<(), StoreError> {
+        let after = resume_after(from);
+        let (after, mut encoded) = (after.as_deref(), Ok(()));
+        let mut visit = |id: EntityId, entity: Entity| match codec::encode(&entity) {
+            Ok(value) => self.add_and_stop_after(id.partition(), id.key().as_bytes(), &value),
+            Err(error) => {
+                encoded = Err(error);
+                ControlFlow::Break(())
+            }
+        };
+        if only_conflicting {
+            snapshot.list_conflicting(collection, after, &mut visit)?;
+        } else {
+            let listing = Listing {
+                collection,
+                prefix,
+                after,
+            };
+            snapshot.list(&listing, &mut visit)?;
+        }
+        Ok(encoded?)
+    }
+
+    /// Like [`Self::add`], for a list that can continue only after a key, and not at one.
+    fn add_and_stop_after(&mut self, id: PartitionId, key: &[u8], value: &[u8]) -> ControlFlow<()> {
+        self.add(Some(id), key, value)?;
+        if self.is_full() {
+            self.page.stopped_at = Some([key, &[0]].concat().into());
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Returns the key after which a list continues. `from` is empty, or a key and a zero byte.
+fn resume_after(from: &[u8]) -> Option<String> {
+    let after = from.strip_suffix(&[0])?;
+    Some(String::from_utf8_lossy(after).into_owned())
+}
+
+/// Returns a key that sorts in the opposite order. That holds for keys without a zero byte after
+/// their first two.
+fn inverted(key: &[u8]) -> Vec<u8> {
+    key.iter().map(|byte| !byte).chain([u8::MAX]).collect()
+}
+
+/// Undoes [`inverted`]; `None` for an empty key.
+pub(super) fn restored(key: &[u8]) -> Option<Vec<u8>> {
+    let (_, bytes) = key.split_last()?;
+    Some(bytes.iter().map(|byte| !byte).collect())
+}
