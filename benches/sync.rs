@@ -207,6 +207,7 @@ impl Pair {
             | Command::Compare(_)
             | Command::Warn(_)
             | Command::NewIncarnation
+            | Command::RenewIncarnation(_)
             | Command::Returned(_)
             | Command::Disconnect(..)
             | Command::Diverged(..) => {

@@ -22,6 +22,8 @@ pub struct ShardNode {
     pub present: PartitionSet,
     /// The partitions that it copies from other replicas.
     pub bootstrapping: PartitionSet,
+    /// The present partitions that it is about to drop. Each write delays that.
+    pub releasing: PartitionSet,
 }
 
 /// The layout of a sharded cluster, with the state of its members.
@@ -39,7 +41,8 @@ pub struct ShardMap {
 
 impl ShardMap {
     /// Returns the replicas of a partition that can serve requests, the best first: owners before
-    /// former owners; then this node, its zone, and the order of the layout.
+    /// former owners; then this node, its zone, and the order of the layout. A replica that releases
+    /// the partition is left out, unless there is no other.
     #[must_use]
     pub fn replicas(&self, partition: PartitionId) -> Vec<Uuid> {
         let zone = |store| self.layout.member(store).map(|member| &member.zone);
@@ -47,6 +50,10 @@ impl ShardMap {
         let nodes = self.nodes.iter();
         let nodes = nodes.filter(|(_, node)| serves(node) && node.present.contains(partition));
         let mut replicas: Vec<Uuid> = nodes.map(|(store, _)| *store).collect();
+        let stays = |store: &Uuid| !self.nodes[store].releasing.contains(partition);
+        if replicas.iter().any(stays) {
+            replicas.retain(stays);
+        }
         replicas.sort_by_key(|store| {
             let rank = self
                 .layout

@@ -309,7 +309,8 @@ pub trait ClusterView: Send + Sync + 'static {
     async fn measure(&self, _out: &mut Exposition) {}
 
     /// Waits at most `wait` until every live member has the same data as this node. Returns those
-    /// that do not. Without peers, it returns at once.
+    /// that do not. Without peers, it returns at once. With a layout, it compares the live replicas
+    /// of each partition, also of those that this node lacks.
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>>;
 
     /// Starts a comparison with every peer, which fetches what is missing here. Does not wait for

@@ -3,6 +3,8 @@
 //! It is one register in the partition of the member list, so every node has it. The write with the
 //! greatest time and dot wins. A cluster without a layout keeps all data on every node.
 
+use std::sync::Arc;
+
 use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -47,6 +49,25 @@ pub struct Layout {
     pub owners: Vec<Vec<u16>>,
     /// The partitions without a replica that the operator gave up. Their primaries begin them empty.
     pub accepted_loss: PartitionSet,
+}
+
+/// The layout that a store has.
+#[derive(Debug, PartialEq, Eq)]
+pub struct StoredLayout {
+    /// The write that stored it.
+    pub id: LayoutId,
+    /// Its members and owners.
+    pub layout: Arc<Layout>,
+}
+
+impl StoredLayout {
+    /// Reads the entity with the id [`Layout::entity_id`].
+    #[must_use]
+    pub fn from_entity(entity: &Entity) -> Option<Arc<Self>> {
+        let (id, layout) = Layout::from_entity(entity)?;
+        let layout = Arc::new(layout);
+        Some(Arc::new(Self { id, layout }))
+    }
 }
 
 impl Layout {

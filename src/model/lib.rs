@@ -24,6 +24,7 @@ mod partition;
 mod partition_set;
 mod placement;
 mod positions;
+mod presence;
 mod recovery_filter;
 mod region;
 mod register;
@@ -50,7 +51,7 @@ pub use grapevine_api::session::{
 pub use grapevine_crdt::Origin;
 pub use instant::{read_instant, rfc3339};
 pub use kv::kv_json;
-pub use layout::{Layout, LayoutId, LayoutMember};
+pub use layout::{Layout, LayoutId, LayoutMember, StoredLayout};
 pub use message::{InvalidMessage, Message, MessageDraft, PostRecord};
 pub use message_id::MessageId;
 pub use offline_edit::{
@@ -66,6 +67,7 @@ pub use positions::checkpoint::{
 pub use positions::cut::Cut;
 pub use positions::entity_version::EntityVersion;
 pub use positions::position::{LogCursor, PageCursor, Position, Since};
+pub use presence::{Inventory, Presence, ReleaseCondition, Transition};
 pub use recovery_filter::{RecoveryFilter, UnknownCollection};
 pub use region::Region;
 pub use register::register_cell;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 
-use super::{Frontier, PartitionId, PartitionSummary};
+use super::{Frontier, PartitionId, PartitionSummary, Presence, StoredLayout};
 
 const HASH_BYTES: usize = 16;
 
@@ -36,6 +36,10 @@ pub struct PartitionState {
     pub remembered: u64,
     /// The approximate size of those deletions, in bytes.
     pub remembered_bytes: u64,
+    /// Says whether this node has the partition. If not, the vector is empty.
+    pub presence: Presence,
+    /// The layout that the partition stores. Only that of the member list can have one.
+    pub layout: Option<Arc<StoredLayout>>,
 }
 
 impl PartitionState {

@@ -15,7 +15,7 @@ use grapevine_crdt::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{EntityId, Frontier, InvalidKey, PartitionId, Rejoin};
+use super::{EntityId, Frontier, InvalidKey, PartitionId, Rejoin, Transition};
 
 /// Some cells of one entity. Frames never split them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +71,8 @@ pub enum Claim {
     /// Takes over the whole state of a peer, because its vector did not include our GC frontier, or
     /// ours did not include the peer's. The step has no other entities.
     Rejoin(Box<Rejoin>),
+    /// Moves the partition to or from this node.
+    Transition(Transition),
 }
 
 /// One step of a partition: cells and a claim, written together as one row of the write-ahead log.

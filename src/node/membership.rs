@@ -14,7 +14,7 @@ use grapevine_cluster::{
     driver::{Driver, MemberListRead},
 };
 use grapevine_crdt::{ReplicaId, VersionVector};
-use grapevine_model::{PartitionId, Root};
+use grapevine_model::{PartitionId, Root, root_term};
 use grapevine_store::{Store, StoreError};
 use grapevine_sync::engine::EvictedStores;
 use grapevine_util::{clock::WallClock, warnings::Warnings};
@@ -117,11 +117,12 @@ impl Membership {
             self.replica = self.member_list.enter(&self.ourselves).await?;
             tracing::warn!(replica = %self.replica, "this node started a new incarnation");
         }
-        let root = self.store.snapshot().state().root();
+        let root = self.watched_root();
         self.gossip.publish(self.replica).await;
         let peers = self.gossip.peers().await;
         let read_again = last_read.as_ref().is_none_or(|last_read| {
-            last_read.root != root && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
+            (last_read.root != root || self.has_earlier_entry())
+                && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
         });
         let mut known = KnownMembers::clone(&self.known.borrow());
         known.gossip = peers;
@@ -165,6 +166,29 @@ impl Membership {
             self.clear(&known).await?;
         }
         Ok(())
+    }
+
+    /// Returns the root digest whose changes make this node read the member list. With a layout, it
+    /// covers only that list, so that the cost of a write does not grow with the number of members.
+    fn watched_root(&self) -> Root {
+        let (snapshot, member_list) = (self.store.snapshot(), PartitionId::member_list());
+        let state = snapshot.state();
+        if state.layout().is_none() {
+            return state.root();
+        }
+        Root(root_term(
+            member_list,
+            state.partition(member_list).summary(),
+        ))
+    }
+
+    /// Returns true if the member list has another incarnation of this store.
+    fn has_earlier_entry(&self) -> bool {
+        let known = self.known.borrow();
+        let mut members = known.member_list.iter();
+        members.any(|(replica, member)| {
+            member.store_id == self.ourselves.store_id && *replica != self.replica
+        })
     }
 
     /// Takes the addresses that this node has now. Without a network, it keeps the last ones. A
@@ -309,8 +333,17 @@ impl Membership {
 
     /// Evicts members that have been silent for too long while this node was running. A member that
     /// this node replaces is evicted much sooner.
+    ///
+    /// With a layout, silence evicts nobody: two sites would evict each other, and neither has all
+    /// partitions for the other to rejoin from.
     async fn evict(&self, known: &KnownMembers, uptime: Duration) -> Result<(), MemberListError> {
-        for replica in self.absence.longer_than(self.max_offline, uptime) {
+        let is_sharded = self.store.snapshot().state().layout().is_some();
+        let max_offline = if is_sharded {
+            Duration::MAX
+        } else {
+            self.max_offline
+        };
+        for replica in self.absence.longer_than(max_offline, uptime) {
             let name = known.member_list.get(&replica).map(|member| &member.name);
             tracing::warn!(%replica, name, "evicting a member that was silent, or acknowledged no write, for too long");
             self.member_list.evict(replica).await?;

@@ -242,7 +242,12 @@ impl View {
         let reports = self.driver.peers().await;
         let agreed = |replica| {
             let mut statuses = reports.iter().map(|report| &report.status);
-            statuses.any(|it| it.replica == replica && it.agrees && it.poll_seen >= Some(poll))
+            statuses.any(|it| {
+                it.replica == replica
+                    && it.agrees
+                    && it.replicas_agree
+                    && it.poll_seen >= Some(poll)
+            })
         };
         let ourselves = self.store.replica();
         self.compose(&known, &reports)

@@ -23,7 +23,7 @@ use super::{
     writing::{
         batch::Batch,
         publication::Publication,
-        queued_write::{EndIncarnation, Incarnation, PeerOperation, QueuedWrite},
+        queued_write::{EndIncarnation, Incarnation, PeerOperation, QueuedWrite, RenewIncarnation},
         writer::{OpenStorage, Storage, Writer},
         writer_thread::{Job, WriterThread},
     },
@@ -320,6 +320,13 @@ impl Store {
             .inner
             .queue
             .try_send(Job::QueuedWrite(Box::new(EndIncarnation)));
+    }
+
+    /// Begins a new incarnation if `replica` is still the current one. Nothing happens if the
+    /// writer's queue is full: the caller will ask again.
+    pub fn renew_incarnation(&self, replica: ReplicaId) {
+        let renewal = Job::QueuedWrite(Box::new(RenewIncarnation(replica)));
+        let _full = self.inner.queue.try_send(renewal);
     }
 
     /// Checks whether the time of day has jumped against the monotonic clock, as it does after the

@@ -7,7 +7,7 @@ use grapevine_model::{Collection, EntityId, PartitionId, Partitioning, short_has
 use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
-use super::{Rows, StoreError, Table};
+use super::{Rows, StoreError, Table, rows::require};
 
 const ENTITY_FORMAT: u8 = 1;
 const LOG_FORMAT: u8 = 1;
@@ -269,7 +269,9 @@ pub fn read_entity<R: Rows + ?Sized>(
     rows: &R,
     id: &EntityId,
 ) -> Result<Option<Entity>, StoreError> {
-    let key = entity_key(id.partition(), id);
+    let partition = id.partition();
+    require(rows, partition)?;
+    let key = entity_key(partition, id);
     rows.get(Table::Entities, &key)?
         .map(|bytes| decode_entity(&bytes).map(|stored| stored.entity))
         .transpose()

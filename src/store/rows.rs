@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use grapevine_model::{PartitionId, PartitionSet};
 use serde::{Deserialize, Serialize};
 
 use super::StoreError;
@@ -142,6 +143,13 @@ pub(super) fn between<'k, R>(
 
 /// A consistent view of all rows.
 pub trait Rows {
+    /// Returns the partitions whose rows are complete. Reads of entities refuse the others, and
+    /// listings skip them. [`Self::get`] and [`Self::scan`] do neither, so a reader of the search
+    /// index must check the partition of each entity.
+    fn present(&self) -> PartitionSet {
+        PartitionSet::ALL
+    }
+
     /// Returns the value of one row.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
@@ -188,6 +196,18 @@ pub trait Rows {
             .rev()
             .try_for_each(|(key, value)| visit(key, value));
         Ok(())
+    }
+}
+
+/// Returns [`StoreError::NotReplica`] unless the rows of `partition` are complete (invariant 13).
+pub(crate) fn require<R: Rows + ?Sized>(
+    rows: &R,
+    partition: PartitionId,
+) -> Result<(), StoreError> {
+    if rows.present().contains(partition) {
+        Ok(())
+    } else {
+        Err(StoreError::NotReplica(partition))
     }
 }
 

@@ -226,6 +226,10 @@ impl Snapshot {
 }
 
 impl Rows for Snapshot {
+    fn present(&self) -> PartitionSet {
+        self.state.present()
+    }
+
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.lookup(table, key) {
             Lookup::Row(value) => Ok(Some(value)),

@@ -8,7 +8,8 @@ use std::{
 
 use grapevine_crdt::Timestamp;
 use grapevine_model::{
-    Cut, PARTITIONS, PartitionId, PartitionSet, PartitionState, Root, root_term,
+    Cut, Inventory, PARTITIONS, PartitionId, PartitionSet, PartitionState, Root, StoredLayout,
+    root_term,
 };
 
 /// The number of partitions in a block. A change of one partition copies only its block and the
@@ -24,6 +25,8 @@ pub struct State {
     /// It is computed when somebody asks, which is far rarer than a write.
     root: OnceLock<Root>,
     clock: Timestamp,
+    /// It follows from the partitions, and every read asks for it.
+    inventory: Inventory,
 }
 
 impl Default for State {
@@ -34,6 +37,7 @@ impl Default for State {
             blocks: Arc::new(array::from_fn(|_| Arc::clone(&block))),
             root: OnceLock::new(),
             clock: Timestamp::ZERO,
+            inventory: Inventory::FULL,
         }
     }
 }
@@ -61,7 +65,19 @@ impl State {
     /// Returns the partitions that this node has in full, those of the system included.
     #[must_use]
     pub const fn present(&self) -> PartitionSet {
-        PartitionSet::ALL
+        self.inventory.present
+    }
+
+    /// Returns the partitions by their presence.
+    #[must_use]
+    pub const fn inventory(&self) -> Inventory {
+        self.inventory
+    }
+
+    /// Returns the layout; `None` if the cluster is not sharded.
+    #[must_use]
+    pub fn layout(&self) -> Option<&Arc<StoredLayout>> {
+        self.partition(PartitionId::member_list()).layout.as_ref()
     }
 
     /// Returns the version vectors of all partitions.
@@ -89,6 +105,7 @@ impl State {
 
     /// Replaces a partition.
     pub fn set(&mut self, partition: PartitionId, state: PartitionState) {
+        self.inventory.set(partition, state.presence);
         let block = &mut Arc::make_mut(&mut self.blocks)[partition.index() / BLOCK];
         Arc::make_mut(block)[partition.index() % BLOCK] = Arc::new(state);
         self.root.take();

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use grapevine_crdt::{Rank, ReplicaId, Timestamp};
 use grapevine_model::{
-    CommitRecord, CompactVector, Cursor, EntityCells, EntityId, EntityState, ListingPage,
+    CommitRecord, CompactVector, Cursor, EntityCells, EntityId, EntityState, LayoutId, ListingPage,
     PartitionId, PartitionSummary, Root, Table,
 };
 use serde::{Deserialize, Serialize};
@@ -307,6 +307,29 @@ pub enum Message {
     },
     /// The newest reports of the sender and of other members.
     Reports(Vec<Report>),
+    /// Asks an owner whether it durably has all that the sender has of a partition, which the
+    /// sender is about to release. Answered by [`Self::Confirmed`].
+    Confirm {
+        /// The sender's id for this request. The response repeats it.
+        release: u64,
+        /// The layout that names the owner. A node with another one does not respond.
+        layout: LayoutId,
+        /// The partition.
+        partition: PartitionId,
+        /// The sender's summary of it.
+        summary: PartitionSummary,
+    },
+    /// The response of an owner to [`Self::Confirm`].
+    Confirmed {
+        /// The request that it answers.
+        release: u64,
+        /// The layout of both nodes.
+        layout: LayoutId,
+        /// The partition.
+        partition: PartitionId,
+        /// False if one of the two nodes has to rejoin the partition first.
+        is_confirmed: bool,
+    },
 }
 
 /// The subject of the calls on a connection.

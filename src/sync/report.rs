@@ -7,11 +7,14 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::{ReplicaId, Seq};
-use grapevine_model::{Cut, PARTITIONS, PartitionId, Root, short_hash};
+use grapevine_model::{Cut, PARTITIONS, PartitionId, PartitionSet, Root, short_hash};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::engine::{KnownVector, View};
+use crate::{
+    ShardReport,
+    engine::{KnownVector, View},
+};
 
 /// Maximum number of incarnations in each list of a report.
 pub const MAX_REPORTED: usize = 1_024;
@@ -44,6 +47,8 @@ pub struct Report {
     pub poll: Option<u64>,
     /// The polls of other members that the origin had received, sorted.
     pub polls_seen: Vec<(ReplicaId, u64)>,
+    /// The layout and the partitions of the origin; `None` if it had no layout.
+    pub shards: Option<ShardReport>,
 }
 
 impl Report {
@@ -68,6 +73,7 @@ impl Report {
             links: Vec::new(),
             poll: None,
             polls_seen: Vec::new(),
+            shards: ShardReport::new(view),
         }
     }
 
@@ -83,6 +89,45 @@ impl Report {
             && is_list(open, |partition| *partition)
             && is_list(named, |writer| writer.0)
             && (named.iter()).all(|(_, writes)| is_list(writes, |write| write.0))
+            && self.shards.as_ref().is_none_or(ShardReport::is_valid)
+    }
+
+    /// Returns true if the local store has the same data, in the partitions that both have.
+    pub(crate) fn agrees(&self, view: &dyn View) -> bool {
+        let Some(shards) = &self.shards else {
+            return self.root == view.root();
+        };
+        (shards.shared(view)).all(|(id, theirs)| theirs == view.summary(id).into())
+    }
+
+    /// Returns true if the vectors alone cannot show how the local store differs.
+    pub(crate) fn differs_in_cells(&self, view: &dyn View) -> bool {
+        let Some(shards) = &self.shards else {
+            return !self.cut.open().is_empty() || self.cut.equals(view);
+        };
+        shards.shared(view).any(|(_, theirs)| theirs.open)
+            || (shards.shared(view))
+                .all(|(id, theirs)| theirs.vector_hash == view.summary(id).vector_hash)
+    }
+
+    /// Returns the vector of each partition. Returns `None` if the origin and this node have
+    /// different writes of an incarnation that is not named. The origin is assumed to have no writes of
+    /// `unknown`, which are not named either.
+    pub(crate) fn decode(
+        &self,
+        view: &dyn View,
+        unknown: &[ReplicaId],
+    ) -> Option<Vec<KnownVector>> {
+        let Some(shards) = &self.shards else {
+            let vectors = self.cut.decode(view, unknown, PartitionSet::ALL);
+            let hashes = vectors.iter().map(KnownVector::hash);
+            return (hash(hashes) == self.cut.hash).then_some(vectors);
+        };
+        let shared = shards.shared(view).map(|(id, _)| id).collect();
+        let vectors = self.cut.decode(view, unknown, shared);
+        let is_exact = (shards.shared(view))
+            .all(|(id, theirs)| theirs.vector_hash == vectors[id.index()].hash());
+        is_exact.then_some(vectors)
     }
 }
 
@@ -155,18 +200,17 @@ impl CompactCut {
     }
 
     /// Returns true if the local store has exactly these writes.
-    pub(crate) fn equals(&self, view: &dyn View) -> bool {
+    fn equals(&self, view: &dyn View) -> bool {
         self.hash == hash(PartitionId::all().map(|id| view.summary(id).vector_hash))
     }
 
-    /// Returns the vector of each partition. Returns `None` if the origin and this node have
-    /// different writes of an incarnation that is not named. The origin is assumed to have no writes of
-    /// `unknown`, which are not named either.
-    pub(crate) fn decode(
+    /// Returns the vectors of `partitions`, with our entries for the replicas that are not named.
+    fn decode(
         &self,
         view: &dyn View,
         unknown: &[ReplicaId],
-    ) -> Option<Vec<KnownVector>> {
+        partitions: PartitionSet,
+    ) -> Vec<KnownVector> {
         let mut named: Vec<_> = (self.named.iter())
             .map(|(replica, entries)| (*replica, entries.iter().peekable()))
             .chain(
@@ -175,25 +219,24 @@ impl CompactCut {
                     .map(|replica| (*replica, [].iter().peekable())),
             )
             .collect();
-        let mut hashes = Vec::with_capacity(PARTITIONS);
         let decode = |id| {
+            if !partitions.contains(id) {
+                return KnownVector::Unshared;
+            }
             let ours = view.partition(id);
             let entries = named.iter_mut().map(|(replica, entries)| {
+                while entries.next_if(|entry| entry.0 < id).is_some() {}
                 let entry = entries.next_if(|entry| entry.0 == id);
                 (*replica, entry.map_or(Seq::ZERO, |entry| entry.1))
             });
             let differing = entries.filter(|(replica, seq)| ours.vector.get(*replica) != *seq);
             let differing: Vec<_> = differing.collect();
             if differing.is_empty() {
-                hashes.push(ours.vector_hash);
                 return KnownVector::Ours(ours);
             }
-            let theirs = ours.hashed().with(&differing);
-            hashes.push(theirs.hash());
-            KnownVector::Other(theirs)
+            KnownVector::Other(ours.hashed().with(&differing))
         };
-        let vectors = PartitionId::all().map(decode).collect();
-        (hash(hashes.into_iter()) == self.hash).then_some(vectors)
+        PartitionId::all().map(decode).collect()
     }
 }
 

@@ -102,6 +102,7 @@ impl Fault {
             checks_frontier_of_pushes: fault != Some(Self::PushesBelowTheFrontier),
             rejoins_evicted: fault != Some(Self::ReturnsAsAnybody),
             keeps_evicted_apart: fault != Some(Self::MeetsAmongTheEvicted),
+            ..Rules::default()
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::{Dot, Fence, FieldCell, ReplicaId, Timestamp, VersionVector};
-use grapevine_model::{Claim, EntityId, Op, PartitionId};
+use grapevine_model::{Claim, EntityId, Op, PartitionId, Transition};
 use grapevine_store::State;
 use uuid::Uuid;
 
@@ -100,9 +100,17 @@ impl History {
             }
             match &op.claim {
                 Claim::Advance { replica, upto, .. } => vector.advance(*replica, *upto),
-                Claim::Absorb { vector: taken, .. } => vector.join(taken),
+                Claim::Absorb { vector: taken, .. }
+                | Claim::Transition(Transition::Complete { vector: taken, .. }) => {
+                    vector.join(taken);
+                }
                 Claim::Rejoin(rejoin) => vector.join(&rejoin.vector),
-                Claim::Nothing | Claim::Repair | Claim::Recount | Claim::Collect { .. } => {}
+                Claim::Transition(Transition::Release(_)) => *vector = VersionVector::default(),
+                Claim::Nothing
+                | Claim::Repair
+                | Claim::Recount
+                | Claim::Collect { .. }
+                | Claim::Transition(_) => {}
             }
         }
     }

@@ -392,7 +392,8 @@ impl Node {
                 | Claim::Repair
                 | Claim::Recount
                 | Claim::Collect { .. }
-                | Claim::Rejoin(_) => None,
+                | Claim::Rejoin(_)
+                | Claim::Transition(_) => None,
             })
             .collect()
     }

@@ -52,6 +52,7 @@ impl World {
                     format!("absorb {} {}", vector_text(vector), frontier_text(frontier))
                 }
                 Claim::Repair => "repair".to_owned(),
+                Claim::Transition(transition) => format!("{transition:?}"),
                 Claim::Recount => "recount".to_owned(),
                 Claim::Collect { stable, ids } => {
                     format!("collect {} {}", vector_text(stable), ids.contains(id))

@@ -60,6 +60,8 @@ pub(crate) enum SimEvent {
     Dial,
     Nemesis,
     Restart(usize),
+    /// A node replaces this incarnation by a new one.
+    Renews(usize, ReplicaId),
     Join,
 }
 
@@ -237,6 +239,7 @@ impl World {
             | SimEvent::Dial
             | SimEvent::Nemesis
             | SimEvent::Restart(_)
+            | SimEvent::Renews(..)
             | SimEvent::Join => true,
         });
         removed_packets
@@ -280,6 +283,11 @@ impl World {
             SimEvent::Dial => self.dial(),
             SimEvent::Nemesis => self.nemesis(),
             SimEvent::Restart(number) => self.restart(number),
+            SimEvent::Renews(number, incarnation) => {
+                if self.incarnations(number, incarnation) {
+                    self.new_incarnation(number);
+                }
+            }
             SimEvent::Join => {
                 self.print_trace(|| "the network is healed".to_owned());
                 self.network.join();

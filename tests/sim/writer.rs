@@ -246,7 +246,8 @@ impl World {
             | Claim::Absorb { .. }
             | Claim::Repair
             | Claim::Recount
-            | Claim::Collect { .. } => None,
+            | Claim::Collect { .. }
+            | Claim::Transition(_) => None,
         });
         let rejoins: Vec<_> = rejoins.collect();
         if rejoins.is_empty() {
@@ -300,7 +301,8 @@ impl World {
                 | Claim::Absorb { .. }
                 | Claim::Repair
                 | Claim::Recount
-                | Claim::Rejoin(_) => &[],
+                | Claim::Rejoin(_)
+                | Claim::Transition(_) => &[],
             };
             op.entities.iter().map(|entity| &entity.id).chain(collected)
         });

@@ -96,6 +96,15 @@ pub(crate) async fn apply(owners: &[&Node], others: &[&Node], copies: u8) {
         owners: PartitionId::user_partitions().map(owners_of).collect(),
         accepted_loss: PartitionSet::EMPTY,
     };
+    // A new node keeps its empty partitions if its first layout names it.
+    let current = |node: &Node| node.store().snapshot().state().layout().map(|it| it.id);
+    eventually("the current layout on all nodes", async || {
+        let mut nodes = owners.iter().chain(others);
+        nodes
+            .all(|node| current(node) == current(owners[0]))
+            .then_some(())
+    })
+    .await;
     let stored = layout.clone();
     let write = owners[0].store().write(Layout::entity_id(), move |edit| {
         Ok::<_, Infallible>((vec![stored.to_cell(edit.dot, edit.time)], ()))
@@ -111,7 +120,9 @@ pub(crate) async fn apply(owners: &[&Node], others: &[&Node], copies: u8) {
             let is_settled = |member: &LayoutMember| {
                 let owned = layout.partitions_of(member.store);
                 let node = map.nodes.get(&member.store);
-                node.is_some_and(|node| node.is_up && node.present.includes(owned))
+                node.is_some_and(|node| {
+                    node.is_up && node.layout == Some(map.id) && node.present == owned
+                })
             };
             layout.members.iter().all(is_settled).then_some(())
         })

@@ -9,8 +9,10 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
-use grapevine_model::{CommitRecord, PartitionId, PartitionState, PartitionSummary, Root};
-use grapevine_store::Snapshot;
+use grapevine_model::{
+    CommitRecord, Inventory, PartitionId, PartitionState, PartitionSummary, Root, StoredLayout,
+};
+use grapevine_store::{Snapshot, Store};
 use grapevine_sync::{
     Message, Report,
     engine::{Activity, Command, Engine, Event, EvictedStores, View},
@@ -27,6 +29,7 @@ use super::{
     clocks::base_ms,
     peers::{Closed, Peers},
     serve::PageRequest,
+    shards::ShardMapSource,
     shared::{Inbound, MemoryPermits, Shared},
     tasks::{Task, TaskQueue},
 };
@@ -104,10 +107,12 @@ pub(super) struct EventLoop {
     pub(super) commands: Vec<Command>,
     /// True if the log says that our clock is wrong.
     pub(super) clock_is_off: bool,
+    pub(super) shard_map: ShardMapSource,
 }
 
 /// The view of the local store that the engine gets.
 struct StoreView {
+    store: Store,
     is_importing: bool,
     snapshot: Arc<Snapshot>,
     replica: Option<ReplicaId>,
@@ -132,6 +137,18 @@ impl View for StoreView {
 
     fn is_importing(&self) -> bool {
         self.is_importing
+    }
+
+    fn layout(&self) -> Option<&Arc<StoredLayout>> {
+        self.snapshot.state().layout()
+    }
+
+    fn inventory(&self) -> Inventory {
+        self.snapshot.state().inventory()
+    }
+
+    fn has_space(&self) -> bool {
+        self.store.write_fault().is_none()
     }
 }
 
@@ -369,6 +386,7 @@ impl EventLoop {
 
     fn view(&self) -> StoreView {
         StoreView {
+            store: self.shared.store.clone(),
             // An import that ends before the snapshot is in it.
             is_importing: self.shared.imports.any(),
             snapshot: self.shared.store.snapshot(),
@@ -383,6 +401,7 @@ impl EventLoop {
         let now = self.shared.now();
         self.engine
             .step(now, event, &view, &mut self.rng, &mut commands);
+        self.update_shard_map(view.snapshot.state());
         for command in commands.drain(..) {
             self.execute(command, &view, memory);
         }
@@ -424,6 +443,7 @@ impl EventLoop {
                 self.shared.warn("a peer has writes under this replica id that this node never made; starting a new incarnation");
                 self.shared.store.begin_new_incarnation();
             }
+            Command::RenewIncarnation(replica) => self.shared.store.renew_incarnation(replica),
             Command::Returned(by) => {
                 self.shared.returned.send_replace(by);
             }

@@ -41,7 +41,7 @@ use super::{
     peers::Peers,
     scrub, serve,
     session::MAX_ROOM_OF_ALL_BYTES,
-    shards,
+    shards::ShardMapSource,
     shared::{Shared, UpPeers},
     strangers::Strangers,
     tasks, uplink,
@@ -165,6 +165,7 @@ impl Driver {
             changes: changes_sender,
             commands: Vec::new(),
             clock_is_off: false,
+            shard_map: ShardMapSource::new(&shared),
             commits: None,
         };
         tasks.spawn(event_loop.run(Sources {
@@ -173,8 +174,6 @@ impl Driver {
             applied,
             done,
         }));
-        shards::publish(&shared);
-        tasks.spawn(shards::run(Arc::clone(&shared)));
         tasks.spawn(scrub::run(Arc::clone(&shared)));
         tasks.spawn(accept::run(
             Arc::clone(&shared),

@@ -200,6 +200,11 @@ impl Peers {
         self.peers.get(&replica).map(|peer| &peer.info)
     }
 
+    /// Returns the introductions of the peers that are up.
+    pub(super) fn infos(&self) -> impl Iterator<Item = &PeerInfo> {
+        self.peers.values().map(|peer| &peer.info)
+    }
+
     /// Returns the peers that are up, with the addresses at which they listen.
     pub(super) fn up(&self) -> Arc<UpPeers> {
         let up = self

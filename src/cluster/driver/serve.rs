@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_model::{EntityId, PartitionId};
-use grapevine_store::{DeltaBudget, Snapshot, read_entities, read_listing, read_state};
+use grapevine_store::{DeltaBudget, Snapshot, StoreError, read_entities, read_listing, read_state};
 use grapevine_sync::{
     Message,
     engine::{MAX_ENTRIES_LISTED, Request},
@@ -79,6 +79,8 @@ fn respond(shared: &Shared, page_request: PageRequest) -> Option<(PartitionId, V
             shared.counters().pages_served += 1;
             sender.send_page(frame);
         }
+        // The partition was released since the request. Our report tells the peer so.
+        Err(error) if matches!(error.downcast_ref(), Some(StoreError::NotReplica(_))) => {}
         Err(error) => {
             shared.counters().pages_dropped += 1;
             shared.warn(&format!("cannot read a page for a peer: {error}"));

@@ -1,57 +1,122 @@
-//! Keeps the shard map up to date.
+//! Keeps the shard map up to date, from the member list, the peers and their reports.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_model::{Layout, PartitionId, PartitionSet};
+use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_store::State;
+use grapevine_sync::ShardStatus;
+use uuid::Uuid;
 
-use super::shared::Shared;
-use crate::{MemberList, ShardMap, ShardNode};
+use super::{event_loop::EventLoop, shared::Shared};
+use crate::{MemberList, MemberListSnapshot, ShardMap, ShardNode};
 
-/// Publishes the map again whenever the member list or the connected peers change.
-pub(super) async fn run(shared: Arc<Shared>) {
-    let (mut commits, mut up) = (shared.store.changes(), shared.up.subscribe());
-    let steps = || {
-        let snapshot = shared.store.snapshot();
-        snapshot.state().partition(PartitionId::member_list()).steps
-    };
-    let mut published = None;
-    loop {
-        if published.replace(steps()) != published {
-            publish(&shared);
+/// The inputs of the last shard map.
+#[derive(Debug, Default)]
+pub(super) struct ShardMapSource {
+    members: MemberListSnapshot,
+    /// The steps of the member list's partition when `members` was read.
+    steps: Option<u64>,
+    /// The version of the engine's statuses.
+    version: Option<u64>,
+}
+
+impl ShardMapSource {
+    /// Publishes the first map, in which no peer is up yet.
+    pub(super) fn new(shared: &Shared) -> Self {
+        let (mut source, snapshot) = (Self::default(), shared.store.snapshot());
+        let state = snapshot.state();
+        if let Some(stored) = state.layout() {
+            source.read_members(shared, state);
+            let ours = ShardStatus::new(stored.id, state.inventory(), PartitionSet::EMPTY);
+            let statuses = BTreeMap::from([(shared.store.identity().store_id, ours)]);
+            publish(shared, state, source.nodes(shared, &statuses));
         }
-        tokio::select! {
-            Ok(()) = commits.changed() => {}
-            Ok(()) = up.changed() => published = None,
-            () = shared.stopping.cancelled() => return,
+        source
+    }
+
+    /// Reads the member list if it has changed. Returns true then.
+    fn read_members(&mut self, shared: &Shared, state: &State) -> bool {
+        let steps = state.partition(PartitionId::member_list()).steps;
+        if self.steps.replace(steps) == Some(steps) {
+            return false;
         }
+        match MemberList::new(shared.store.clone()).read() {
+            Ok(members) => self.members = members,
+            Err(error) => {
+                shared.warn(&format!("cannot read the member list: {error}"));
+                self.steps = None;
+            }
+        }
+        true
+    }
+
+    /// Returns the members and this node, as if no peer were up.
+    fn nodes(
+        &self,
+        shared: &Shared,
+        statuses: &BTreeMap<Uuid, ShardStatus>,
+    ) -> BTreeMap<Uuid, ShardNode> {
+        let (us, local) = (shared.store.identity().store_id, shared.local.load());
+        let members = self.members.members.values();
+        let members = members.map(|member| (member.store_id, &member.name, &member.peer));
+        let node = |(store, name, peer): (Uuid, &String, &String)| {
+            let status = statuses.get(&store);
+            let node = ShardNode {
+                name: name.clone(),
+                peer: peer.clone(),
+                is_up: store == us,
+                is_evicted: self.members.evictions.iter().any(|it| it.store == store),
+                layout: status.map(|status| status.layout),
+                present: status.map_or(PartitionSet::EMPTY, |it| it.present),
+                bootstrapping: status.map_or(PartitionSet::EMPTY, |it| it.bootstrapping),
+                releasing: status.map_or(PartitionSet::EMPTY, |it| it.releasing),
+            };
+            (store, node)
+        };
+        members
+            .chain([(us, &local.name, &local.peer)])
+            .map(node)
+            .collect()
     }
 }
 
-pub(super) fn publish(shared: &Shared) {
-    let Ok(Some(entity)) = shared.store.snapshot().entity(&Layout::entity_id()) else {
-        return;
-    };
-    let members = MemberList::new(shared.store.clone()).members();
-    let (Some((id, layout)), Ok(members)) = (Layout::from_entity(&entity), members) else {
-        return;
-    };
-    let (local, up) = (shared.store.identity().store_id, shared.up.borrow().clone());
-    let nodes = members.into_iter().map(|(replica, member)| {
-        let node = ShardNode {
-            name: member.name,
-            peer: member.peer,
-            is_up: member.store_id == local || up.contains_key(&replica),
-            is_evicted: false,
-            layout: Some(id),
-            present: PartitionSet::USER,
-            bootstrapping: PartitionSet::EMPTY,
+impl EventLoop {
+    /// Publishes a new map if the last step of the engine, or the member list, has changed it.
+    pub(super) fn update_shard_map(&mut self, state: &State) {
+        let Some(ours) = self.engine.shard_status() else {
+            return;
         };
-        (member.store_id, node)
+        let version = Some(self.engine.shards_version());
+        if !self.shard_map.read_members(&self.shared, state) && self.shard_map.version == version {
+            return;
+        }
+        self.shard_map.version = version;
+        let mut statuses = self.engine.shard_statuses();
+        statuses.insert(self.shared.store.identity().store_id, ours);
+        let mut nodes = self.shard_map.nodes(&self.shared, &statuses);
+        for info in self.peers.infos() {
+            if let Some(node) = nodes.get_mut(&info.store) {
+                node.is_up = true;
+            }
+        }
+        publish(&self.shared, state, nodes);
+    }
+}
+
+fn publish(shared: &Shared, state: &State, nodes: BTreeMap<Uuid, ShardNode>) {
+    let map = state.layout().map(|stored| {
+        Arc::new(ShardMap {
+            id: stored.id,
+            layout: Arc::clone(&stored.layout),
+            local: shared.store.identity().store_id,
+            nodes,
+        })
     });
-    shared.shards.send_replace(Some(Arc::new(ShardMap {
-        id,
-        layout: Arc::new(layout),
-        local,
-        nodes: nodes.collect(),
-    })));
+    shared.shards.send_if_modified(|current| {
+        let is_new = *current != map;
+        if is_new {
+            *current = map;
+        }
+        is_new
+    });
 }

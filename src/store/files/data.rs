@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::{ReplicaId, Seq, Timestamp, VersionVector};
-use grapevine_model::{PartitionId, Schema};
+use grapevine_model::{Layout, PartitionId, Presence, Schema, StoredLayout};
 use grapevine_util::codec;
 use redb::{
     AccessGuard, Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
@@ -78,6 +78,7 @@ struct StoredPartition {
     garbage: u64,
     remembered: u64,
     remembered_bytes: u64,
+    presence: Presence,
 }
 
 /// The open file.
@@ -274,6 +275,7 @@ impl Data {
             state.garbage = stored.garbage;
             state.remembered = stored.remembered;
             state.remembered_bytes = stored.remembered_bytes;
+            state.presence = stored.presence;
         }
         let table = transaction
             .open_table(FRONTIERS)
@@ -303,12 +305,24 @@ impl Data {
             let vector = &mut partitions[partition.index()].vector;
             vector.advance(replica, Seq::new(seq));
         }
+        partitions[PartitionId::member_list().index()].layout = self.layout()?;
         let mut state = State::default();
         for (partition, partition_state) in PartitionId::all().zip(partitions) {
             state.set(partition, partition_state);
         }
         state.observe(mark.clock);
         Ok((mark, state))
+    }
+
+    /// Reads the layout. A damaged one is missing until a peer repairs it.
+    fn layout(&self) -> Result<Option<Arc<StoredLayout>>, StoreError> {
+        let id = Layout::entity_id();
+        let key = layout::entity_key(id.partition(), &id);
+        let Some(row) = self.view()?.get(Table::Entities, &key)? else {
+            return Ok(None);
+        };
+        let stored = layout::decode_sound(&id, &row)?;
+        Ok(stored.and_then(|stored| StoredLayout::from_entity(&stored.entity)))
     }
 
     /// Writes `rows`, the difference between the states `before` and `after`, and `mark`, in one
@@ -389,7 +403,7 @@ impl Data {
 }
 
 const META_NAME: &str = "meta_v1";
-const PARTITIONS_NAME: &str = "partitions_v2";
+const PARTITIONS_NAME: &str = "partitions_v3";
 const FRONTIERS_NAME: &str = "frontiers_v1";
 const VECTORS_NAME: &str = "vectors_v1";
 const SETTLED_NAME: &str = "settled_v1";
@@ -469,6 +483,7 @@ fn put_state(
             garbage: state.garbage,
             remembered: state.remembered,
             remembered_bytes: state.remembered_bytes,
+            presence: state.presence,
         };
         let bytes = codec::encode_versioned(FORMAT, &stored)?;
         partitions
@@ -517,7 +532,8 @@ fn put_recent(
     after: &VersionVector,
 ) -> Result<(), StoreError> {
     let block = after.settled();
-    let is_new = !after.shares_settled(before);
+    // A release lowers the vector.
+    let is_new = !after.shares_settled(before) || !after.includes(before);
     if is_new {
         let (from, to) = (vector_key(id, LEAST), vector_key(id, GREATEST));
         vectors

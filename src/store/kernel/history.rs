@@ -96,7 +96,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(is_retained.then_some(version))
     }
 
-    fn forget_version(&mut self, key: Bytes, time: Timestamp) {
+    pub(super) fn forget_version(&mut self, key: Bytes, time: Timestamp) {
         self.put(
             Table::HistoryTimes,
             layout::history_time_key(time, &key),

@@ -7,9 +7,9 @@
 //! and state yields the same changes: nothing here reads a clock or draws a random number.
 //!
 //! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
-//! `returning`, for evicted members), `repair`. `replace` is the only place where the row of an
-//! entity changes, together with its log rows, index rows and digest. `history` stores the earlier
-//! versions of entities.
+//! `returning`, for evicted members), `repair`, and `transition` (bootstraps and releases).
+//! `replace` is the only place where the row of an entity changes, together with its log rows, index
+//! rows and digest. `history` stores the earlier versions of entities.
 
 mod gc;
 mod group;
@@ -20,6 +20,7 @@ mod repair;
 mod replace;
 mod returning;
 mod rows;
+mod transition;
 mod weight;
 mod write_batch;
 

@@ -5,12 +5,15 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity};
-use grapevine_model::{EntityId, GarbageKind, PartitionId, PartitionState, Schema};
+use grapevine_model::{
+    EntityId, GarbageKind, Layout, PartitionId, PartitionState, Schema, StoredLayout,
+};
 
 use super::WriteBatch;
 use crate::{
     Rows, StoreError, Table,
     layout::{self, StoredEntity},
+    rows::require,
 };
 
 /// The stored rows about an entity before it changes.
@@ -83,6 +86,9 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         state.digest = state.digest.wrapping_sub(old.hash).wrapping_add(hash);
         // The hash of a hidden entity is 0.
         self.count_in_group(partition, id, [old.hash != 0, hash != 0])?;
+        if partition == PartitionId::member_list() && *id == Layout::entity_id() {
+            state.layout = StoredLayout::from_entity(entity);
+        }
         if entity.is_empty() {
             self.put(Table::Entities, key, None);
             return Ok(0);
@@ -151,7 +157,9 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
 
     /// Returns an entity, including the changes of this batch. It is empty if nothing is stored.
     pub fn entity(&self, id: &EntityId) -> Result<Entity, StoreError> {
-        Ok(self.load(id.partition(), id)?.entity)
+        let partition = id.partition();
+        require(self, partition)?;
+        Ok(self.load(partition, id)?.entity)
     }
 
     /// Reads a stored entity. Returns an entity without cells if there is no row.

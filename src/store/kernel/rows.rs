@@ -3,11 +3,16 @@
 use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
+use grapevine_model::PartitionSet;
 
 use super::WriteBatch;
 use crate::{Rows, StoreError, Table, Visit};
 
 impl<R: Rows + ?Sized> Rows for WriteBatch<'_, R> {
+    fn present(&self) -> PartitionSet {
+        self.state().present()
+    }
+
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.dirty[table.index()].get(key) {
             Some(row) => Ok(row.clone()),

@@ -1,7 +1,7 @@
 //! Estimates the size of an operation in the write-ahead log.
 
 use grapevine_crdt::{FieldCell, Value};
-use grapevine_model::{Claim, EntityCells, Op};
+use grapevine_model::{Claim, EntityCells, Op, Transition};
 
 const CELL_BYTES: usize = 64;
 const DOT_BYTES: usize = 24;
@@ -14,8 +14,11 @@ pub(super) fn op_bytes(op: &Op) -> usize {
 fn claim_bytes(claim: &Claim) -> usize {
     match claim {
         Claim::Nothing | Claim::Repair | Claim::Recount => 0,
-        Claim::Advance { .. } => DOT_BYTES,
-        Claim::Absorb { vector, frontier } => (vector.len() + frontier.vector.len()) * DOT_BYTES,
+        Claim::Absorb { vector, frontier }
+        | Claim::Transition(Transition::Complete { vector, frontier }) => {
+            (vector.len() + frontier.vector.len()) * DOT_BYTES
+        }
+        Claim::Advance { .. } | Claim::Transition(_) => DOT_BYTES,
         Claim::Collect { stable, ids } => {
             stable.len() * DOT_BYTES + ids.iter().map(|id| id.key().len()).sum::<usize>()
         }

@@ -18,7 +18,7 @@ use super::{
     merge::{Source, raise_frontier, without_known_entries},
     weight::op_bytes,
 };
-use crate::{Rows, State, StoreError, Table, layout::StoredEntity};
+use crate::{Rows, State, StoreError, Table, layout::StoredEntity, rows::require};
 
 /// The stored rows and state, with the operations of one group on top.
 #[derive(Debug)]
@@ -199,6 +199,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
         decide: impl FnOnce(Edit<'_>) -> Result<Vec<FieldCell>, E>,
     ) -> Result<Result<Option<Dot>, E>, StoreError> {
         let partition = id.partition();
+        require(self, partition)?;
         let after = self.state.partition(partition).vector.get(replica);
         let upto = after.next().ok_or(StoreError::Exhausted)?;
         let mut clock = HybridClock::resume(self.state.clock());
@@ -271,6 +272,7 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
     /// Applies an operation from a peer. `announced` is the clock of the sender, and no time in the
     /// operation is later. If our clock is behind `announced`, it moves forward to it.
     pub fn apply(&mut self, op: Op, announced: Timestamp) -> Result<Outcome, StoreError> {
+        self.admit(&op)?;
         let ours = &self.state.partition(op.partition).vector;
         match &op.claim {
             Claim::Advance {
@@ -292,7 +294,8 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
             | Claim::Repair
             | Claim::Recount
             | Claim::Collect { .. }
-            | Claim::Rejoin(_) => {}
+            | Claim::Rejoin(_)
+            | Claim::Transition(_) => {}
         }
         if let Claim::Rejoin(rejoin) = &op.claim {
             self.state.observe(rejoin.frontier.rank.time());
@@ -427,12 +430,19 @@ impl<'a, R: Rows + ?Sized> WriteBatch<'a, R> {
             Claim::Recount => self.recount(id, &mut state, &op.entities)?,
             Claim::Collect { stable, ids } => self.collect(id, &mut state, stable, ids)?,
             Claim::Rejoin(rejoin) => self.rejoin(id, &mut state, rejoin, &op.entities)?,
+            Claim::Transition(transition) => {
+                self.transition(id, &mut state, transition, &op.entities)?
+            }
         };
         match op.claim {
             Claim::Nothing | Claim::Advance { .. } | Claim::Absorb { .. } => {
                 changed |= self.merge_all(id, &before, &mut state, &op.entities, loaded)?;
             }
-            Claim::Repair | Claim::Recount | Claim::Collect { .. } | Claim::Rejoin(_) => {}
+            Claim::Repair
+            | Claim::Recount
+            | Claim::Collect { .. }
+            | Claim::Rejoin(_)
+            | Claim::Transition(_) => {}
         }
         changed |= state.vector_hash != before.vector_hash;
         state.steps += u64::from(changed);

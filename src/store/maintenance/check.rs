@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Timestamp};
-use grapevine_model::{EntityId, GarbageKind, HashedVector, PartitionId, Schema};
+use grapevine_model::{EntityId, GarbageKind, HashedVector, PartitionId, Presence, Schema};
 
 use crate::{Rows, State, StoreError, Table, layout};
 
@@ -44,6 +44,10 @@ pub(crate) fn check_partition<R: Rows + ?Sized>(
     partition: PartitionId,
     find: &mut dyn FnMut(Finding),
 ) -> Result<u64, StoreError> {
+    // The rows of a released partition go table by table.
+    if state.partition(partition).presence == Presence::Deleting {
+        return Ok(0);
+    }
     let mut find = |what: String| {
         find(Finding {
             partition: Some(partition),
@@ -355,6 +359,9 @@ pub fn scrub<R: Rows + ?Sized>(
     );
     let end = layout::partition_end(partition);
     let (mut page, mut last, mut read) = (ScrubPage::default(), None, 0);
+    if !rows.present().contains(partition) {
+        return Ok(page);
+    }
     let mut failed = None;
     rows.scan(Table::Entities, &from, true, &end, &mut |key, row| {
         if read >= limit {

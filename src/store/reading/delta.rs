@@ -18,6 +18,7 @@ use grapevine_model::{
 use crate::{
     Rows, StoreError, Table,
     layout::{self, StoredEntity, parse_log_key, parse_log_value},
+    rows::require,
 };
 
 /// The limits of one page. An entity is never split, so a page may exceed them by one entity.
@@ -100,6 +101,7 @@ fn read_with<R: Rows + ?Sized>(
     budget: DeltaBudget,
     decode: &mut Decode<'_>,
 ) -> Result<DeltaPage, StoreError> {
+    require(rows, partition)?;
     let mut page = DeltaPage {
         entities: Vec::new(),
         vector: state.vector.clone(),

@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, Partitioning};
 
-use crate::{Rows, StoreError, Table, Visit, layout};
+use crate::{Rows, StoreError, Table, Visit, layout, rows::require};
 
 /// The encoded row of an entity.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +47,7 @@ pub fn list_range<R: Rows + ?Sized>(
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
+    require(rows, range.partition)?;
     scan_range(range, visit, |from, to, visit| {
         rows.scan(Table::Entities, from, range.exclusive, to, visit)
     })
@@ -58,6 +59,7 @@ pub fn list_range_reversed(
     range: &Range<'_>,
     visit: &mut VisitEntityRow<'_>,
 ) -> Result<(), StoreError> {
+    require(rows, range.partition)?;
     scan_range(range, visit, |from, to, visit| {
         rows.scan_reversed(Table::Entities, from, range.exclusive, to, visit)
     })
@@ -109,7 +111,7 @@ pub fn list_groups<R: Rows + ?Sized>(
     let begin = begin.max(prefix.to_owned());
     let mut heads = BinaryHeap::new();
     let first = |partition, from: &str| first_key(rows, collection, partition, from);
-    for partition in PartitionId::all() {
+    for partition in rows.present().iter() {
         if let Some(key) = first(partition, &begin)? {
             heads.push(Reverse((key, partition)));
         }
@@ -154,6 +156,7 @@ pub fn group_size_by_name<R: Rows + ?Sized>(
     collection: Collection,
     group: &str,
 ) -> Result<u64, StoreError> {
+    require(rows, partition)?;
     let key = layout::collection_key(partition, collection, group);
     let row = rows.get(Table::Sizes, &key)?;
     Ok(row.map_or(0, |row| layout::parse_bytes_value(&row)))

@@ -6,7 +6,7 @@ use grapevine_crdt::Timestamp;
 use grapevine_model::EntityId;
 use serde::de::DeserializeOwned;
 
-use crate::{Rows, StoreError, Table, layout};
+use crate::{Rows, StoreError, Table, layout, rows::require};
 
 /// Returns the stored versions of an entity, the newest change first, each with the time when this
 /// node received the change. `V` is the type that the collection encodes for its history. The
@@ -15,6 +15,7 @@ pub fn read_history<R: Rows + ?Sized, V: DeserializeOwned>(
     rows: &R,
     id: &EntityId,
 ) -> Result<Vec<(Timestamp, V)>, StoreError> {
+    require(rows, id.partition())?;
     let [from, end] = layout::history_range(id.partition(), id);
     let mut read = Vec::new();
     rows.scan(Table::History, &from, true, &end, &mut |_, row| {

@@ -1,5 +1,5 @@
-//! Lists entities in the order of their keys, over all partitions. This merges 256 sorted ranges,
-//! and reads each only as far as the page needs.
+//! Lists entities in the order of their keys, over all present partitions. This merges their sorted
+//! ranges, and reads each only as far as the page needs.
 
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
@@ -84,7 +84,8 @@ fn list_rows<R: Rows + ?Sized>(
         Partitioning::OnePartition(partition) => partition.get()..=partition.get(),
         Partitioning::Groups { .. } | Partitioning::Keys => 0..=u8::MAX,
     };
-    for partition in partitions.map(PartitionId::new) {
+    let (partitions, present) = (partitions.map(PartitionId::new), rows.present());
+    for partition in partitions.filter(|partition| present.contains(*partition)) {
         let after = listing.after.filter(|after| *after >= listing.prefix);
         let from = after.unwrap_or(listing.prefix);
         let from = layout::collection_key(partition, listing.collection, from);

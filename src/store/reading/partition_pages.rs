@@ -17,6 +17,7 @@ use grapevine_model::{
 use crate::{
     DeltaBudget, Rows, StoreError, Table, entity_hash,
     layout::{self, parse_entity_key},
+    rows::require,
 };
 
 /// The approximate size of a dot in a frame, in bytes.
@@ -108,6 +109,7 @@ pub fn read_entities<R: Rows + ?Sized>(
     ids: &[EntityId],
     budget: DeltaBudget,
 ) -> Result<(usize, Vec<EntityCells>), StoreError> {
+    require(rows, partition)?;
     let mut entities = Vec::new();
     let mut bytes = 0;
     for (handled, id) in ids.iter().enumerate() {
@@ -172,6 +174,7 @@ fn for_each_entity<R: Rows + ?Sized>(
     upto: Option<&EntityId>,
     visit: &mut Visit<'_>,
 ) -> Result<(), StoreError> {
+    require(rows, partition)?;
     for_each(rows, Table::Entities, partition, (after, upto), visit)
 }
 

@@ -14,7 +14,7 @@ fn contact(key: &str) -> EntityId {
     EntityId::new(Collection::Contacts, key).expect("a valid key")
 }
 
-async fn name(store: &Store, key: &str, name: &str) -> Result<(), WriteError<String>> {
+pub(super) async fn name(store: &Store, key: &str, name: &str) -> Result<(), WriteError<String>> {
     let name = name.to_owned();
     store
         .write(contact(key), move |edit| {

@@ -19,4 +19,5 @@ mod packs;
 mod readers;
 mod restart;
 mod search;
+mod transitions;
 mod wal;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use grapevine_model::EntityId;
+use grapevine_model::{EntityId, PartitionId};
 
 use crate::{Changes, Snapshot, Table, layout};
 
@@ -16,10 +16,14 @@ pub struct Commit {
     pub snapshot: Arc<Snapshot>,
 }
 
-/// Returns the entities whose rows change, each once.
+/// Returns the entities of present partitions whose rows change, each once.
 pub(crate) fn changed_ids(changes: &Changes) -> Vec<EntityId> {
+    let present = changes.state.present();
+    let is_present = |number: &u8| present.contains(PartitionId::new(*number));
     let rows = changes.rows.iter();
-    rows.filter(|((table, _), _)| *table == Table::Entities)
-        .filter_map(|((_, key), _)| layout::parse_entity_key(key).ok())
-        .collect()
+    rows.filter(|((table, key), _)| {
+        *table == Table::Entities && key.first().is_some_and(is_present)
+    })
+    .filter_map(|((_, key), _)| layout::parse_entity_key(key).ok())
+    .collect()
 }

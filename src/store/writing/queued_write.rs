@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use grapevine_crdt::{ReplicaId, Timestamp};
-use grapevine_model::{Claim, Op};
+use grapevine_model::{Claim, Op, Transition};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -110,6 +110,29 @@ impl QueuedWrite for EndIncarnation {
     fn complete(self: Box<Self>, _commit_result: CommitResult<'_>) {}
 }
 
+/// Replaces the incarnation with this id by a new one, unless it has ended already.
+pub(crate) struct RenewIncarnation(pub(crate) ReplicaId);
+
+impl QueuedWrite for RenewIncarnation {
+    fn decide(
+        &mut self,
+        _write_batch: &mut WriteBatch<'_, Snapshot>,
+        incarnation: &mut Incarnation,
+        _now: u64,
+    ) {
+        if incarnation.replica() == Some(self.0) {
+            incarnation.end_at_next_write();
+            incarnation.begin();
+        }
+    }
+
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    fn complete(self: Box<Self>, _commit_result: CommitResult<'_>) {}
+}
+
 /// An operation of a peer.
 pub(crate) struct PeerOperation {
     op: Option<Op>,
@@ -141,13 +164,15 @@ fn overclaims(op: &Op, write_batch: &WriteBatch<'_, Snapshot>, incarnation: &Inc
     let partition = write_batch.state().partition(op.partition);
     let ours = partition.vector.get(replica);
     match &op.claim {
-        Claim::Nothing | Claim::Repair | Claim::Recount => false,
         Claim::Advance {
             replica: claimed,
             upto,
             ..
         } => *claimed == replica && *upto > ours,
-        Claim::Absorb { vector, .. } => vector.get(replica) > ours,
+        Claim::Absorb { vector, .. } | Claim::Transition(Transition::Complete { vector, .. }) => {
+            vector.get(replica) > ours
+        }
+        Claim::Nothing | Claim::Repair | Claim::Recount | Claim::Transition(_) => false,
         Claim::Collect { stable, .. } => stable.get(replica) > ours,
         Claim::Rejoin(rejoin) => rejoin.vector.get(replica) > ours,
     }
@@ -163,6 +188,11 @@ impl QueuedWrite for PeerOperation {
         let Some(op) = self.op.take() else {
             return;
         };
+        // A released partition has forgotten the writes of this incarnation.
+        if let Err(error) = write_batch.admit(&op) {
+            self.decided = Err(error);
+            return;
+        }
         if overclaims(&op, write_batch, incarnation) {
             tracing::error!(
                 partition = op.partition.get(),

@@ -18,6 +18,7 @@ use super::{
     relay::RelayState,
     repair::RepairSession,
     reports::Reports,
+    shards::Shards,
     tickets::Tickets,
     topology::Topology,
     types::PageId,
@@ -44,6 +45,7 @@ pub struct Engine {
     pub(super) divergences: Divergences,
     pub(super) evictions: Evictions,
     pub(super) tickets: Tickets,
+    pub(super) shards: Shards,
 }
 
 /// The input and the output of one step.
@@ -87,6 +89,7 @@ impl Engine {
             divergences: Divergences::default(),
             evictions: Evictions::default(),
             tickets: Tickets::default(),
+            shards: Shards::default(),
         }
     }
 
@@ -104,16 +107,12 @@ impl Engine {
             view,
             commands,
         };
+        self.follow_store(step);
         match event {
             Event::PeerUp(info) => self.peer_up(step, &info),
             Event::PeerDown(peer) => self.peer_down(step, peer),
             Event::Received(peer, message) => self.on_message(step, peer, message),
-            Event::Committed(records) => {
-                let peers = self.peers.all_up();
-                if !peers.is_empty() && !records.is_empty() {
-                    step.commands.push(Command::Push(peers, records));
-                }
-            }
+            Event::Committed(records) => self.push(step, records),
             Event::Applied(ticket, outcome) => self.on_applied(step, ticket, outcome),
             Event::ApplyFailed(ticket) => self.on_apply_failed(step, ticket),
             Event::Activity(peer, activity) => self.record_activity(now, peer, activity),
@@ -152,6 +151,7 @@ impl Engine {
             Event::Compared(repair, ids) => self.on_comparison(step, repair, ids),
             Event::Tick => self.tick(step, rng),
         }
+        self.move_partitions(step);
     }
 
     /// Returns the complete partitions that differ from a peer's copy although both have the same
@@ -184,6 +184,7 @@ impl Engine {
             stored.is_outdated = self.config.rules.replaces_reports;
         }
         self.links_changed(step);
+        self.announce(step, &[peer]);
         self.probe(step, peer);
         self.start_transfers(step);
     }
@@ -200,6 +201,7 @@ impl Engine {
         self.interrupt_rejoin(peer);
         self.forget_repair(peer);
         self.divergences.forget_peer(peer);
+        self.forget_moves(peer);
         self.peers.disconnect(peer, now);
     }
 
@@ -253,6 +255,23 @@ impl Engine {
         match message {
             Message::Hello(_) | Message::CallHello(..) => return Err(Violation::Hello),
             Message::Gossip { .. } | Message::Call { .. } => {}
+            Message::Pull { partition, .. }
+            | Message::RejoinPull { partition, .. }
+            | Message::List { partition, .. }
+            | Message::Fetch { partition, .. }
+                if !self.serves(sender, partition) => {}
+            Message::Confirm {
+                release,
+                layout,
+                partition,
+                summary,
+            } => self.on_confirm(step, sender, (release, layout, partition), summary),
+            Message::Confirmed {
+                release,
+                layout,
+                partition,
+                is_confirmed,
+            } => self.on_confirmed(step, sender, (release, layout, partition), is_confirmed),
             Message::Probe { root } => self.on_probe(step, sender, root),
             Message::InSync { root } => {
                 self.record_comparison(step, sender, root);
@@ -380,10 +399,11 @@ impl Engine {
         sender: ReplicaId,
         root: Root,
     ) -> bool {
+        let scope = self.scope(sender);
         let Some(peer) = self.peers.up(sender) else {
             return false;
         };
-        let agrees = peer.record_root(root, step.view);
+        let agrees = peer.record_root(root, step.view, scope);
         if agrees {
             self.record_member_contact();
             self.divergences.forget_peer(sender);
@@ -409,11 +429,16 @@ impl Engine {
         if let Some(peer) = self.peers.up(sender) {
             peer.served_ms = None;
         }
-        let ours = step.view.root();
+        let (ours, scope) = (self.shared_root(step.view, sender), self.scope(sender));
         let response = if self.record_root(step, sender, root) {
             Message::InSync { root: ours }
         } else {
-            let summary = |partition| step.view.summary(partition);
+            let summary = |partition| {
+                let shared = scope
+                    .contains(partition)
+                    .then(|| step.view.summary(partition));
+                shared.unwrap_or_default()
+            };
             Message::Summaries {
                 root: ours,
                 partitions: PartitionId::all().map(summary).collect(),
@@ -439,11 +464,11 @@ impl Engine {
         if relation != Relation::Normal {
             self.summaries_while_evicted(step, sender, relation, partitions);
         }
-        let is_catching_up = self.is_catching_up(sender);
+        let (is_catching_up, scope) = (self.is_catching_up(sender), self.scope(sender));
         let Some(peer) = self.peers.up(sender) else {
             return Ok(());
         };
-        for (partition, theirs) in PartitionId::all().zip(partitions) {
+        for (partition, theirs) in scope.iter().map(|id| (id, &partitions[id.index()])) {
             let ours = step.view.summary(partition);
             if ours.vector_hash == theirs.vector_hash {
                 peer.record_vector(partition, KnownVector::Ours(step.view.partition(partition)));
@@ -530,7 +555,9 @@ impl Engine {
         let is_behind_frontier = Self::lacks_our_frontier(step.view, partition, vector.vector());
         self.record_vector(step, sender, partition, vector);
         let checks_frontier = self.config.rules.checks_frontier_of_pulls;
-        let is_suspended = !self.exchanges(sender, partition);
+        // An evicted store needs our horizon to end a rejoin.
+        let is_horizon = partition == PartitionId::checkpoints() && step.view.layout().is_some();
+        let is_suspended = !self.exchanges(sender, partition) && !is_horizon;
         if !fresh && (is_suspended || (is_behind_frontier && checks_frontier)) {
             Self::send_behind(step, sender, &request);
         } else {
@@ -541,6 +568,7 @@ impl Engine {
     }
 
     fn tick(&mut self, step: &mut Step<'_>, rng: &mut dyn Rng) {
+        self.shards.wake();
         self.interrupt_stalled(step);
         self.report(step);
         self.reconcile(step);

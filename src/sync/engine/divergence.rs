@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::PartitionId;
+use grapevine_model::{PartitionId, PartitionSet};
 
 use super::{Command, Divergence, Now, core::Step};
 
@@ -75,6 +75,11 @@ impl Divergences {
 
     pub(super) fn forget_peer(&mut self, peer: ReplicaId) {
         self.0.retain(|(replica, _), _| *replica != peer);
+    }
+
+    /// Forgets the partitions that are no longer compared with a peer.
+    pub(super) fn retain(&mut self, peer: ReplicaId, scope: PartitionSet) {
+        (self.0).retain(|(replica, partition), _| *replica != peer || scope.contains(*partition));
     }
 
     pub(super) fn list(&self, now: Now) -> Vec<Divergence> {

@@ -89,7 +89,7 @@ impl Evictions {
             .any(|eviction| !self.evicted.contains_key(&eviction.by))
     }
 
-    fn is_evicted(&self, store: Uuid) -> bool {
+    pub(super) fn is_evicted(&self, store: Uuid) -> bool {
         self.evicted.contains_key(&store)
     }
 
@@ -219,10 +219,20 @@ impl Engine {
         partition: PartitionId,
         holds_nothing: bool,
     ) -> bool {
+        if self.shards.is_bootstrapping(partition) {
+            return self.bootstrap_source(replica).contains(partition);
+        }
+        if !self.takes(replica, partition) {
+            return false;
+        }
+        // With a layout, each rejoin of user data ends with a pull of the horizon.
+        let is_horizon = partition == PartitionId::checkpoints()
+            && self.shards.layout_id().is_some()
+            && self.has_rejoined_since_eviction(partition);
         partition == PartitionId::member_list()
             || match self.relation(replica) {
                 Relation::Normal => true,
-                Relation::WeRejoin => holds_nothing,
+                Relation::WeRejoin => holds_nothing || is_horizon,
                 Relation::PeerRejoins | Relation::BothRejoin => false,
             }
     }
@@ -254,7 +264,8 @@ impl Engine {
         if relation != Relation::WeRejoin || !knows_us || !self.evictions.entered {
             return;
         }
-        for (partition, theirs) in PartitionId::all().zip(partitions) {
+        let scope = self.scope(sender);
+        for (partition, theirs) in scope.iter().map(|id| (id, &partitions[id.index()])) {
             let ours = step.view.summary(partition);
             if partition == member_list || (ours == *theirs && !ours.open) {
                 self.evictions.done.insert(partition);
@@ -274,12 +285,13 @@ impl Engine {
         self.report_return(step);
     }
 
-    /// Handles a root digest that equals ours. If the peer is not evicted, all partitions count as
-    /// rejoined.
+    /// Handles a root digest that equals ours. If the peer is not evicted, the partitions that both
+    /// have count as rejoined.
     pub(super) fn agrees_while_evicted(&mut self, step: &mut Step<'_>, sender: ReplicaId) {
         let returns = self.relation(sender) == Relation::WeRejoin;
         if returns && self.evictions.entered {
-            self.evictions.done.extend(PartitionId::all());
+            let scope = self.scope(sender);
+            self.evictions.done.extend(scope.iter());
             self.report_return(step);
         }
     }
@@ -287,6 +299,11 @@ impl Engine {
     /// Returns true if a partition counts as rejoined since this node learned of its eviction.
     pub(super) fn has_rejoined_since_eviction(&self, partition: PartitionId) -> bool {
         self.evictions.done.contains(&partition)
+    }
+
+    /// Makes a partition rejoin once more.
+    pub(super) fn forget_rejoined(&mut self, partition: PartitionId) {
+        self.evictions.done.remove(&partition);
     }
 
     /// Records that this node has rejoined a partition after its eviction.

@@ -27,6 +27,9 @@
 //! - **Reports must be complete.** A report does not count if its sender had cells that its vector
 //!   did not cover.
 //!
+//! With a layout, only owners collect user data, and "every member" means every replica. Each report
+//! must be under our layout, and no owner may lack the partition (invariant 19).
+//!
 //! The last report of an absent member stays valid, but newer deletions wait for the member. So the
 //! status shows it as blocking. It also shows a reachable member that has lacked our writes for a
 //! while.
@@ -41,7 +44,7 @@ use std::{
 };
 
 use grapevine_crdt::{ReplicaId, VersionVector};
-use grapevine_model::{PARTITIONS, PartitionId, PartitionState};
+use grapevine_model::{PARTITIONS, PartitionId, PartitionSet, PartitionState, Presence};
 
 use super::{
     BlockCause, BlockedBy, Command, GcProgress, KnownVector, Now, Ticket, View,
@@ -50,6 +53,7 @@ use super::{
     relay::Urgency,
     reports::StoredReport,
 };
+use crate::{Report, ShardStatus};
 
 /// A reachable member is reported as behind if it lacks writes that this node has had for this
 /// long. A metered link keeps reports back for a minute. It can take twice as long to notice.
@@ -140,6 +144,14 @@ impl GcState {
     /// member list.
     pub(super) fn require_member_list(&mut self, view: &dyn View) {
         self.evictions = view.partition(self.member_list).vector.clone();
+    }
+
+    pub(super) const fn has_member_list(&self) -> bool {
+        self.members.is_some()
+    }
+
+    pub(super) fn is_collecting(&self, partition: PartitionId) -> bool {
+        self.in_flight == Some(partition)
     }
 
     pub(super) fn is_member(&self, replica: ReplicaId) -> bool {
@@ -276,7 +288,7 @@ impl Engine {
             self.gc.next += 1;
             let partition = PartitionId::new(number);
             let state = step.view.partition(partition);
-            if state.garbage == 0 && state.remembered == 0 {
+            if (state.garbage == 0 && state.remembered == 0) || !self.collects(&state, partition) {
                 continue;
             }
             let at_start = &snapshot[usize::from(number)];
@@ -333,6 +345,28 @@ impl Engine {
             || self.is_bringing_older(partition)
     }
 
+    /// Returns true if this node collects the partition. A former owner does not: a member that
+    /// reports the partition as absent has passed its writes only to the owners.
+    fn collects(&self, state: &PartitionState, partition: PartitionId) -> bool {
+        let is_owner = self.shards.owned_by(self.config.store).contains(partition);
+        state.presence == Presence::Present && (is_owner || !self.shards.is_sharded(partition))
+    }
+
+    /// Returns true if the origin of a report may get a copy of the partition that the report does
+    /// not show (invariant 19).
+    fn is_moving(&self, report: &Report, partition: PartitionId) -> bool {
+        if !PartitionSet::USER.contains(partition) || !self.config.rules.waits_for_owners {
+            return false;
+        }
+        let status = report.shards.as_ref().map(|shards| shards.status);
+        let lacking = |status: ShardStatus| {
+            let owned = self.shards.owned_by(report.store);
+            owned.difference(status.present).union(status.bootstrapping)
+        };
+        status.map(|status| status.layout) != self.shards.layout_id()
+            || status.is_some_and(|status| lacking(status).contains(partition))
+    }
+
     /// Returns the writes that every member has received and that this node had when the cycle
     /// began. Returns `None` if a member blocks the partition.
     fn stable(
@@ -360,10 +394,25 @@ impl Engine {
                 !(self.gc.read).includes(vectors[self.gc.member_list.index()].vector())
                     || !state.vector.includes(vectors[partition.index()].vector())
             };
+            let has_partition = |stored: &StoredReport| {
+                let status = stored.report.shards.as_ref().map(|shards| shards.status);
+                let present = status.map_or(PartitionSet::ALL, |status| status.present);
+                present.union(PartitionSet::SYSTEM).contains(partition)
+            };
             let why = match report {
                 None if !rules.waits_for_absent => continue,
                 None => Some(BlockCause::Silent),
-                Some((stored, _)) if stored.report.cut.open().contains(&partition) => {
+                Some((stored, _)) if self.is_moving(&stored.report, partition) => {
+                    let is_reachable = self.topology.is_reachable(*member);
+                    Some(if is_reachable {
+                        BlockCause::Behind
+                    } else {
+                        BlockCause::Silent
+                    })
+                }
+                Some((stored, _))
+                    if has_partition(stored) && stored.report.cut.open().contains(&partition) =>
+                {
                     Some(BlockCause::Open)
                 }
                 Some((_, vectors)) if rules.covers_reports && is_ahead(vectors) => {
@@ -372,6 +421,7 @@ impl Engine {
                 Some((stored, vectors)) if !self.excludes_evicted(stored, vectors) => {
                     Some(BlockCause::Unwarned)
                 }
+                Some((stored, _)) if !has_partition(stored) => None,
                 Some((_, vectors)) => {
                     let vector = vectors[partition.index()].vector();
                     stable = stable.meet(vector);

@@ -1,9 +1,9 @@
 //! A version vector of another node, as this node remembers it.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use grapevine_crdt::VersionVector;
-use grapevine_model::{HashedVector, PartitionId, PartitionState};
+use grapevine_model::{HashedVector, PartitionId, PartitionState, Presence};
 
 use super::View;
 
@@ -14,7 +14,11 @@ pub(crate) enum KnownVector {
     Ours(Arc<PartitionState>),
     /// The writes that this vector covers.
     Other(HashedVector),
+    /// One of the two nodes does not have the partition.
+    Unshared,
 }
+
+static EMPTY: LazyLock<VersionVector> = LazyLock::new(VersionVector::default);
 
 impl KnownVector {
     pub(super) fn new(mut vector: HashedVector, ours: Arc<PartitionState>) -> Self {
@@ -31,6 +35,7 @@ impl KnownVector {
         match self {
             Self::Ours(state) => &state.vector,
             Self::Other(vector) => vector.vector(),
+            Self::Unshared => &EMPTY,
         }
     }
 
@@ -38,16 +43,22 @@ impl KnownVector {
         match self {
             Self::Ours(state) => state.hashed(),
             Self::Other(vector) => vector.clone(),
+            Self::Unshared => HashedVector::default(),
+        }
+    }
+
+    pub(crate) fn hash(&self) -> u128 {
+        match self {
+            Self::Ours(state) => state.vector_hash,
+            Self::Other(vector) => vector.hash(),
+            Self::Unshared => 0,
         }
     }
 
     /// Compares it with our state of the partition.
     pub(super) fn backlog(&self, ours: &PartitionState) -> Backlog {
-        let hash = match self {
-            Self::Ours(state) => state.vector_hash,
-            Self::Other(vector) => vector.hash(),
-        };
-        if hash == ours.vector_hash {
+        let is_shared = !matches!(self, Self::Unshared) && ours.presence == Presence::Present;
+        if !is_shared || self.hash() == ours.vector_hash {
             return Backlog::default();
         }
         Backlog {

@@ -9,7 +9,8 @@
 //! node up to date. `evictions` tracks evicted stores, and `bundles` applies
 //! these rules to bundles. `divergence` and `repair` handle partitions
 //! that differ although they must not. `vector_encoding` encodes vectors for peers. `validate` and
-//! `hello` refuse invalid messages. `docs/protocol.md` is the contract between two engines.
+//! `hello` refuse invalid messages. `shards` moves partitions by a layout.
+//! `docs/protocol.md` is the contract between two engines.
 //!
 //! Invariants: an invalid message changes nothing. Lost, repeated, late or reordered messages only
 //! cost time. All state is bounded by [`EngineConfig`] or by a constant.
@@ -39,6 +40,7 @@ mod repair;
 mod reports;
 mod request;
 mod rules;
+mod shards;
 mod status;
 mod tickets;
 mod topology;

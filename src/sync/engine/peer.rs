@@ -6,11 +6,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
-use grapevine_model::{CommitRecord, Frontier, PARTITIONS, PartitionId, PartitionSummary, Root};
+use grapevine_model::{
+    CommitRecord, Frontier, PARTITIONS, PartitionId, PartitionSet, PartitionSummary, Root,
+};
 use uuid::Uuid;
 
 use super::{
     KnownVector, Now, View, pull_window::PullWindow, reconcile::Reconciliation, relay::RelayState,
+    shards::root_digest,
 };
 
 /// How many peers are remembered after they went down. The one that was silent for longest is
@@ -28,6 +31,8 @@ pub(super) enum PullReason {
     Ahead,
     /// A push of the peer was lost, and a later one has arrived.
     Gap,
+    /// This node owns the partition and lacks it.
+    Bootstrap,
 }
 
 impl PullReason {
@@ -38,6 +43,7 @@ impl PullReason {
             Self::Open => 1,
             Self::Ahead => 2,
             Self::Gap => 3,
+            Self::Bootstrap => 4,
         }
     }
 }
@@ -81,6 +87,8 @@ pub(super) struct Peer {
     pub(super) pending: BTreeMap<PartitionId, PullReason>,
     /// The running pulls, by partition.
     pub(super) pulls: BTreeMap<PartitionId, u64>,
+    /// With a layout, the newest complete pull of each partition on this connection.
+    pub(super) completed: BTreeMap<PartitionId, u64>,
     pub(super) parked: ParkedPushes,
     /// The number of its push records that the store has not committed yet.
     pub(super) pushes_applying: usize,
@@ -108,16 +116,26 @@ impl Peer {
 
     /// Records the peer's root digest. If it equals ours, the peer has the same writes. Returns
     /// true in this case.
-    pub(super) fn record_root(&mut self, root: Root, view: &dyn View) -> bool {
+    pub(super) fn record_root(&mut self, root: Root, view: &dyn View, scope: PartitionSet) -> bool {
         self.root = Some(root);
-        let agrees = root == view.root();
+        let agrees = root == root_digest(view, scope);
         if agrees {
             self.rechecks = 0;
             self.vectors.clear();
-            let ours = |partition| Some(KnownVector::Ours(view.partition(partition)));
+            let ours = |partition| {
+                scope
+                    .contains(partition)
+                    .then(|| KnownVector::Ours(view.partition(partition)))
+            };
             self.vectors.extend(PartitionId::all().map(ours));
         }
         agrees
+    }
+
+    /// Forgets the vectors of the peer. Under another layout, it may have another copy.
+    pub(super) fn forget_vectors(&mut self) {
+        self.vectors.clear();
+        self.cleared.clear();
     }
 
     /// Returns true if a vector of the peer has covered our GC frontier of `partition` since the

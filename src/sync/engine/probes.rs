@@ -35,7 +35,7 @@ impl Engine {
         if let Some(known) = self.peers.up(peer) {
             known.probed_ms = Some(step.now.monotonic_ms);
             known.recheck = false;
-            let root = step.view.root();
+            let root = self.shared_root(step.view, peer);
             step.send(peer, Message::Probe { root });
         }
     }

@@ -1,6 +1,7 @@
 //! Progress: how fast the backlog between this node and each member shrinks.
 
 use grapevine_crdt::ReplicaId;
+use grapevine_model::PartitionSet;
 
 use super::{
     Backlog, BundleLiveness, Now, PeerStatus, View,
@@ -71,12 +72,19 @@ impl Engine {
     /// report.
     fn backlog(&self, view: &dyn View, member: ReplicaId) -> Option<Backlog> {
         let peer = self.peers.get(member).filter(|peer| peer.up);
-        if peer.is_some_and(|peer| peer.root == Some(view.root())) {
+        if peer.is_some_and(|peer| peer.root == Some(self.shared_root(view, member))) {
             return Some(Backlog::default());
         }
         let stored = self.reports.stored.get(&member)?;
         if let Some(vectors) = &stored.vectors {
             return Some(Backlog::new(vectors, view));
+        }
+        if stored.report.shards.is_some() {
+            let outgoing = u64::from(!stored.report.agrees(view));
+            return Some(Backlog {
+                outgoing,
+                incoming: 0,
+            });
         }
         // Only the totals can be compared. The roots differ, so one side lacks something.
         let ours = self
@@ -103,8 +111,13 @@ impl Engine {
         known.dedup();
         known.retain(|replica| Some(*replica) != view.replica());
         let liveness_by_bundles = self.liveness_by_bundles(view);
+        let disputed = self.disputed(view);
         let status = |replica| {
             let mut status = self.status(view, now, replica);
+            let present = self
+                .reported_status(replica)
+                .map_or(PartitionSet::EMPTY, |it| it.present);
+            status.replicas_agree = disputed.intersection(present).is_empty();
             // A connection shows more than an older bundle.
             let is_newer = |liveness: &_| {
                 let BundleLiveness {
@@ -141,7 +154,11 @@ impl Engine {
         PeerStatus {
             replica,
             up: connected.is_some(),
-            agrees: root.or(report.map(|report| report.root)) == Some(view.root()),
+            agrees: match root {
+                Some(root) => root == self.shared_root(view, replica),
+                None => report.is_some_and(|report| report.agrees(view)),
+            },
+            replicas_agree: true,
             poll_seen: our_polls.next().map(|(_, number)| *number),
             has_compared: connected.is_some_and(|peer| peer.has_compared),
             backlog,

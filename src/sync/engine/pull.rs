@@ -12,6 +12,7 @@
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Cursor, DeltaPage, EntityCells, Frontier, HashedVector, Op, PartitionId, PartitionState,
+    Presence, Transition,
 };
 
 use super::{Now, vector_encoding::RequestEncoding};
@@ -51,12 +52,17 @@ struct FinalPage {
 
 /// A running pull.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub(super) struct Pull {
     pub(super) id: u64,
     pub(super) peer: ReplicaId,
     pub(super) partition: PartitionId,
     /// True if this node had no data of the partition when the pull began.
     pub(super) fresh: bool,
+    /// True if it fills a bootstrapping partition.
+    pub(super) is_bootstrap: bool,
+    /// The barrier for the peer's horizon, once all pages have arrived.
+    pub(super) horizon_barrier: Option<u64>,
     /// When the last page was requested.
     pub(super) requested_ms: u64,
     /// The time of that request, or of the last page that the peer had to send before.
@@ -91,6 +97,8 @@ impl Pull {
     ) -> Self {
         Self {
             fresh,
+            is_bootstrap: ours.presence == Presence::Bootstrapping,
+            horizon_barrier: None,
             id,
             peer,
             partition,
@@ -202,7 +210,11 @@ impl Pull {
         Some(Op {
             partition: self.partition,
             entities: page.entities,
-            claim: Claim::Nothing,
+            claim: if self.is_bootstrap {
+                Claim::Transition(Transition::Page)
+            } else {
+                Claim::Nothing
+            },
         })
     }
 
@@ -230,16 +242,18 @@ impl Pull {
             return Action::Wait;
         }
         self.last.take().map_or(Action::Wait, |last| {
-            if last.entities.is_empty() && ours.includes(&last.vector) {
+            if last.entities.is_empty() && ours.includes(&last.vector) && !self.is_bootstrap {
                 return Action::Complete;
             }
             self.claiming = true;
+            let (vector, frontier) = (last.vector, last.frontier);
             let op = Op {
                 partition: self.partition,
                 entities: last.entities,
-                claim: Claim::Absorb {
-                    vector: last.vector,
-                    frontier: last.frontier,
+                claim: if self.is_bootstrap {
+                    Claim::Transition(Transition::Complete { vector, frontier })
+                } else {
+                    Claim::Absorb { vector, frontier }
                 },
             };
             Action::Claim(op, last.announced)

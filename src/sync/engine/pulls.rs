@@ -66,6 +66,19 @@ impl Pulls {
         self.interrupted.remove(&partition);
     }
 
+    pub(super) fn interrupted(&self, partition: PartitionId) -> Option<&Pull> {
+        self.interrupted.get(&partition)
+    }
+
+    /// Returns the pulls that have all pages, and wait for the horizon of their peer.
+    pub(super) fn awaiting_horizon(&self) -> Vec<u64> {
+        let waiting = self
+            .in_flight
+            .values()
+            .filter(|it| it.horizon_barrier.is_some());
+        waiting.map(|pull| pull.id).collect()
+    }
+
     /// Returns a new id for a transfer of any kind.
     pub(super) const fn next_id(&mut self) -> u64 {
         let name = self.next;
@@ -130,6 +143,9 @@ impl Engine {
 
     /// Begins as many of the pending transfers as the limits allow. The peers take turns.
     pub(super) fn start_transfers(&mut self, step: &mut Step<'_>) {
+        if (self.peers.iter_up()).all(|peer| peer.pending.is_empty() && peer.rejoins.is_empty()) {
+            return;
+        }
         self.begin_rejoin(step);
         let mut order = self.peers.all_up();
         let served = self.pulls.last_served;
@@ -173,58 +189,75 @@ impl Engine {
             else {
                 return false;
             };
-            let holds_nothing = self.holds_nothing(step.view, partition);
-            if !self.may_pull(replica, partition, holds_nothing) {
-                continue;
-            }
-            let Some(peer) = self.peers.up(replica) else {
-                return false;
-            };
-            let rejoin = self.rejoin.as_ref();
-            let rejoins = peer.rejoins.contains_key(&partition)
-                || rejoin.is_some_and(|rejoin| rejoin.partition == partition);
-            if rejoins {
-                peer.recheck = true;
-                continue;
-            }
-            let elsewhere = self.pulls.is_pulling(partition);
-            let ours = step.view.partition(partition);
-            // Two pulls into an empty partition could each bring what the other peer has
-            // garbage-collected.
-            let alone = !elsewhere || !ours.vector.is_empty();
-            if !gains(step.view, peer, partition, reason) {
-                continue;
-            }
-            if !alone {
-                peer.recheck = true;
-                continue;
-            }
-            let interrupted = self.pulls.interrupted.remove(&partition);
-            if let Some(mut interrupted) =
-                interrupted.filter(|interrupted| interrupted.peer == replica && !elsewhere)
-            {
-                let id = interrupted.id;
-                interrupted.resume();
-                peer.pulls.insert(partition, id);
-                self.pulls.in_flight.insert(id, interrupted);
-                self.advance_pull(step, id);
+            if self.begin_pull(step, replica, partition, reason) {
                 return true;
             }
-            let fresh = self.holds_nothing(step.view, partition);
-            let id = self.pulls.next_id();
-            let mut pull = Pull::new(id, replica, partition, fresh, &ours, step.now);
-            let Some(peer) = self.peers.up(replica) else {
-                return false;
-            };
-            // A pull that begins because the peer's partition is open does not report ours as open.
-            // Otherwise two nodes with cells that nobody can claim would pull from each other for
-            // ever.
-            pull.encoding.open = ours.unclaimed > 0 && !elsewhere && reason != PullReason::Open;
+        }
+    }
+
+    /// Begins or resumes a pull. Returns false if it is not allowed now, or would bring nothing.
+    pub(super) fn begin_pull(
+        &mut self,
+        step: &mut Step<'_>,
+        replica: ReplicaId,
+        partition: PartitionId,
+        reason: PullReason,
+    ) -> bool {
+        let holds_nothing = self.holds_nothing(step.view, partition);
+        if !self.may_pull(replica, partition, holds_nothing) {
+            return false;
+        }
+        let Some(peer) = self.peers.up(replica) else {
+            return false;
+        };
+        let rejoin = self.rejoin.as_ref();
+        let rejoins = peer.rejoins.contains_key(&partition)
+            || rejoin.is_some_and(|rejoin| rejoin.partition == partition);
+        if rejoins {
+            peer.recheck = true;
+            return false;
+        }
+        let elsewhere = self.pulls.is_pulling(partition);
+        let ours = step.view.partition(partition);
+        // Two pulls into an empty partition could each bring what the other peer has
+        // garbage-collected.
+        let alone = !elsewhere || !ours.vector.is_empty();
+        if !gains(step.view, peer, partition, reason) {
+            return false;
+        }
+        if !alone {
+            peer.recheck = true;
+            return false;
+        }
+        let interrupted = self.pulls.interrupted.remove(&partition);
+        if let Some(mut interrupted) =
+            interrupted.filter(|interrupted| interrupted.peer == replica && !elsewhere)
+        {
+            let id = interrupted.id;
+            interrupted.resume();
             peer.pulls.insert(partition, id);
-            self.pulls.in_flight.insert(id, pull);
-            self.request_page(step, id);
+            self.pulls.in_flight.insert(id, interrupted);
+            self.advance_pull(step, id);
             return true;
         }
+        let fresh = self.holds_nothing(step.view, partition);
+        // A bootstrap has one source, and starts from nothing.
+        if self.shards.is_bootstrapping(partition) && !fresh {
+            return false;
+        }
+        let id = self.pulls.next_id();
+        let mut pull = Pull::new(id, replica, partition, fresh, &ours, step.now);
+        let Some(peer) = self.peers.up(replica) else {
+            return false;
+        };
+        // A pull that begins because the peer's partition is open does not report ours as open.
+        // Otherwise two nodes with cells that nobody can claim would pull from each other for
+        // ever.
+        pull.encoding.open = ours.unclaimed > 0 && !elsewhere && reason != PullReason::Open;
+        peer.pulls.insert(partition, id);
+        self.pulls.in_flight.insert(id, pull);
+        self.request_page(step, id);
+        true
     }
 
     /// Handles a page of a delta.
@@ -276,6 +309,7 @@ impl Engine {
         if lacks && self.config.rules.checks_frontier_of_pulls {
             self.record_vector(step, sender, partition, vector);
             self.give_up(id);
+            self.end_confirmation(step, sender, partition, false);
             return Ok(());
         }
         let op = pull.take(page, vector.clone(), announced);
@@ -316,7 +350,7 @@ impl Engine {
         }
     }
 
-    fn advance_pull(&mut self, step: &mut Step<'_>, id: u64) {
+    pub(super) fn advance_pull(&mut self, step: &mut Step<'_>, id: u64) {
         let Some(pull) = self.pulls.in_flight.get_mut(&id) else {
             return;
         };
@@ -329,6 +363,12 @@ impl Engine {
             self.give_up(id);
             return;
         }
+        if !self.has_horizon(step, id) {
+            return;
+        }
+        let Some(pull) = self.pulls.in_flight.get_mut(&id) else {
+            return;
+        };
         match pull.next_action(&step.view.partition(partition).vector) {
             Action::Wait => {}
             Action::Request => self.request_page(step, id),
@@ -338,6 +378,22 @@ impl Engine {
             Action::Complete => self.completed(step, id, false),
             Action::GiveUp => self.abandon(id),
         }
+    }
+
+    /// Returns false while a pull that takes over a GC frontier waits for the horizon of its peer.
+    fn has_horizon(&mut self, step: &mut Step<'_>, id: u64) -> bool {
+        let needs_horizon = |pull: &Pull| {
+            pull.fresh && (pull.frontier()).is_some_and(|it| self.needs_horizon(pull.partition, it))
+        };
+        let is_needed = self.pulls.in_flight.get(&id).is_some_and(needs_horizon);
+        let Some(pull) = self.pulls.in_flight.get_mut(&id).filter(|_| is_needed) else {
+            return true;
+        };
+        let (peer, barrier) = (
+            pull.peer,
+            *pull.horizon_barrier.get_or_insert(self.pulls.next),
+        );
+        self.fetch_horizon(step, peer, barrier)
     }
 
     /// Requests the next page of a pull, or repeats the last request.
@@ -376,6 +432,7 @@ impl Engine {
         let Some(pull) = self.pulls.in_flight.remove(&id) else {
             return;
         };
+        self.record_complete(pull.peer, pull.partition, id);
         let Some(peer) = self.peers.up(pull.peer) else {
             return;
         };
@@ -483,7 +540,7 @@ impl Engine {
 /// Returns true if a pending pull can still bring something.
 fn gains(view: &dyn View, peer: &Peer, partition: PartitionId, reason: PullReason) -> bool {
     match reason {
-        PullReason::Gap | PullReason::Open => true,
+        PullReason::Gap | PullReason::Open | PullReason::Bootstrap => true,
         PullReason::Ahead => {
             let (ours, theirs) = (view.partition(partition), peer.vector(partition));
             theirs.is_none_or(|theirs| !ours.vector.includes(theirs.vector()))

@@ -11,7 +11,8 @@
 //! depends on nothing that is missing here, its cells are also stored at once, without a claim, like
 //! a page with one entity.
 //!
-//! A stored record is forwarded to the peers that have no link to its writer (`topology`).
+//! A stored record is forwarded to the peers that have no link to its writer (`topology`). With a
+//! layout, that is so only for the partitions of the system.
 
 use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, CommitRecord, Op, Outcome, PartitionId};
@@ -109,7 +110,9 @@ fn apply(
     if !accepts(engine, step, sender, &record) {
         return;
     }
-    if !engine.topology.forwards_to(record.replica).is_empty() {
+    if !engine.shards.is_sharded(partition)
+        && !engine.topology.forwards_to(record.replica).is_empty()
+    {
         let ticket = engine.tickets.next();
         engine.tickets.forwarded.insert(ticket, record.clone());
     }
@@ -121,6 +124,9 @@ fn apply(
 fn accepts(engine: &mut Engine, step: &Step<'_>, sender: ReplicaId, record: &CommitRecord) -> bool {
     let (partition, ours) = (record.partition, step.view.partition(record.partition));
     if !engine.exchanges(sender, partition) || ours.vector.get(record.replica) >= record.upto {
+        return false;
+    }
+    if !engine.takes(sender, partition) {
         return false;
     }
     let Some(peer) = engine.peers.up(sender) else {

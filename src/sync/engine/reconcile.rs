@@ -90,16 +90,15 @@ impl Engine {
         let Some(stored) = stored.filter(|stored| !stored.is_outdated) else {
             return false;
         };
-        if stored.report.root == step.view.root() {
+        if stored.report.agrees(step.view) {
             *state = Reconciliation {
                 checked_ms: state.checked_ms,
                 ..Reconciliation::default()
             };
-            self.record_root(step, replica, step.view.root());
+            self.record_root(step, replica, self.shared_root(step.view, replica));
             return false;
         }
-        let cut = &stored.report.cut;
-        let differs_in_cells = !cut.open().is_empty() || cut.equals(step.view);
+        let differs_in_cells = stored.report.differs_in_cells(step.view);
         let is_suspect = !is_normal
             || stored.vectors.is_none()
             || (differs_in_cells && !stored.report.catching_up);

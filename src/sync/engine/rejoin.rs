@@ -65,9 +65,15 @@ pub(super) struct RejoinSession {
     announced: Timestamp,
     pending_applies: usize,
     is_finishing: bool,
+    /// The barrier for the peer's horizon, once all pages have arrived.
+    pub(super) horizon_barrier: Option<u64>,
 }
 
 impl RejoinSession {
+    pub(super) fn is_from(&self, peer: ReplicaId) -> bool {
+        self.peer == peer
+    }
+
     fn awaits(&self, peer: ReplicaId, (id, page, partition): PageId) -> bool {
         self.is_request_in_flight
             && self.id == id
@@ -176,6 +182,10 @@ impl Engine {
         validate::vector(partition, vector.vector(), step.view)?;
         frontier::check(partition, vector.vector(), &theirs, None)?;
         self.abandon(id);
+        self.end_confirmation(step, sender, partition, false);
+        if partition == PartitionId::checkpoints() && step.view.layout().is_some() {
+            self.forget_rejoined(partition);
+        }
         let ours = step.view.partition(partition);
         let goes_first = vector.vector().includes(&ours.frontier.vector)
             || step.view.replica().is_some_and(|us| us < sender);
@@ -219,7 +229,7 @@ impl Engine {
                         ours.vector.includes(&frontier.vector),
                     ),
                 };
-                if is_over {
+                if is_over || !self.takes(replica, partition) {
                     continue;
                 }
                 self.pulls.forget_interrupted(partition);
@@ -246,6 +256,7 @@ impl Engine {
                     announced: Timestamp::ZERO,
                     pending_applies: 0,
                     is_finishing: false,
+                    horizon_barrier: None,
                 });
                 self.request_state(step);
                 return;
@@ -260,7 +271,11 @@ impl Engine {
             .filter(|peer| !peer.is_unresponsive)?;
         let interrupted = self.interrupted_rejoin.as_ref();
         let interrupted = interrupted.and_then(|it| peer.rejoins.remove_entry(&it.partition));
-        let next = interrupted.or_else(|| peer.rejoins.pop_first())?;
+        // With a layout, the other rejoins wait for the horizon.
+        let checkpoints = self.shards.layout_id().map(|_| PartitionId::checkpoints());
+        let next = interrupted
+            .or_else(|| peer.rejoins.remove_entry(&checkpoints?))
+            .or_else(|| peer.rejoins.pop_first())?;
         peer.recheck = true;
         Some(next)
     }
@@ -372,7 +387,7 @@ impl Engine {
         }
     }
 
-    fn advance_rejoin(&mut self, step: &mut Step<'_>) {
+    pub(super) fn advance_rejoin(&mut self, step: &mut Step<'_>) {
         let Some(rejoin) = &mut self.rejoin else {
             return;
         };
@@ -385,15 +400,44 @@ impl Engine {
             }
             return;
         }
-        if rejoin.pending_applies > 0 {
+        if rejoin.pending_applies > 0 || !self.rejoin_has_horizon(step) {
             return;
         }
+        let Some(rejoin) = &mut self.rejoin else {
+            return;
+        };
         let ours = step.view.partition(rejoin.partition);
         let op = rejoin.claim(&ours.frontier);
         rejoin.is_finishing = true;
         let (id, announced) = (rejoin.id, rejoin.announced);
         let purpose = Purpose::Rejoin(id, rejoin.partition);
         self.apply(step, purpose, op, announced);
+    }
+
+    /// Returns false while the rejoin waits for the horizon of its peer. If the checkpoints have to
+    /// be rejoined for that, it makes room for them, and begins again later.
+    fn rejoin_has_horizon(&mut self, step: &mut Step<'_>) -> bool {
+        let needs_horizon = |rejoin: &RejoinSession| {
+            (rejoin.frontier.as_ref()).is_some_and(|it| self.needs_horizon(rejoin.partition, it))
+        };
+        let is_needed = self.rejoin.as_ref().is_some_and(needs_horizon);
+        let Some(rejoin) = self.rejoin.as_mut().filter(|_| is_needed) else {
+            return true;
+        };
+        let barrier = *rejoin
+            .horizon_barrier
+            .get_or_insert_with(|| self.pulls.next_id());
+        let (replica, checkpoints) = (rejoin.peer, PartitionId::checkpoints());
+        let may_pull = self.may_pull(replica, checkpoints, false);
+        if let Some(peer) = self.peers.up(replica)
+            && (!may_pull || peer.rejoins.contains_key(&checkpoints))
+        {
+            peer.rejoins.entry(checkpoints).or_default();
+            peer.recheck = true;
+            self.rejoin = None;
+            return false;
+        }
+        self.fetch_horizon(step, replica, barrier)
     }
 
     /// Ends a rejoin, successful or not. The received cells stay.

@@ -81,8 +81,9 @@ impl RelayState {
         self.known.retain(|origin, _| retains(*origin));
     }
 
-    fn lacks(&self, report: &Report) -> bool {
-        self.known.get(&report.origin) < Some(&report.serial)
+    /// Returns true if the peer has the report of `origin` with this serial, or a newer one.
+    pub(super) fn has(&self, origin: ReplicaId, serial: u64) -> bool {
+        self.known.get(&origin) >= Some(&serial)
     }
 }
 
@@ -126,9 +127,13 @@ impl Engine {
             relay.due = is_new.then_some(Urgency::Routine);
             let stored = self.reports.stored.values();
             let needed = stored.filter(|stored| {
-                let is_ours = Some(stored.report.origin) == step.view.replica();
-                relay.lacks(&stored.report)
-                    && (is_ours || (!is_new && self.must_relay(step.view, stored, replica)))
+                let Report { origin, serial, .. } = stored.report;
+                !relay.has(origin, serial)
+                    && if Some(origin) == step.view.replica() {
+                        self.needs_report(replica, &relay, origin)
+                    } else {
+                        !is_new && self.must_relay(step.view, stored, replica)
+                    }
             });
             let needed: Vec<&Report> = needed.map(|stored| &stored.report).collect();
             for batch in needed.chunks(MAX_BATCH) {

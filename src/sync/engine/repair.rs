@@ -43,7 +43,7 @@ enum RepairPhase {
 pub(super) struct RepairSession {
     id: u64,
     peer: ReplicaId,
-    partition: PartitionId,
+    pub(super) partition: PartitionId,
     /// The number of requests sent.
     next_page: u32,
     phase: RepairPhase,
@@ -60,6 +60,10 @@ pub(super) struct RepairSession {
 }
 
 impl RepairSession {
+    pub(super) fn is_from(&self, peer: ReplicaId) -> bool {
+        self.peer == peer
+    }
+
     fn awaits(&self, peer: ReplicaId, (id, page, partition): PageId, phase: RepairPhase) -> bool {
         self.phase == phase
             && self.id == id
@@ -149,7 +153,7 @@ impl Engine {
         peer: ReplicaId,
         partition: PartitionId,
     ) {
-        if self.repair.is_some() {
+        if self.repair.is_some() || !self.takes(peer, partition) {
             return;
         }
         let mut repair = RepairSession {

@@ -71,6 +71,7 @@ pub(super) struct Reports {
     pub(super) progress: BTreeMap<ReplicaId, Progress>,
     /// The serial of our newest report.
     serial: u64,
+    /// The time of the newest report that all peers get.
     issued_ms: u64,
     /// Set if our next report must be made at once, and how soon metered peers need it.
     due: Option<Urgency>,
@@ -134,7 +135,9 @@ impl Engine {
             if let Some(peer) = self.peers.up(sender) {
                 peer.relay.record_known(&report);
             }
+            let (origin, status) = (report.origin, self.reported_status(report.origin));
             is_polled |= self.store_report(step, Some(sender), report);
+            self.follow_status(origin, status);
         }
         if is_polled {
             self.update_topology(step);
@@ -182,7 +185,7 @@ impl Engine {
             None if is_full => return false,
             old => old,
         };
-        let mut vectors = new.cut.decode(step.view, &[]);
+        let mut vectors = new.decode(step.view, &[]);
         let (links_changed, old_poll) = match old {
             Some(old) => {
                 if !self.config.rules.replaces_reports {
@@ -193,6 +196,7 @@ impl Engine {
             None => (true, None),
         };
         let (root, poll) = (new.root, new.poll);
+        let agrees = new.shards.is_some().then(|| new.agrees(step.view));
         let stored = StoredReport {
             report: new,
             vectors: vectors.map(Arc::from),
@@ -208,7 +212,13 @@ impl Engine {
             () => Urgency::Routine,
         });
         if from == Some(origin) {
-            self.record_root(step, origin, root);
+            // The root digest in a report with a layout covers other partitions than ours.
+            let shared = || self.shared_root(step.view, origin);
+            if let Some(root) = agrees.map_or(Some(root), |agrees| agrees.then(shared)) {
+                self.record_root(step, origin, root);
+            } else if let Some(peer) = self.peers.up(origin) {
+                peer.root = None;
+            }
         }
         from.is_some() && poll > old_poll
     }
@@ -273,6 +283,8 @@ impl Engine {
         }
         if let Some(urgency) = self.reports.due.or_else(|| self.routine_report(step)) {
             self.issue_report(step, urgency);
+        } else {
+            self.report_to_replicas(step);
         }
         self.relay_reports(step);
         if now_ms >= self.reports.maintenance_ms {
@@ -293,27 +305,40 @@ impl Engine {
         let peers = self.peers.all_up().len() as u64;
         let (urgency, pause_ms) = if self.is_polled() {
             (Urgency::Polled, POLLED_PERIOD_MS.min(period_ms))
+        } else if self.has_new_status(last) {
+            (Urgency::Prompt, POLLED_PERIOD_MS.min(period_ms))
         } else if self.reports.has_pulled {
             (Urgency::Prompt, period_ms)
         } else {
             let crowded_ms = period_ms.saturating_mul(peers) / PEERS_PER_PERIOD;
             (Urgency::Routine, period_ms.max(crowded_ms))
         };
-        let has_changed = || {
-            last.root != step.view.root()
-                || self
-                    .open_polls()
-                    .any(|poll| !last.polls_seen.contains(&poll))
-                || (last.catching_up && !self.is_fetching())
-                || (!last.settled && self.is_settled(step.view))
-                || (self.gc.members().take(MAX_REPORTED)).any(|it| last.cut.entries(it).is_none())
-        };
-        let is_due =
-            age_ms >= self.config.refresh_period_ms || (age_ms >= pause_ms && has_changed());
+        let is_due = age_ms >= self.config.refresh_period_ms
+            || (age_ms >= pause_ms && self.has_news(step, last));
         is_due.then_some(urgency)
     }
 
-    fn issue_report(&mut self, step: &Step<'_>, urgency: Urgency) {
+    /// Returns true if all peers have to hear of a change since our report `last`.
+    pub(super) fn has_news(&self, step: &Step<'_>, last: &Report) -> bool {
+        let age_ms = step.now.monotonic_ms.saturating_sub(self.reports.issued_ms);
+        self.has_writes_for_all(step.view, last, age_ms)
+            || self.has_new_status(last)
+            || (self.open_polls()).any(|poll| !last.polls_seen.contains(&poll))
+            || (last.catching_up && !self.is_fetching())
+            || (!last.settled && self.is_settled(step.view))
+            || (self.gc.members().take(MAX_REPORTED)).any(|it| last.cut.entries(it).is_none())
+    }
+
+    /// Makes a new report for all peers.
+    pub(super) fn issue_report(&mut self, step: &Step<'_>, urgency: Urgency) {
+        if step.view.replica().is_some() {
+            self.make_report(step, urgency);
+            self.reports.issued_ms = step.now.monotonic_ms;
+            self.record_broadcast(step, self.reports.serial);
+        }
+    }
+
+    pub(super) fn make_report(&mut self, step: &Step<'_>, urgency: Urgency) {
         let Some(us) = step.view.replica() else {
             return;
         };
@@ -324,6 +349,11 @@ impl Engine {
         let serial = self.reports.serial.saturating_add(1).max(step.now.unix_ms);
         let plain = Report::new((us, self.config.store), serial, step.view, &members);
         let report = Report {
+            shards: plain.shards.clone().map(|mut shards| {
+                shards.status.releasing =
+                    self.shards.releasing().intersection(shards.status.present);
+                shards
+            }),
             settled: self.is_settled(step.view),
             catching_up: self.is_fetching() && !plain.cut.open().is_empty(),
             links,
@@ -340,7 +370,6 @@ impl Engine {
         };
         self.reports.stored.insert(us, stored);
         self.reports.serial = serial;
-        self.reports.issued_ms = step.now.monotonic_ms;
         self.reports.has_pulled = false;
         let requested = self.reports.due.take();
         self.schedule_relay(requested.map_or(urgency, |requested| requested.max(urgency)));
@@ -355,12 +384,12 @@ impl Engine {
         });
         for (origin, stored) in &mut stored {
             if stored.vectors.is_none() && Some(*origin) != step.view.replica() {
-                let cut = &stored.report.cut;
+                let (report, cut) = (&stored.report, &stored.report.cut);
                 let unknown = self.gc.members().filter(|it| cut.entries(*it).is_none());
                 let unknown: Vec<_> = unknown.collect();
                 let without_them =
-                    || (!unknown.is_empty()).then(|| cut.decode(step.view, &unknown))?;
-                stored.vectors = cut
+                    || (!unknown.is_empty()).then(|| report.decode(step.view, &unknown))?;
+                stored.vectors = report
                     .decode(step.view, &[])
                     .or_else(without_them)
                     .map(Arc::from);

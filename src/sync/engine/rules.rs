@@ -1,4 +1,4 @@
-//! The rules that keep garbage collection and rejoins safe. Each has a name.
+//! The rules that keep garbage collection, rejoins and moves of partitions safe. Each has a name.
 
 macro_rules! rules {
     ($visibility:vis) => {
@@ -32,6 +32,25 @@ macro_rules! rules {
             $visibility rejoins_evicted: bool,
             /// Two evicted stores do not exchange deltas either, whichever members evicted them.
             $visibility keeps_evicted_apart: bool,
+            /// Only a present partition is the source of a bootstrap (invariant 13).
+            $visibility serves_whole_partitions: bool,
+            /// User data is exchanged only under the same layout (14).
+            $visibility compares_layouts: bool,
+            /// A release needs the confirmation of every owner (15).
+            $visibility waits_for_confirmations: bool,
+            /// A confirmation includes unclaimed cells (16).
+            $visibility confirms_unclaimed: bool,
+            /// The store releases only the confirmed state, under the same layout (17).
+            $visibility rechecks_releases: bool,
+            /// An incarnation does not bootstrap a partition that it has released (18).
+            $visibility renews_incarnation: bool,
+            /// Nothing is collected before all members have our layout, and all owners the
+            /// partition (19).
+            $visibility waits_for_owners: bool,
+            /// An evicted store serves no bootstrap, confirms nothing and releases nothing (20).
+            $visibility excludes_evicted_replicas: bool,
+            /// A bootstrap or a rejoin waits for the horizon of its source (21).
+            $visibility waits_for_horizon: bool,
         }
     };
 }
@@ -55,6 +74,15 @@ impl Default for Rules {
             checks_frontier_of_pushes: true,
             rejoins_evicted: true,
             keeps_evicted_apart: true,
+            serves_whole_partitions: true,
+            compares_layouts: true,
+            waits_for_confirmations: true,
+            confirms_unclaimed: true,
+            rechecks_releases: true,
+            renews_incarnation: true,
+            waits_for_owners: true,
+            excludes_evicted_replicas: true,
+            waits_for_horizon: true,
         }
     }
 }

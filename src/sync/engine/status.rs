@@ -15,8 +15,12 @@ pub struct PeerStatus {
     pub up: bool,
     /// The nodes between this node and it, the nearest first. `None` if it is not reachable.
     pub relays: Option<Vec<ReplicaId>>,
-    /// True if the root digest that it last reported equals ours now.
+    /// True if the root digest that it last reported equals ours now. With a layout, only the
+    /// partitions that both nodes have count.
     pub agrees: bool,
+    /// False if another reachable replica of one of its partitions has reported other data. The
+    /// reports of nodes that share no partition with this one are current only during a poll.
+    pub replicas_agree: bool,
     /// The number of our newest poll that it had seen when it last reported.
     pub poll_seen: Option<u64>,
     /// True if it has answered a probe on its present connection.
@@ -60,7 +64,8 @@ pub enum BlockCause {
     Ahead,
     /// It may not know yet that a member was evicted, and could still accept data from that member.
     Unwarned,
-    /// It is reachable, and has lacked writes of this node for a while.
+    /// It is reachable, and has lacked writes of this node for a while. Or it has another layout, or
+    /// has not bootstrapped its partitions yet.
     Behind,
     /// It is this node: it has seeds, but has met no member since its start.
     Unmet,

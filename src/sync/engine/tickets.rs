@@ -28,6 +28,8 @@ pub(super) enum Purpose {
     Rejoin(u64, PartitionId),
     /// Entities that the repair with this id fetched.
     Repair(u64, PartitionId),
+    /// A change of the presence of a partition, other than the end of a pull.
+    Transition(PartitionId),
 }
 
 impl Purpose {
@@ -40,7 +42,8 @@ impl Purpose {
             | Self::Push(_, target)
             | Self::EarlyPush(_, target)
             | Self::StatePage(_, target)
-            | Self::Rejoin(_, target) => target == partition,
+            | Self::Rejoin(_, target)
+            | Self::Transition(target) => target == partition,
             // A repair merges only writes that are already covered, so it adds nothing to an empty
             // partition.
             Self::Repair(..) => false,
@@ -57,7 +60,7 @@ impl Purpose {
             | Self::StatePage(_, target)
             | Self::Rejoin(_, target)
             | Self::Repair(_, target) => target == partition,
-            Self::Push(..) | Self::EarlyPush(..) => false,
+            Self::Push(..) | Self::EarlyPush(..) | Self::Transition(_) => false,
         }
     }
 }
@@ -151,6 +154,7 @@ impl Engine {
                 push::on_applied(self, peer, partition, outcome);
             }
             Some(Purpose::EarlyPush(peer, _)) => push::ended(self, peer),
+            Some(Purpose::Transition(partition)) => self.end_transition(partition),
             None => {}
         }
         self.start_transfers(step);
@@ -159,7 +163,16 @@ impl Engine {
     pub(super) fn on_apply_failed(&mut self, step: &mut Step<'_>, ticket: Ticket) {
         self.tickets.forwarded.remove(&ticket);
         match self.tickets.open.remove(&ticket) {
-            Some(Purpose::Page(pull, _) | Purpose::Claim(pull, _)) => self.abandon(pull),
+            Some(Purpose::Page(pull, partition) | Purpose::Claim(pull, partition)) => {
+                self.abandon(pull);
+                if self.shards.is_bootstrapping(partition) {
+                    self.delay_moves(step);
+                }
+            }
+            Some(Purpose::Transition(partition)) => {
+                self.end_transition(partition);
+                self.delay_moves(step);
+            }
             Some(Purpose::StatePage(rejoin, _) | Purpose::Rejoin(rejoin, _)) => {
                 self.fail_rejoin(step.now, rejoin);
             }

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    CommitRecord, EntityId, Op, Outcome, PartitionId, PartitionState, PartitionSummary, Root,
+    CommitRecord, EntityId, Inventory, Op, Outcome, PartitionId, PartitionState, PartitionSummary,
+    Root, StoredLayout,
 };
 use uuid::Uuid;
 
@@ -96,6 +97,18 @@ pub trait View {
     /// Returns true if the import of a bundle was running just before this view was taken.
     fn is_importing(&self) -> bool {
         false
+    }
+    /// Returns the layout; `None` if the cluster is not sharded.
+    fn layout(&self) -> Option<&Arc<StoredLayout>> {
+        None
+    }
+    /// Returns the partitions by their presence.
+    fn inventory(&self) -> Inventory {
+        Inventory::FULL
+    }
+    /// Returns false if the store takes no new data, for example because its disk is full.
+    fn has_space(&self) -> bool {
+        true
     }
 }
 
@@ -190,6 +203,9 @@ pub enum Command {
     /// A peer has writes of the current incarnation that this node never made. Start a new
     /// incarnation with the next write, but not more often than the store allows.
     NewIncarnation,
+    /// Begin a new incarnation, unless the one with this id has ended already. It has released a
+    /// partition that this node has to bootstrap. May be repeated.
+    RenewIncarnation(ReplicaId),
     /// This node has rejoined every partition since it learned of these evictions. They can be
     /// cleared. May be repeated.
     Returned(BTreeSet<EvictionId>),

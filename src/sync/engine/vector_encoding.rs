@@ -359,6 +359,7 @@ impl Engine {
             if table.is_empty() && !unclaimed {
                 // The peer has no data that this node lacks. It will pull from this node.
                 self.abandon(page_id.0);
+                self.record_complete(sender, partition, page_id.0);
                 self.record_vector(step, sender, partition, HashedVector::default());
                 return Ok(());
             }

@@ -186,7 +186,11 @@ impl ApplySpans {
     pub fn begin(op: &Op) -> Self {
         let brings = match &op.claim {
             Claim::Nothing | Claim::Advance { .. } | Claim::Absorb { .. } => true,
-            Claim::Repair | Claim::Recount | Claim::Collect { .. } | Claim::Rejoin(_) => false,
+            Claim::Repair
+            | Claim::Recount
+            | Claim::Collect { .. }
+            | Claim::Rejoin(_)
+            | Claim::Transition(_) => false,
         };
         let active = collector().filter(|_| brings);
         Self(active.map(|_| (now(), writes_of(op))))

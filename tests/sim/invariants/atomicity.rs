@@ -2,7 +2,7 @@
 //! the digest and the count of unclaimed cells follow from them.
 
 use grapevine_crdt::{ReplicaId, VersionVector};
-use grapevine_model::{Claim, PartitionId};
+use grapevine_model::{Claim, PartitionId, Transition};
 use grapevine_store::CommitGroup;
 
 use super::{Observation, to_check};
@@ -38,7 +38,8 @@ fn issuers(group: &CommitGroup) -> impl Iterator<Item = ReplicaId> {
         | Claim::Absorb { .. }
         | Claim::Repair
         | Claim::Recount
-        | Claim::Collect { .. } => None,
+        | Claim::Collect { .. }
+        | Claim::Transition(_) => None,
     })
 }
 
@@ -46,12 +47,20 @@ fn issuers(group: &CommitGroup) -> impl Iterator<Item = ReplicaId> {
 fn claim(partition: PartitionId, mut vector: VersionVector, group: &CommitGroup) -> VersionVector {
     for op in group.ops.iter().filter(|op| op.partition == partition) {
         match &op.claim {
-            Claim::Nothing | Claim::Repair | Claim::Recount | Claim::Collect { .. } => {}
             Claim::Advance { replica, upto, .. } => vector.advance(*replica, *upto),
             Claim::Absorb {
                 vector: claimed, ..
-            } => vector.join(claimed),
+            }
+            | Claim::Transition(Transition::Complete {
+                vector: claimed, ..
+            }) => vector.join(claimed),
             Claim::Rejoin(rejoin) => vector.join(&rejoin.vector),
+            Claim::Transition(Transition::Release(_)) => vector = VersionVector::default(),
+            Claim::Nothing
+            | Claim::Repair
+            | Claim::Recount
+            | Claim::Collect { .. }
+            | Claim::Transition(_) => {}
         }
     }
     vector

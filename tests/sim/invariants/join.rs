@@ -2,7 +2,7 @@
 //! cell merges.
 
 use grapevine_crdt::{Entity, VersionVector};
-use grapevine_model::{Claim, EntityId, Op};
+use grapevine_model::{Claim, EntityId, Op, Transition};
 use grapevine_store::{CommitGroup, read_entity};
 
 use super::Observation;
@@ -20,7 +20,10 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     for (id, entity) in &before.entities {
         let only_joins = |op: &&Op| {
             op.partition != id.partition()
-                || !matches!(op.claim, Claim::Collect { .. } | Claim::Rejoin(_))
+                || !matches!(
+                    op.claim,
+                    Claim::Collect { .. } | Claim::Rejoin(_) | Claim::Transition(Transition::Purge)
+                )
         };
         if !group.ops.iter().all(|op| only_joins(&op)) {
             continue;
@@ -48,12 +51,20 @@ fn join(id: &EntityId, mut entity: Entity, before: &PriorState, group: &CommitGr
             }
         }
         match &op.claim {
-            Claim::Nothing | Claim::Repair | Claim::Recount | Claim::Collect { .. } => {}
             Claim::Advance { replica, upto, .. } => vector.advance(*replica, *upto),
             Claim::Absorb {
                 vector: claimed, ..
-            } => vector.join(claimed),
+            }
+            | Claim::Transition(Transition::Complete {
+                vector: claimed, ..
+            }) => vector.join(claimed),
             Claim::Rejoin(rejoin) => vector.join(&rejoin.vector),
+            Claim::Transition(Transition::Release(_)) => vector = VersionVector::default(),
+            Claim::Nothing
+            | Claim::Repair
+            | Claim::Recount
+            | Claim::Collect { .. }
+            | Claim::Transition(_) => {}
         }
     }
     entity

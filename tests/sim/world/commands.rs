@@ -37,6 +37,7 @@ impl World {
                 }
                 self.nodes[number].gives_up_incarnation = true;
             }
+            Command::RenewIncarnation(replica) => self.after(1, SimEvent::Renews(number, replica)),
             Command::Returned(by) => {
                 self.print_trace(|| format!("node {number} has returned to {by:?}"));
                 self.nodes[number].returned = by;

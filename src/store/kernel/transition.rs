@@ -1,0 +1,204 @@
+//! Moves a partition to or from this node: the steps of a bootstrap, the release, and the deletion
+//! of the rows.
+//!
+//! Invariants: only a present partition takes local writes and foreign data (13). A release checks
+//! that the layout and the partition are still those that the owners confirmed (17).
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use grapevine_model::{
+    Claim, EntityCells, EntityId, Op, PartitionId, PartitionSet, PartitionState, Presence,
+    ReleaseCondition, Transition,
+};
+
+use super::{
+    ONLY_DELETIONS, WriteBatch,
+    merge::{Source, raise_frontier},
+};
+use crate::{Rows, StoreError, Table, layout};
+
+/// Maximum number of rows of each table that one purge deletes.
+const MAX_PURGED_ROWS: usize = 512;
+
+/// A purge reads no more rows of a table once they have this many bytes.
+const MAX_PURGED_BYTES: usize = 4 * 1024 * 1024;
+
+/// The tables whose keys begin with the partition. The rows of the other two follow from these.
+const PARTITIONED: [Table; 7] = [
+    Table::Entities,
+    Table::Log,
+    Table::Garbage,
+    Table::Remembered,
+    Table::Conflicts,
+    Table::History,
+    Table::Sizes,
+];
+
+impl<R: Rows + ?Sized> WriteBatch<'_, R> {
+    /// Returns [`StoreError::NotReplica`] if the partition does not take the data of `op`.
+    pub(crate) fn admit(&self, op: &Op) -> Result<(), StoreError> {
+        let required = match &op.claim {
+            Claim::Transition(Transition::Page | Transition::Complete { .. }) => {
+                Presence::Bootstrapping
+            }
+            Claim::Transition(
+                Transition::Bootstrap
+                | Transition::Abort
+                | Transition::Release(_)
+                | Transition::Purge,
+            ) => return Ok(()),
+            Claim::Nothing
+            | Claim::Advance { .. }
+            | Claim::Absorb { .. }
+            | Claim::Repair
+            | Claim::Recount
+            | Claim::Collect { .. }
+            | Claim::Rejoin(_) => Presence::Present,
+        };
+        if self.state().partition(op.partition).presence == required {
+            Ok(())
+        } else {
+            Err(StoreError::NotReplica(op.partition))
+        }
+    }
+
+    /// Applies a transition. Returns false if it does not fit the presence of the partition.
+    pub(super) fn transition(
+        &mut self,
+        partition: PartitionId,
+        state: &mut PartitionState,
+        transition: &Transition,
+        entities: &[EntityCells],
+    ) -> Result<bool, StoreError> {
+        match (transition, state.presence) {
+            (Transition::Bootstrap, Presence::Absent) if !self.has_space => {
+                return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
+            }
+            (Transition::Bootstrap, Presence::Absent) => state.presence = Presence::Bootstrapping,
+            // With other limits of the history, a replay has more rows than the purges deleted.
+            (Transition::Bootstrap, Presence::Deleting) if self.source == Source::Wal => {
+                while self.has_rows(partition)? {
+                    self.purge(partition)?;
+                }
+                state.presence = Presence::Bootstrapping;
+            }
+            (Transition::Page, Presence::Bootstrapping) => {
+                return self.merge_all(partition, &state.clone(), state, entities, None);
+            }
+            (Transition::Complete { vector, frontier }, Presence::Bootstrapping) => {
+                let before = state.clone();
+                self.claim(partition, state, vector)?;
+                raise_frontier(state, frontier);
+                self.merge_all(partition, &before, state, entities, None)?;
+                state.presence = Presence::Present;
+            }
+            (Transition::Release(condition), Presence::Present)
+                if self.may_release(partition, *condition) =>
+            {
+                self.make_absent(partition, state)?;
+            }
+            (Transition::Abort, Presence::Bootstrapping) => self.make_absent(partition, state)?,
+            (Transition::Purge, Presence::Deleting) => {
+                self.purge(partition)?;
+                self.make_absent(partition, state)?;
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn may_release(&self, partition: PartitionId, condition: Option<ReleaseCondition>) -> bool {
+        let current = self.state().layout().map(|stored| ReleaseCondition {
+            layout: stored.id,
+            steps: self.state().partition(partition).steps,
+        });
+        let holds = self.source == Source::Wal || condition.is_none() || condition == current;
+        holds && PartitionSet::USER.contains(partition)
+    }
+
+    fn make_absent(
+        &self,
+        partition: PartitionId,
+        state: &mut PartitionState,
+    ) -> Result<(), StoreError> {
+        let presence = if self.has_rows(partition)? {
+            Presence::Deleting
+        } else {
+            Presence::Absent
+        };
+        *state = PartitionState {
+            presence,
+            steps: state.steps,
+            ..PartitionState::default()
+        };
+        Ok(())
+    }
+
+    fn has_rows(&self, partition: PartitionId) -> Result<bool, StoreError> {
+        for table in PARTITIONED {
+            if !self.first_rows(table, partition, 1)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn first_rows(
+        &self,
+        table: Table,
+        partition: PartitionId,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let end = layout::partition_end(partition);
+        self.scan(table, &[partition.get()], false, &end, &mut |key, row| {
+            rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
+            bytes += row.len();
+            if rows.len() < limit && bytes < MAX_PURGED_BYTES {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        Ok(rows)
+    }
+
+    /// Deletes the first rows of the partition in each table.
+    fn purge(&mut self, partition: PartitionId) -> Result<(), StoreError> {
+        for table in PARTITIONED {
+            for (key, row) in self.first_rows(table, partition, MAX_PURGED_ROWS)? {
+                if table == Table::History {
+                    self.forget_version(key, layout::history_time(&row));
+                    continue;
+                }
+                if table == Table::Entities
+                    && let Ok(id) = layout::parse_entity_key(&key)
+                    && self.schema.is_indexed(&id)
+                {
+                    for index_row in self.index_rows(&id, &row)? {
+                        self.put(Table::Search, index_row, None);
+                    }
+                }
+                self.put(table, key, None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the rows of an entity in the search index. For a damaged one, it scans the index.
+    fn index_rows(&self, id: &EntityId, row: &[u8]) -> Result<Vec<Bytes>, StoreError> {
+        if let Some(stored) = layout::decode_sound(id, row)? {
+            let rows = self.schema.index_rows(id, &stored.entity);
+            return Ok(rows.into_iter().collect());
+        }
+        let mut rows = Vec::new();
+        self.scan(Table::Search, &[], false, &[], &mut |key, _| {
+            if self.schema.indexed_entity(key).as_ref() == Some(id) {
+                rows.push(Bytes::copy_from_slice(key));
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(rows)
+    }
+}

@@ -1,0 +1,85 @@
+//! Barriers: waits until this node has all that a peer has of a partition now.
+//!
+//! A complete pull brings every cell of its server, also those that no vector covers. So a barrier
+//! is passed when a pull is complete that began after it. Pulls have rising ids, and a barrier is the
+//! id of the next one.
+
+use grapevine_crdt::ReplicaId;
+use grapevine_model::{Frontier, PartitionId};
+
+use crate::engine::{
+    core::{Engine, Step},
+    peer::PullReason,
+};
+
+impl Engine {
+    /// Records that the pull with this id has brought all that a peer has of a partition.
+    pub(in crate::engine) fn record_complete(
+        &mut self,
+        replica: ReplicaId,
+        partition: PartitionId,
+        id: u64,
+    ) {
+        if self.shards.layout.is_some()
+            && let Some(peer) = self.peers.up(replica)
+        {
+            peer.completed.insert(partition, id);
+            self.shards.wake();
+        }
+    }
+
+    pub(super) fn has_passed(
+        &self,
+        replica: ReplicaId,
+        partition: PartitionId,
+        barrier: u64,
+    ) -> bool {
+        let completed = self
+            .peers
+            .get(replica)
+            .and_then(|it| it.completed.get(&partition));
+        completed.is_some_and(|id| *id >= barrier)
+    }
+
+    /// Returns true if taking over this GC frontier has to wait for the horizon of its source
+    /// (invariant 21). A source that has collected nothing lacks no tombstone.
+    pub(in crate::engine) fn needs_horizon(
+        &self,
+        partition: PartitionId,
+        frontier: &Frontier,
+    ) -> bool {
+        self.config.rules.waits_for_horizon
+            && self.shards.is_sharded(partition)
+            && !frontier.is_empty()
+    }
+
+    /// Returns true if this node has the horizon that a peer had at `barrier`. If not, it pulls the
+    /// checkpoints. That pull is outside the limits, which the waiting pulls may fill.
+    pub(in crate::engine) fn fetch_horizon(
+        &mut self,
+        step: &mut Step<'_>,
+        replica: ReplicaId,
+        barrier: u64,
+    ) -> bool {
+        let checkpoints = PartitionId::checkpoints();
+        if self.has_passed(replica, checkpoints, barrier) {
+            return true;
+        }
+        let peer = self.peers.up(replica);
+        if peer.is_some_and(|peer| !peer.is_unresponsive && !peer.pulls.contains_key(&checkpoints))
+        {
+            self.begin_pull(step, replica, checkpoints, PullReason::Gap);
+        }
+        false
+    }
+
+    /// Lets the transfers go on that wait for a horizon.
+    pub(super) fn resume_after_horizons(&mut self, step: &mut Step<'_>) {
+        for id in self.pulls.awaiting_horizon() {
+            self.advance_pull(step, id);
+        }
+        if (self.rejoin.as_ref()).is_some_and(|rejoin| rejoin.horizon_barrier.is_some()) {
+            self.advance_rejoin(step);
+        }
+    }
+}

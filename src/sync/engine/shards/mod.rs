@@ -1,0 +1,261 @@
+//! Sharding: with a layout, a node has only some partitions of user data, and partitions move.
+//!
+//! `scope` decides which partitions two nodes exchange, and `announcements` who gets which report.
+//! `bootstrap` copies the partitions that this node owns and lacks. `release` drops those that it
+//! has and does not own, and `confirmation` is the owner's side of that. Both wait for a pull of
+//! `barrier`. `docs/rebalancing.md` has the protocol and the invariants 13 to 21.
+//!
+//! Invariant: the layout and the presence of partitions come from the store. So this node acts on,
+//! and reports, only what is durable.
+
+mod announcements;
+mod barrier;
+mod bootstrap;
+mod confirmation;
+mod release;
+mod scope;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use grapevine_crdt::{ReplicaId, Timestamp};
+use grapevine_model::{
+    Claim, Inventory, LayoutId, Op, PartitionId, PartitionSet, StoredLayout, Transition,
+};
+use uuid::Uuid;
+
+pub(super) use self::scope::root_digest;
+use self::{announcements::Broadcast, confirmation::Confirmation, release::Release};
+use super::{
+    core::{Engine, Step},
+    tickets::Purpose,
+};
+use crate::ShardStatus;
+
+/// No bootstrap or purge begins for this long after the store refused one, in milliseconds.
+const MOVE_RETRY_MS: u64 = 5_000;
+
+/// The state of sharding.
+#[derive(Debug)]
+pub(super) struct Shards {
+    layout: Option<Arc<StoredLayout>>,
+    /// The partitions of each store that owns any.
+    owned: BTreeMap<Uuid, PartitionSet>,
+    inventory: Inventory,
+    /// True if the store had no layout at the last step.
+    was_unsharded: bool,
+    /// True if a move may be able to go on.
+    is_due: bool,
+    /// Counts the changes of the statuses and of the peers.
+    version: u64,
+    /// The partitions with a transition that waits for the store.
+    committing: PartitionSet,
+    /// No bootstrap or purge begins before this time.
+    retry_ms: u64,
+    releases: BTreeMap<PartitionId, Release>,
+    /// The keys of `releases`.
+    releasing: PartitionSet,
+    /// After a release has failed, the earliest time of the next one.
+    postponed: BTreeMap<PartitionId, u64>,
+    /// For each released partition, our incarnation at that time if it had written there.
+    released_by: BTreeMap<PartitionId, ReplicaId>,
+    /// The releases of peers that wait for this node; at most one for each peer and partition.
+    confirmations: BTreeMap<(ReplicaId, PartitionId), Confirmation>,
+    broadcast: Broadcast,
+}
+
+impl Default for Shards {
+    fn default() -> Self {
+        Self {
+            layout: None,
+            owned: BTreeMap::new(),
+            inventory: Inventory::FULL,
+            was_unsharded: false,
+            is_due: false,
+            version: 0,
+            committing: PartitionSet::EMPTY,
+            retry_ms: 0,
+            releases: BTreeMap::new(),
+            releasing: PartitionSet::EMPTY,
+            postponed: BTreeMap::new(),
+            released_by: BTreeMap::new(),
+            confirmations: BTreeMap::new(),
+            broadcast: Broadcast::default(),
+        }
+    }
+}
+
+impl Shards {
+    pub(super) fn layout_id(&self) -> Option<LayoutId> {
+        self.layout.as_ref().map(|stored| stored.id)
+    }
+
+    /// Returns true if a layout decides which nodes have the partition.
+    pub(super) const fn is_sharded(&self, partition: PartitionId) -> bool {
+        self.layout.is_some() && PartitionSet::USER.contains(partition)
+    }
+
+    pub(super) fn owned_by(&self, store: Uuid) -> PartitionSet {
+        self.owned.get(&store).copied().unwrap_or_default()
+    }
+
+    pub(super) const fn is_bootstrapping(&self, partition: PartitionId) -> bool {
+        self.inventory.bootstrapping.contains(partition)
+    }
+
+    pub(super) const fn releasing(&self) -> PartitionSet {
+        self.releasing
+    }
+
+    /// Lets the moves go on at the end of this step.
+    pub(super) const fn wake(&mut self) {
+        self.is_due = true;
+    }
+
+    const fn record_change(&mut self) {
+        self.version += 1;
+        self.is_due = true;
+    }
+}
+
+impl Engine {
+    /// Returns the status of this node; `None` without a layout.
+    #[must_use]
+    pub fn shard_status(&self) -> Option<ShardStatus> {
+        let Shards {
+            inventory,
+            releasing,
+            ..
+        } = self.shards;
+        Some(ShardStatus::new(
+            self.shards.layout_id()?,
+            inventory,
+            releasing,
+        ))
+    }
+
+    /// Returns the last reported status of each other store, also of those that are down.
+    #[must_use]
+    pub fn shard_statuses(&self) -> BTreeMap<Uuid, ShardStatus> {
+        let mut reports: Vec<_> = self.reports.stored.values().map(|it| &it.report).collect();
+        reports.retain(|report| report.store != self.config.store);
+        reports.sort_by_key(|report| (self.peers.is_up(report.origin), report.serial));
+        let statuses = reports.into_iter();
+        let statuses = statuses.filter_map(|it| Some((it.store, it.shards.as_ref()?.status)));
+        statuses.collect()
+    }
+
+    /// Returns a number that rises whenever a status changes, or a peer comes or goes.
+    #[must_use]
+    pub const fn shards_version(&self) -> u64 {
+        self.shards.version
+    }
+
+    /// Takes the layout and the presence of the partitions from the store. Each step begins so.
+    pub(super) fn follow_store(&mut self, step: &mut Step<'_>) {
+        let inventory = step.view.inventory();
+        if inventory != self.shards.inventory {
+            let gained = inventory.present.difference(self.shards.inventory.present);
+            self.shards.inventory = inventory;
+            self.shards.record_change();
+            self.share(step, gained);
+        }
+        let stored = step.view.layout();
+        if stored.map(|stored| stored.id) != self.shards.layout_id() {
+            self.change_layout(step, stored.cloned());
+        }
+        self.shards.was_unsharded = stored.is_none();
+    }
+
+    fn change_layout(&mut self, step: &mut Step<'_>, stored: Option<Arc<StoredLayout>>) {
+        let layout = stored.as_ref().map(|stored| Arc::clone(&stored.layout));
+        self.shards.layout = stored;
+        self.shards.owned.clear();
+        for partition in PartitionSet::USER.iter() {
+            for owner in layout.iter().flat_map(|layout| layout.owners(partition)) {
+                let owned = self.shards.owned.entry(owner.store).or_default();
+                owned.insert(partition);
+            }
+            self.pulls.forget_interrupted(partition);
+            self.forget_interrupted_rejoin(partition);
+        }
+        self.cancel_releases(PartitionSet::ALL);
+        self.shards.postponed.clear();
+        self.shards.confirmations.clear();
+        self.shards.record_change();
+        let peers = self.peers.all_up();
+        for peer in &peers {
+            self.change_scope(*peer, true);
+        }
+        let is_outside = layout.is_some_and(|it| it.member(self.config.store).is_none());
+        if self.shards.was_unsharded && is_outside {
+            self.release_empty(step);
+        }
+        self.announce(step, &peers);
+    }
+
+    /// Lets all moves go on, if one may be able to. Each step ends so.
+    pub(super) fn move_partitions(&mut self, step: &mut Step<'_>) {
+        // Before the member list is read, any store may be evicted.
+        let is_due = std::mem::take(&mut self.shards.is_due);
+        if !is_due || self.shards.layout.is_none() || !self.gc.has_member_list() {
+            return;
+        }
+        self.advance_confirmations(step);
+        self.resume_after_horizons(step);
+        self.advance_releases(step);
+        self.advance_bootstraps(step);
+        self.purge(step);
+        self.rejoin_unshared(step);
+        self.start_transfers(step);
+    }
+
+    /// Forgets all that depends on the connection to a peer (invariant 15).
+    pub(super) fn forget_moves(&mut self, peer: ReplicaId) {
+        (self.shards.confirmations).retain(|(releaser, _), _| *releaser != peer);
+        for release in self.shards.releases.values_mut() {
+            release.restart();
+        }
+        self.shards.record_change();
+    }
+
+    fn commit_transition(
+        &mut self,
+        step: &mut Step<'_>,
+        partition: PartitionId,
+        transition: Transition,
+    ) {
+        self.shards.committing.insert(partition);
+        let op = Op {
+            partition,
+            entities: Vec::new(),
+            claim: Claim::Transition(transition),
+        };
+        self.apply(step, Purpose::Transition(partition), op, Timestamp::ZERO);
+    }
+
+    /// Handles the end of a transition. The store shows its result.
+    pub(super) fn end_transition(&mut self, partition: PartitionId) {
+        self.shards.committing.remove(partition);
+        self.cancel_releases(partition.into());
+        self.shards.wake();
+    }
+
+    /// Pauses the moves after the store refused a step of one.
+    pub(super) const fn delay_moves(&mut self, step: &Step<'_>) {
+        self.shards.retry_ms = step.now.monotonic_ms.saturating_add(MOVE_RETRY_MS);
+    }
+
+    /// Deletes more rows of a released partition, one operation at a time. A partition that waits
+    /// for its bootstrap goes first.
+    fn purge(&mut self, step: &mut Step<'_>) {
+        let deleting = self.shards.inventory.deleting;
+        let is_running = !deleting.intersection(self.shards.committing).is_empty();
+        if deleting.is_empty() || is_running || step.now.monotonic_ms < self.shards.retry_ms {
+            return;
+        }
+        let urgent = deleting.intersection(self.shards.owned_by(self.config.store));
+        if let Some(partition) = urgent.iter().chain(deleting.iter()).next() {
+            self.commit_transition(step, partition, Transition::Purge);
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! The scope of sync with a peer: the partitions that both nodes have, under the same layout.
+//!
+//! Invariant 14: nodes with different layouts exchange only the partitions of the system. A layout
+//! only rises, and a node reports only a durable one. So a node that gets a request has at least the
+//! layout under which the request was made.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use grapevine_crdt::ReplicaId;
+use grapevine_model::{CommitRecord, PARTITIONS, PartitionId, PartitionSet, Root, root_term};
+use uuid::Uuid;
+
+use crate::{
+    ShardStatus,
+    engine::{
+        Command, View,
+        core::{Engine, Step},
+    },
+    shard_report::ShortSummary,
+};
+
+/// Returns the root digest over some partitions.
+pub(in crate::engine) fn root_digest(view: &dyn View, partitions: PartitionSet) -> Root {
+    if partitions == PartitionSet::ALL {
+        return view.root();
+    }
+    let terms = partitions.iter().map(|id| root_term(id, view.summary(id)));
+    Root(terms.fold(0, u128::wrapping_add))
+}
+
+impl Engine {
+    /// Returns the status that a node has reported since it connected.
+    pub(in crate::engine) fn reported_status(&self, replica: ReplicaId) -> Option<ShardStatus> {
+        let stored = self.reports.stored.get(&replica);
+        let report = &stored.filter(|stored| !stored.is_outdated)?.report;
+        Some(report.shards.as_ref()?.status)
+    }
+
+    /// Returns the status of a node that has our layout.
+    pub(super) fn matching_status(&self, replica: ReplicaId) -> Option<ShardStatus> {
+        let ours = self.shards.layout_id()?;
+        let status = self.reported_status(replica);
+        status.filter(|status| status.layout == ours || !self.config.rules.compares_layouts)
+    }
+
+    /// Returns true if the store is evicted, and so takes no part in moves (invariant 20).
+    pub(super) fn is_excluded(&self, store: Uuid) -> bool {
+        self.config.rules.excludes_evicted_replicas && self.evictions.is_evicted(store)
+    }
+
+    fn is_unsharded(&self, replica: ReplicaId) -> bool {
+        self.shards.layout.is_none() && self.reported_status(replica).is_none()
+    }
+
+    /// Returns the partitions that this node and a peer compare.
+    pub(in crate::engine) fn scope(&self, replica: ReplicaId) -> PartitionSet {
+        let present = self.shards.inventory.present;
+        if self.is_unsharded(replica) {
+            return present;
+        }
+        // An evicted store does not rejoin user data from another one.
+        let are_evicted = self.is_excluded(self.config.store)
+            && (self.peers.get(replica)).is_some_and(|peer| self.is_excluded(peer.store));
+        let status = self.matching_status(replica).filter(|_| !are_evicted);
+        let theirs = status.map_or(PartitionSet::EMPTY, |status| status.present);
+        theirs.intersection(present).union(PartitionSet::SYSTEM)
+    }
+
+    /// Returns the root digest over the partitions that this node and a peer compare.
+    pub(in crate::engine) fn shared_root(&self, view: &dyn View, replica: ReplicaId) -> Root {
+        root_digest(view, self.scope(replica))
+    }
+
+    /// Returns true if this node takes data of a present partition from a peer.
+    pub(in crate::engine) fn takes(&self, replica: ReplicaId, partition: PartitionId) -> bool {
+        self.scope(replica).contains(partition) && !self.shards.releasing.contains(partition)
+    }
+
+    /// Returns true if this node answers a peer's request for data of a partition. A peer that gets
+    /// no response learns the reason from our report, or from the member list.
+    pub(in crate::engine) fn serves(&self, replica: ReplicaId, partition: PartitionId) -> bool {
+        let is_whole = self.shards.inventory.present.contains(partition)
+            || !self.config.rules.serves_whole_partitions;
+        let has_our_layout =
+            || self.matching_status(replica).is_some() && !self.is_excluded(self.config.store);
+        PartitionSet::SYSTEM.contains(partition)
+            || (is_whole && (self.is_unsharded(replica) || has_our_layout()))
+    }
+
+    /// Pushes local writes to the peers that have their partitions.
+    pub(in crate::engine) fn push(&self, step: &mut Step<'_>, records: Arc<[CommitRecord]>) {
+        let peers = self.peers.all_up();
+        if peers.is_empty() || records.is_empty() {
+            return;
+        }
+        if self.shards.layout.is_none() {
+            step.commands.push(Command::Push(peers, records));
+            return;
+        }
+        let written: PartitionSet = records.iter().map(|record| record.partition).collect();
+        let mut receivers: BTreeMap<PartitionSet, Vec<ReplicaId>> = BTreeMap::new();
+        for peer in peers {
+            let status = self.matching_status(peer);
+            let theirs = status.map_or(PartitionSet::EMPTY, |it| {
+                it.present.difference(it.releasing)
+            });
+            let partitions = theirs.union(PartitionSet::SYSTEM).intersection(written);
+            if !partitions.is_empty() {
+                receivers.entry(partitions).or_default().push(peer);
+            }
+        }
+        for (partitions, peers) in receivers {
+            let records = if partitions == written {
+                Arc::clone(&records)
+            } else {
+                let selected = records
+                    .iter()
+                    .filter(|it| partitions.contains(it.partition));
+                selected.cloned().collect()
+            };
+            step.commands.push(Command::Push(peers, records));
+        }
+    }
+
+    /// Handles a report of a node that had the status `before`.
+    pub(in crate::engine) fn follow_status(
+        &mut self,
+        origin: ReplicaId,
+        before: Option<ShardStatus>,
+    ) {
+        let status = self.reported_status(origin);
+        if status == before {
+            return;
+        }
+        self.shards.record_change();
+        let layout = |status: Option<ShardStatus>| status.map(|status| status.layout);
+        self.change_scope(origin, layout(status) != layout(before));
+    }
+
+    /// Ends the transfers from a peer that are out of scope, and compares the others again. Pushes
+    /// were not exchanged for a partition that enters the scope.
+    pub(super) fn change_scope(&mut self, replica: ReplicaId, has_new_layout: bool) {
+        let scope = self.scope(replica);
+        let sources = self.bootstrap_source(replica);
+        let Some(peer) = self.peers.up(replica) else {
+            return;
+        };
+        if has_new_layout {
+            peer.forget_vectors();
+        }
+        (peer.recheck, peer.rechecks) = (true, 0);
+        let pulls = peer.pulls.iter();
+        let ended = pulls.filter(|(partition, _)| !scope.union(sources).contains(**partition));
+        for id in ended.map(|(_, id)| *id).collect::<Vec<_>>() {
+            self.abandon(id);
+        }
+        self.rejoin
+            .take_if(|it| it.is_from(replica) && !scope.contains(it.partition));
+        self.repair
+            .take_if(|it| it.is_from(replica) && !scope.contains(it.partition));
+        self.divergences.retain(replica, scope);
+    }
+
+    /// Begins to compare partitions that have become present with their other replicas.
+    pub(super) fn share(&mut self, step: &Step<'_>, gained: PartitionSet) {
+        for (origin, stored) in &mut self.reports.stored {
+            let theirs = stored.report.shards.as_ref().map(|it| it.status.present);
+            if theirs.is_some_and(|theirs| !theirs.intersection(gained).is_empty()) {
+                stored.vectors = stored.report.decode(step.view, &[]).map(Arc::from);
+                if let Some(peer) = self.peers.up(*origin) {
+                    (peer.recheck, peer.rechecks) = (true, 0);
+                }
+            }
+        }
+    }
+
+    /// Returns the partitions whose reachable replicas differ, by their last reports.
+    pub(in crate::engine) fn disputed(&self, view: &dyn View) -> PartitionSet {
+        let mut disputed = PartitionSet::EMPTY;
+        if self.shards.layout.is_none() {
+            return disputed;
+        }
+        let mut first: Vec<Option<ShortSummary>> = vec![None; PARTITIONS];
+        for partition in view.inventory().present.iter() {
+            first[partition.index()] = Some(view.summary(partition).into());
+        }
+        let reachable = self.topology.reachable();
+        let reports =
+            reachable.filter_map(|it| self.reports.stored.get(&it)?.report.shards.as_ref());
+        for (partition, summary) in reports.flat_map(crate::ShardReport::summaries) {
+            if *first[partition.index()].get_or_insert(summary) != summary {
+                disputed.insert(partition);
+            }
+        }
+        disputed
+    }
+
+    /// Returns the partitions that `nodes` have or bootstrap. Returns `None` unless all have
+    /// reported under our layout.
+    pub(super) fn stored_by(&self, nodes: impl Iterator<Item = ReplicaId>) -> Option<PartitionSet> {
+        let mut statuses = nodes.map(|node| self.matching_status(node));
+        statuses.try_fold(PartitionSet::EMPTY, |stored, status| {
+            Some(stored.union(status?.present).union(status?.bootstrapping))
+        })
+    }
+
+    /// In an evicted store, counts the partitions as rejoined that it lacks, or that all members
+    /// lack that are not evicted (invariant 20).
+    pub(super) fn rejoin_unshared(&mut self, step: &mut Step<'_>) {
+        let member_list = PartitionId::member_list();
+        if !self.has_rejoined_since_eviction(member_list) || !self.is_settled(step.view) {
+            return;
+        }
+        let is_source = |node: &ReplicaId| {
+            let store = self.reports.stored.get(node).map(|it| it.report.store);
+            Some(*node) != step.view.replica()
+                && !store.is_some_and(|it| self.evictions.is_evicted(it))
+        };
+        let others = self.gc.members().chain(self.topology.reachable());
+        let elsewhere = self.stored_by(others.filter(is_source));
+        let awaited =
+            (self.shards.inventory.present).intersection(elsewhere.unwrap_or(PartitionSet::ALL));
+        for partition in PartitionSet::USER.difference(awaited).iter() {
+            if !self.has_rejoined_since_eviction(partition) {
+                self.returned(step, partition);
+            }
+        }
+    }
+}
