@@ -45,7 +45,7 @@ pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
 pub use sealed_datagram::is_sealed_datagram;
-pub use shard_map::{ShardMap, ShardNode};
+pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
 pub use tcp_fallback::{Carrier, TcpFallback};
 pub use view::{
     Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Health,

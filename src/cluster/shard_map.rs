@@ -5,6 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use grapevine_model::{Layout, LayoutId, PartitionId, PartitionSet};
 use uuid::Uuid;
 
+/// The error of a metered node in a cluster with a layout.
+pub const METERED_WITH_LAYOUT: &str = "this node has a metered link, but its cluster is sharded and \
+    needs direct links between all members; set `link` to `normal`, or remove the node";
+
 /// The state of one member, as this node last heard of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardNode {

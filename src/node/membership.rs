@@ -9,8 +9,8 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Eviction, Gossip, GossipPeer, MAX_EVICTIONS, Member, MemberList, MemberListError,
-    MemberListSnapshot,
+    Eviction, Gossip, GossipPeer, MAX_EVICTIONS, METERED_WITH_LAYOUT, Member, MemberList,
+    MemberListError, MemberListSnapshot,
     driver::{Driver, MemberListRead},
 };
 use grapevine_crdt::{ReplicaId, VersionVector};
@@ -94,6 +94,12 @@ impl Membership {
             tokio::select! {
                 () = stopping.cancelled() => return,
                 _ = ticks.tick() => {}
+            }
+            if self.ourselves.metered
+                && self.driver.shards().borrow().is_some()
+                && let Some(repeated) = self.warnings.due(METERED_WITH_LAYOUT)
+            {
+                tracing::error!(repeated, "{METERED_WITH_LAYOUT}");
             }
             if let Err(error) = self.round(&mut last_read, started.elapsed()).await {
                 // On a full disk, this fails in every round.

@@ -209,7 +209,7 @@ impl Service {
     }
 
     /// Checks whether this node should get requests. This needs no access token.
-    pub fn readiness(&self) -> Result<[HealthCheck; 5], ServiceError> {
+    pub fn readiness(&self) -> Result<[HealthCheck; 6], ServiceError> {
         let probe = EntityId::new(Collection::Members, PROBE_KEY);
         let read = self
             .store
@@ -224,6 +224,7 @@ impl Service {
             ("reads", read.err().map(|error| error.to_string())),
             ("writes", self.store.write_fault()),
             ("caught_up", self.cluster.catching_up()),
+            ("link", self.router.link_fault()),
             ("clock", clock.or_else(|| self.cluster.times_fault())),
         ])
     }

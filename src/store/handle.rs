@@ -1,6 +1,6 @@
 //! The handle through which the layers above use the store.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc, time::Duration};
 
 use grapevine_crdt::{FieldCell, ReplicaId, Timestamp};
 use grapevine_model::{CommitRecord, EntityId, Op};
@@ -188,11 +188,16 @@ impl Store {
         (length(WAL), length(DATA))
     }
 
-    /// Returns the free space of the store's file system in bytes; `None` if it cannot be read.
+    /// Returns the disk space of `data.redb` plus the free space of its file system, in bytes; `None`
+    /// if they cannot be read.
     #[must_use]
-    pub fn free_bytes(&self) -> Option<u64> {
+    pub fn capacity_bytes(&self) -> Option<u64> {
+        const BLOCK_BYTES: u64 = 512;
         let disk = rustix::fs::statvfs(&self.inner.directory).ok()?;
-        Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+        // The file is sparse, so its length says too much.
+        let blocks = self.inner.directory.join(DATA).metadata().ok()?.blocks();
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        Some(free.saturating_add(blocks * BLOCK_BYTES))
     }
 
     /// Returns true if the store was closed, or its threads have ended. It accepts no more writes.

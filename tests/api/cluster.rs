@@ -220,6 +220,7 @@ async fn health_is_reported() {
         "reads",
         "writes",
         "caught_up",
+        "link",
         "clock",
     ] {
         assert_eq!(ready["checks"][check], json!({"ok": true, "reason": null}));

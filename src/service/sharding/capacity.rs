@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use grapevine_cluster::Route;
-use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_model::{LayoutId, PartitionId, PartitionSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Call, CallKind};
@@ -21,12 +21,12 @@ pub(super) struct CapacityCall;
 pub(super) struct Capacity {
     /// The partitions of user data that it has in full.
     pub(super) present: PartitionSet,
+    /// The layout that it has stored.
+    pub(super) layout: Option<LayoutId>,
     /// The bytes of the rows of each partition, by its last census; empty before the first one.
     row_bytes: Vec<u64>,
-    /// The size of its data file.
-    file_bytes: u64,
-    /// The free space of its file system; `None` if that is not known.
-    free_bytes: Option<u64>,
+    /// The space that its data file has or can get; `None` if that is not known.
+    total_bytes: Option<u64>,
     /// The reason why it refuses writes, if it does.
     pub(super) write_fault: Option<String>,
     /// The names of the members that it reaches only through others.
@@ -47,10 +47,7 @@ impl Capacity {
             .present
             .iter()
             .map(|partition| self.disk_bytes(partition));
-        let reusable = self
-            .file_bytes
-            .saturating_sub(used.fold(0, u64::saturating_add));
-        Some(self.free_bytes?.saturating_add(reusable))
+        Some(used.fold(self.total_bytes?, u64::saturating_sub))
     }
 }
 
@@ -64,9 +61,9 @@ impl Call for CapacityCall {
         let present = service.store.snapshot().state().present();
         Ok(Capacity {
             present: present.intersection(PartitionSet::USER),
+            layout: service.stored_layout()?.map(|(id, _)| id),
             row_bytes: service.cluster.partition_bytes(),
-            file_bytes: service.store.file_bytes().1,
-            free_bytes: service.store.free_bytes(),
+            total_bytes: service.store.capacity_bytes(),
             write_fault: service.store.write_fault(),
             relayed: relayed.map(|member| member.name).collect(),
         })

@@ -8,15 +8,19 @@ use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_api::{MemberMoves, RebalanceBody, RebalancePlan};
 use grapevine_cluster::{Member, MemberList, Route};
-use grapevine_model::{Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, Role};
-use tokio::time::{Instant, timeout, timeout_at};
+use grapevine_model::{
+    Layout, LayoutId, LayoutMember, PartitionId, PartitionSet, PlacementError, Role,
+};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use uuid::Uuid;
 
 use super::capacity::{CAPACITY_TIMEOUT, Capacity, CapacityCall};
 use crate::{Caller, Service, ServiceError, long_read};
 
-/// The longest wait until the shard map of this node shows the layout that it has stored.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest wait until a stored layout is on all members, or in the shard map of this node.
+const LAYOUT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between two surveys during that wait.
+const SURVEY_PERIOD: Duration = Duration::from_millis(100);
 const BYTES_PER_MIB: u64 = 1 << 20;
 
 /// All members, by name, each with its response.
@@ -84,11 +88,11 @@ impl Service {
         body: &RebalanceBody,
         leaving: Option<Uuid>,
     ) -> Result<RebalancePlan, ServiceError> {
-        let mut survey = self.survey().await?;
+        let mut survey = self.survey_under_layout().await?;
         let mut lost = lost_partitions(&survey);
         if !lost.is_empty() {
             // A partition may have moved between two responses. Its new owner shows it now.
-            survey = self.survey().await?;
+            survey = self.survey_under_layout().await?;
             lost = lost.intersection(lost_partitions(&survey));
         }
         for (member, _) in survey
@@ -97,8 +101,7 @@ impl Service {
         {
             member.weight = 0;
         }
-        let entity = self.store.snapshot().entity(&Layout::entity_id())?;
-        let previous = entity.and_then(|entity| Some(Layout::from_entity(&entity)?.1));
+        let previous = self.stored_layout()?.map(|(_, layout)| layout);
         let mut layout = place(&survey, body.replication_factor, previous.clone()).await?;
         layout.accepted_loss = lost;
         let mut plan = plan(&survey, &layout);
@@ -113,6 +116,30 @@ impl Service {
             plan.applied = true;
         }
         Ok(plan)
+    }
+
+    pub(super) fn stored_layout(&self) -> Result<Option<(LayoutId, Layout)>, ServiceError> {
+        let entity = self.store.snapshot().entity(&Layout::entity_id())?;
+        Ok(entity.as_ref().and_then(Layout::from_entity))
+    }
+
+    /// Asks all members until they have the layout of this node. Without it, a new node would
+    /// report its empty partitions as replicas.
+    async fn survey_under_layout(&self) -> Result<Survey, ServiceError> {
+        let deadline = Instant::now() + LAYOUT_TIMEOUT;
+        loop {
+            let survey = self.survey().await?;
+            let id = self.stored_layout()?.map(|(id, _)| id);
+            let Some((member, _)) = survey.iter().find(|(_, it)| it.layout != id) else {
+                return Ok(survey);
+            };
+            if Instant::now() >= deadline {
+                let name = &member.name;
+                let detail = format!("the member {name} has another layout; try again later");
+                return Err(refusal(detail));
+            }
+            sleep(SURVEY_PERIOD).await;
+        }
     }
 
     /// Asks all members. Fails unless each of them has a direct link to every other.
@@ -154,7 +181,7 @@ impl Service {
         let mut maps = self.router.changes();
         let published = maps.wait_for(|map| map.as_ref().is_some_and(|map| map.id.time >= time));
         // The layout is durable, so the request has succeeded in any case.
-        let _late = timeout(PUBLISH_TIMEOUT, published).await;
+        let _late = timeout(LAYOUT_TIMEOUT, published).await;
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_cluster::{
-    ShardMap,
+    METERED_WITH_LAYOUT, ShardMap,
     calls::{CallClient, CallError, Callee, Channel},
     driver::Driver,
 };
@@ -78,13 +78,22 @@ impl Router {
         Ok(routes)
     }
 
+    /// Returns the reason why this node cannot take part in its sharded cluster, if there is one.
+    pub(crate) fn link_fault(&self) -> Option<String> {
+        let is_metered = self.client.as_ref().is_some_and(CallClient::is_metered);
+        (is_metered && self.is_sharded()).then(|| METERED_WITH_LAYOUT.to_owned())
+    }
+
     /// Returns the error for a partition that no replica serves. It names the owners.
     pub(crate) fn no_replica(&self, partition: PartitionId) -> ServiceError {
+        if let Some(fault) = self.link_fault() {
+            return ServiceError::NoReplica(fault);
+        }
         let map = self.map();
         let owners = map.iter().flat_map(|map| map.layout.owners(partition));
         let names: Vec<&str> = owners.map(|owner| owner.name.as_str()).collect();
         ServiceError::NoReplica(format!(
-            "no replica of partition {partition} can be reached; its owners are {}",
+            "no replica of partition {partition} can be reached over a direct link; its owners are {}",
             names.join(", ")
         ))
     }

@@ -6,7 +6,8 @@ use grapevine_model::Layout;
 use grapevine_node::Node;
 
 use crate::support::{
-    nodes::{Site, close, nobody, sees_alive, start},
+    client::NodeClient,
+    nodes::{Site, close, nobody, sees_alive, start, url},
     wait::until,
 };
 
@@ -72,4 +73,28 @@ async fn a_rebalance_names_a_member_that_only_a_relay_reaches() {
     sees_alive(&east, &["east", "home", "west"]).await;
     assert_refused(&east, Some(1), "the member west has no direct link").await;
     close(vec![east, west, home]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_metered_node_that_joins_a_sharded_cluster_is_not_ready_and_says_why() {
+    let site = Site::new();
+    let home = site.start("home", &[]).await;
+    let body = RebalanceBody {
+        replication_factor: Some(1),
+        ..RebalanceBody::default()
+    };
+    home.handle()
+        .rebalance(&body)
+        .await
+        .expect("one node can own everything");
+    let mut config = site.config("ship", &[&home]);
+    config.link = LinkKind::Metered;
+    let ship = start(config).await;
+    let client = NodeClient::new(url(&ship));
+    until("the reason", async || match client.get("/readyz").await {
+        Err(error) if error.0.contains("its cluster is sharded") => Ok(()),
+        other => Err(other),
+    })
+    .await;
+    close(vec![ship, home]).await;
 }
