@@ -114,10 +114,25 @@ const PICTURES = /** @type {const} */ ([
   ["data", "maps/id/ship%2Fnorthern-light", { width: 1000, height: 680 }],
   ["topics", "topics/id/bridge", { width: 1000, height: 420 }],
   ["cluster", "cluster", { width: 1000, height: 680, colorScheme: "dark" }],
+  ["layout", "cluster", { width: 1000, height: 520 }],
 ]);
 
 /** The steps before each screenshot. @type {Record<string, (page: import("playwright-core").Page) => Promise<void>>} */
 const STEPS = {
+  // The last picture, because the cluster stays sharded.
+  async layout(page) {
+    const secret = await page.evaluate(() => localStorage.getItem("token") ?? "");
+    const grapevine = new Grapevine({ nodes: cluster.nodes[0].url, token: secret });
+    await Promise.all(["node-4", "node-5"].map((name) => cluster.add(name)));
+    await until(async () => (await grapevine.cluster.layout()).members.length === 5, "the nodes have joined");
+    const rebalance = () => grapevine.request("POST", "/v1/cluster/rebalance", { json: { replication_factor: 3 } });
+    await until(() => rebalance().catch(() => false), "the layout is stored");
+    await page.getByText("All copies have the same data").waitFor({ timeout: 60_000 });
+    await page
+      .getByText(/\d leaving/)
+      .first()
+      .waitFor({ state: "detached" });
+  },
   async selection(page) {
     for (const index of [1, 3, 4]) await page.locator("[data-check]").nth(index).click();
     await page.getByText("3 selected").waitFor();

@@ -3,7 +3,7 @@ import { GrapevineError } from "./error.js";
 import { idempotent, MIN_BACKOFF_MS, path, sleep } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
-/** @import { AccessToken, ClusterStatus, Lease, Member, Page, Paging } from "./types.js" */
+/** @import { AccessToken, ClusterLayout, ClusterStatus, Lease, Member, Page, Paging } from "./types.js" */
 
 /** The nodes. */
 export class Cluster {
@@ -15,6 +15,10 @@ export class Cluster {
   /** @returns {Promise<ClusterStatus>} */
   status() {
     return this.#client.request("GET", "/v1/cluster");
+  }
+  /** The partitions of each member. @returns {Promise<ClusterLayout>} */
+  layout() {
+    return this.#client.request("GET", "/v1/cluster/layout");
   }
   /**
    * Waits until all members have the same data as the node that responds, for at most `wait`

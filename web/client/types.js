@@ -152,10 +152,20 @@
  *   remaining_ms: number | null, stalled: boolean }} Member
  */
 /**
+ * @typedef {{ replication_factor: number, moving: number, under_replicated: number,
+ *   unreachable: number }} ShardingStatus
+ * @typedef {{ name: string, zone: string, weight: number, local: boolean, alive: boolean,
+ *   owns: number[], primaries: number, has: number[], bootstrapping: number[], blocks: null |
+ *   "removed" | "down" | "evicted" | "old_layout" | "cannot_write" }} MemberPartitions
+ * @typedef {{ sharding: ShardingStatus | null, settled: boolean, outdated: boolean,
+ *   members: MemberPartitions[], backup: string[] }} ClusterLayout
+ */
+/**
  * @typedef {object} ClusterStatus
  * @property {{ name: string, cluster: string, replica: string | null, http: string, peer: string,
  *   root: string, clock_fault: string | null, uptime_ms: number, version: string }} node
  * @property {Member[]} members
+ * @property {ShardingStatus | null} sharding
  * @property {{ name: string, address: string, reason: string, offset_ms: number | null,
  *   since: string }[]} refused
  * @property {{ name: string, replicas: string[] }[]} namesakes

@@ -16,6 +16,7 @@ const NESTED = [
   "lazy_views/contact_photo",
   "lazy_views/history",
   "lazy_views/import",
+  "lazy_views/layout",
   "vendor/qr",
 ];
 /** The paths of the modules that are loaded on demand. */

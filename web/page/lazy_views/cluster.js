@@ -4,6 +4,7 @@ import { grapevine, mayManage } from "../data.js";
 import { formatAgo, formatDuration, formatNumber, formatSize, t } from "../texts.js";
 import { Ago, ask, Failure, html, useAction, useData } from "../ui.js";
 import { useRef } from "../vendor/hooks.js";
+import { Layout } from "./layout.js";
 
 /** @typedef {import("../../client/client.js").ClusterStatus} ClusterStatus */
 /** @typedef {import("../../client/client.js").Member} Member */
@@ -16,28 +17,31 @@ export default function ClusterView() {
   const { data, error, reload } = useData(() => grapevine.cluster.status(), [], { everyMs: REFRESH_MS });
   const { run, error: failure } = useAction();
   if (!data) return html`<div class="page"><${Failure} error=${error} /></div>`;
-  const { node, members } = data;
+  const { node, members, sharding } = data;
   const away = members.filter(({ alive }) => !alive).length;
   const late = members.filter(({ alive, agrees }) => alive && !agrees).length;
-  const state = away ? t.cluster.away(away) : late ? t.cluster.catchingUp(late) : t.cluster.agree(members.length);
+  const trouble =
+    (away && t.cluster.away(away)) || (sharding && shardingTrouble(sharding)) || (late && t.cluster.catchingUp(late));
+  const state = trouble || (sharding ? t.layout.agree : t.cluster.agree(members.length));
   const remove = async (/** @type {Member} */ member) => {
     const question = t.cluster.confirmRemove(member.name);
-    if (await ask(question, { help: t.cluster.confirmRemoveHelp, yes: t.cluster.remove }))
-      await grapevine.cluster.remove(member.replica).then(reload);
+    const help = sharding ? t.layout.confirmRemoveHelp : t.cluster.confirmRemoveHelp;
+    if (await ask(question, { help, yes: t.cluster.remove })) await grapevine.cluster.remove(member.replica).then(reload);
   };
   return html`<div class="page">
     <h1>${node.cluster}</h1>
-    <p class=${`summary ${away || late ? "waiting" : "online"}`}><span class="dot"></span>${state}</p>
-    ${away > 0 && html`<p class="muted">${t.cluster.awayHelp}</p>`}
+    <p class=${`summary ${trouble ? "waiting" : "online"}`}><span class="dot"></span>${state}</p>
+    ${away > 0 && !sharding?.unreachable && html`<p class="muted">${t.cluster.awayHelp}</p>`}
     <${Failure} error=${error ?? failure} />
     <${Problems} status=${data} />
+    ${sharding && html`<${Layout} />`}
     <div class="scroll-x" tabindex="0" role="region" aria-label=${t.cluster.members}>
       <table class="members">
         <thead>
           <tr>
             <th scope="col">${t.cluster.node}</th>
             <th scope="col">${t.cluster.state}</th>
-            <th scope="col">${t.cluster.data}</th>
+            <th scope="col">${sharding ? t.layout.shared : t.cluster.data}</th>
             <th scope="col" class="number" title=${t.cluster.lagHelp}>${t.cluster.lag}</th>
             <th scope="col" class="number" title=${t.cluster.missingHelp}>${t.cluster.missing}</th>
             <th scope="col" class="number">${t.cluster.traffic}</th>
@@ -55,6 +59,12 @@ export default function ClusterView() {
     <${Garbage} collection=${data.collection} />
     <${Leases} />
   </div>`;
+}
+
+/** @param {NonNullable<ClusterStatus["sharding"]>} sharding */
+function shardingTrouble({ moving, under_replicated, unreachable }) {
+  if (unreachable || under_replicated) return t.layout.incomplete;
+  return moving > 0 && t.layout.moving(moving);
 }
 
 /** @param {{ member: Member, isHere: boolean, remove: () => void }} properties */
@@ -107,8 +117,10 @@ async function diskOf(http) {
 }
 
 /** @param {{ status: ClusterStatus }} properties */
-function Problems({ status: { node, members, refused, namesakes, alarms } }) {
+function Problems({ status: { node, members, sharding, refused, namesakes, alarms } }) {
   const problems = [
+    sharding?.unreachable && t.layout.unreachable(sharding.unreachable),
+    sharding?.under_replicated && t.layout.underReplicated(sharding.under_replicated),
     node.clock_fault && `${t.cluster.clockFault}: ${node.clock_fault}`,
     ...members.filter(({ stalled }) => stalled).map(({ name }) => t.cluster.stalledWith(name)),
     ...namesakes.map(({ name }) => t.cluster.namesakes(name)),

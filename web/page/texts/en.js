@@ -1,6 +1,7 @@
 // The texts of the page in English. `vi.js` has the same names.
 const edits = (/** @type {number} */ n) => (n === 1 ? "1 edit" : `${n.toLocaleString("en")} edits`);
 const contacts = (/** @type {number} */ n) => (n === 1 ? "1 contact" : `${n.toLocaleString("en")} contacts`);
+const partitions = (/** @type {number} */ n) => (n === 1 ? "1 partition" : `${n} partitions`);
 
 export default {
   nav: {
@@ -406,6 +407,31 @@ export default {
     remove: "Remove",
     confirmRemove: (/** @type {string} */ name) => `Remove ${name} from the cluster?`,
     confirmRemoveHelp: "Do this if the node will not come back. If it does, it joins again and keeps its edits.",
+  },
+  layout: {
+    title: "Partitions",
+    help: (/** @type {number} */ n, /** @type {number} */ copies) =>
+      `The data is split into ${n} partitions. Copies of each: ${copies}.`,
+    agree: "All copies have the same data.",
+    incomplete: "Some copies are missing.",
+    shared: "Shared data",
+    moving: (/** @type {number} */ n) => `Moving: ${partitions(n)}.`,
+    unreachable: (/** @type {number} */ n) =>
+      `No copy of ${partitions(n)} can be reached. Their data and all lists are unavailable.`,
+    underReplicated: (/** @type {number} */ n) => `Too few copies of ${partitions(n)} can be reached.`,
+    outdated: "The nodes have changed. To spread the data again, run",
+    stored: "stored",
+    arriving: "arriving",
+    leaving: "leaving",
+    none: "no partitions",
+    blocks: {
+      removed: "was removed",
+      down: "is away",
+      evicted: "is joining again",
+      old_layout: "does not know the new layout yet",
+      cannot_write: "cannot write",
+    },
+    confirmRemoveHelp: "Do this if the node will not come back. Data that only this node has is lost. Rebalance afterwards.",
   },
   access: {
     open: "Access is open",

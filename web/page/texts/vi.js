@@ -406,6 +406,31 @@ export default {
     confirmRemove: (name) => `Gỡ ${name} khỏi cụm máy?`,
     confirmRemoveHelp: "Hãy làm việc này nếu nút sẽ không trở lại. Nếu trở lại, nó sẽ tham gia lại và giữ các thay đổi của mình.",
   },
+  layout: {
+    title: "Phân vùng",
+    help: (n, copies) => `Dữ liệu được chia thành ${n} phân vùng. Mỗi phân vùng có ${copies} bản sao.`,
+    agree: "Tất cả bản sao đều có cùng dữ liệu.",
+    incomplete: "Đang thiếu một số bản sao.",
+    shared: "Dữ liệu chung",
+    moving: (n) => `Đang di chuyển ${n} phân vùng.`,
+    unreachable: (n) =>
+      `Không kết nối được với bản sao nào của ${n} phân vùng. Dữ liệu của chúng và mọi danh sách đều không dùng được.`,
+    underReplicated: (n) => `${n} phân vùng không có đủ bản sao kết nối được.`,
+    outdated: "Các nút đã thay đổi. Để phân bổ lại dữ liệu, hãy chạy",
+    stored: "đã lưu",
+    arriving: "đang đến",
+    leaving: "đang rời đi",
+    none: "không có phân vùng nào",
+    blocks: {
+      removed: "đã bị gỡ",
+      down: "đang vắng mặt",
+      evicted: "đang tham gia lại",
+      old_layout: "chưa biết cách phân bổ mới",
+      cannot_write: "không ghi được",
+    },
+    confirmRemoveHelp:
+      "Hãy làm vậy nếu nút sẽ không trở lại. Dữ liệu chỉ có trên nút này sẽ mất. Sau đó hãy phân bổ lại dữ liệu.",
+  },
   access: {
     open: "Truy cập đang mở",
     openHelp:
