@@ -13,7 +13,7 @@ use crate::support::{
     cluster::{all_agree, same_bytes},
     process::{lines_of, wait},
     program::{error_message, grapevine, run, signal},
-    wait::DEADLINE,
+    wait::{DEADLINE, until},
 };
 
 /// A running `grapevine dev`. It is killed when dropped.
@@ -26,10 +26,15 @@ struct DevProcess {
 impl DevProcess {
     /// Starts the process and waits for the last line of its first output.
     fn start(data: &Path) -> Self {
+        Self::start_with(data, &[])
+    }
+
+    fn start_with(data: &Path, flags: &[&str]) -> Self {
         let mut child = grapevine()
             .args(["dev", "--http-port", "0", "--peer-port", "0"])
             .args(["--redis-port", "0", "--data"])
             .arg(data)
+            .args(flags)
             .stdout(Stdio::piped())
             .spawn()
             .expect("the program can be run");
@@ -213,4 +218,23 @@ fn ports_above_65535_are_refused() {
     for part in ["--http-port", "65534", "0 to 65533 with 3 nodes"] {
         assert!(stderr.contains(part), "no {part:?} in {stderr:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dev_with_a_replication_factor_is_sharded() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let flags = ["--nodes", "2", "--replication-factor", "1"];
+    let dev = DevProcess::start_with(directory.path(), &flags);
+    let nodes = dev.clients();
+    let layout = until("a settled layout", async || {
+        let layout = nodes[0]
+            .get("/v1/cluster/layout")
+            .await
+            .map_err(|it| it.0)?;
+        (layout["settled"] == true)
+            .then(|| layout.clone())
+            .ok_or(layout.to_string())
+    })
+    .await;
+    assert_eq!(layout["backup"], serde_json::json!(["node-1", "node-2"]));
 }

@@ -162,10 +162,10 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
 }
 
 /// A small file system of its own, if this machine allows it.
-struct SmallDisk(PathBuf);
+pub(crate) struct SmallDisk(pub(crate) PathBuf);
 
 impl SmallDisk {
-    fn mount(at: &Path, mebibytes: usize) -> Option<Self> {
+    pub(crate) fn mount(at: &Path, mebibytes: usize) -> Option<Self> {
         fs::create_dir_all(at).expect("the directory can be made");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "tmpfs"])

@@ -26,6 +26,7 @@ mod metrics;
 mod nemesis;
 mod offline;
 mod positions;
+mod rebalance;
 mod recount;
 mod replace;
 mod secrets;

@@ -14,6 +14,7 @@ mod network;
 mod operator;
 mod port;
 mod schedule;
+mod sharding;
 mod site;
 mod workers;
 

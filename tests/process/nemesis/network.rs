@@ -20,8 +20,10 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// The number of nodes.
+/// The number of nodes that the schedules of faults know.
 pub(crate) const NODES: usize = 5;
+/// The number of ports of the switch.
+pub(crate) const MAX_NODES: usize = 8;
 
 /// The largest payload of a UDP datagram, and two bytes for the sender and the receiver.
 pub(crate) const MAX_DATAGRAM_BYTES: usize = 65_507 + 2;
@@ -52,11 +54,11 @@ pub(crate) struct Link {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Conditions {
     /// The links, by sender and receiver.
-    pub(crate) links: [[Link; NODES]; NODES],
+    pub(crate) links: [[Link; MAX_NODES]; MAX_NODES],
     /// Nodes whose answers to clients are cut off.
-    pub(crate) mute: [bool; NODES],
+    pub(crate) mute: [bool; MAX_NODES],
     /// How often the connections of each node have been reset.
-    pub(crate) resets: [u64; NODES],
+    pub(crate) resets: [u64; MAX_NODES],
 }
 
 /// The switch. Dropping it closes all connections.
@@ -101,7 +103,7 @@ impl Network {
             conditions.subscribe(),
         ));
         let mut http = Vec::new();
-        for node in 0..NODES {
+        for node in 0..MAX_NODES {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
             http.push(format!(
                 "http://{}",
@@ -142,7 +144,7 @@ async fn connect_peers(
                 return;
             }
             let (from, to) = (usize::from(header[1]), usize::from(header[2]));
-            if from >= NODES || to >= NODES {
+            if from >= MAX_NODES || to >= MAX_NODES {
                 return;
             }
             let began = conditions.borrow().resets;
@@ -232,7 +234,7 @@ async fn pass_datagrams(
             continue;
         };
         let (from, to) = (usize::from(from), usize::from(to));
-        if from >= NODES || to >= NODES {
+        if from >= MAX_NODES || to >= MAX_NODES {
             continue;
         }
         let link = conditions.borrow().links[from][to];

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::network::{
-    HEADER_BYTES, MAX_DATAGRAM_BYTES, NODES, TO_HTTP, TO_PEER, port_datagram, port_stream,
+    HEADER_BYTES, MAX_DATAGRAM_BYTES, MAX_NODES, TO_HTTP, TO_PEER, port_datagram, port_stream,
     switch_datagram, switch_stream,
 };
 
@@ -55,7 +55,7 @@ pub(crate) async fn run() {
     let datagrams = UnixDatagram::bind(port_datagram(&directory, node)).expect("the path is free");
     let datagrams = Arc::new(datagrams);
     let mut sockets = Vec::new();
-    for other in 0..NODES {
+    for other in 0..MAX_NODES {
         if other == node {
             sockets.push(None);
             continue;

@@ -5,7 +5,7 @@ use std::{ops::Range, time::Duration};
 
 use rand::{RngExt, SeedableRng as _, rngs::StdRng};
 
-use super::network::{Conditions, Link, NODES};
+use super::network::{Conditions, Link, MAX_NODES, NODES};
 
 /// A fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ pub(crate) fn process_of(fault: Fault) -> Option<usize> {
 }
 
 /// Returns the state of the network under these faults.
-pub(crate) fn conditions(faults: &[Fault], resets: [u64; NODES]) -> Conditions {
+pub(crate) fn conditions(faults: &[Fault], resets: [u64; MAX_NODES]) -> Conditions {
     let mut conditions = Conditions {
         resets,
         ..Conditions::default()
@@ -179,7 +179,7 @@ pub(crate) fn may_be_unreachable(
         .iter()
         .filter(|it| it.begins < during.end && it.ends > during.start);
     let active: Vec<Fault> = active.map(|it| it.fault).collect();
-    let links = conditions(&active, [0; NODES]).links;
+    let links = conditions(&active, [0; MAX_NODES]).links;
     let is_bad = |link: Link| link.cut || link.loss > 0 || link.delay_ms > 150;
     let interrupts = |fault: &Fault| {
         process_of(*fault) == Some(writer)

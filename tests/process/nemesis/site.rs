@@ -2,13 +2,14 @@
 
 use std::{
     env, fs,
-    path::{Path, PathBuf},
+    ops::Range,
+    path::Path,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
 use super::{
-    network::{NODES, Network, port_datagram},
+    network::{MAX_NODES, NODES, Network, port_datagram},
     port::{DIRECTORY, NODE, http_address, peer_address},
     schedule::{Fault, ScheduledFault, conditions},
 };
@@ -34,13 +35,15 @@ pub(crate) struct Site {
     dead: Vec<Option<Start>>,
     ports: Vec<Port>,
     network: Network,
-    resets: [u64; NODES],
+    resets: [u64; MAX_NODES],
 }
 
 /// A namespace, with the process that is its network. Dropping it kills the process.
 #[derive(Debug)]
-struct Port {
+pub(crate) struct Port {
     child: Child,
+    isolation: Isolation,
+    node: usize,
 }
 
 impl Isolation {
@@ -72,6 +75,45 @@ impl Isolation {
     }
 }
 
+impl Port {
+    pub(crate) async fn start(isolation: Isolation, directory: &Path, node: usize) -> Self {
+        let child = Command::new("unshare")
+            .args(isolation.unshare())
+            .args(["sh", "-c", "ip link set lo up && exec \"$@\"", "sh"])
+            .arg(env::current_exe().expect("a process has a program"))
+            .args(["--ignored", "--exact", "nemesis::the_port_of_a_node"])
+            .env(DIRECTORY, directory)
+            .env(NODE, node.to_string())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("`unshare` exists");
+        let port = Self {
+            child,
+            isolation,
+            node,
+        };
+        let socket = port_datagram(directory, node);
+        until("port of a node", async || {
+            if socket.exists() { Ok(()) } else { Err("none") }
+        })
+        .await;
+        port
+    }
+
+    /// Returns how to start the node of this port, with its data in `directory`.
+    pub(crate) fn node(&self, directory: &Path, seeds: Range<usize>) -> Start {
+        let seeds = seeds.filter(|seed| *seed != self.node);
+        let seeds: Vec<_> = seeds.map(|it| peer_address(it).to_string()).collect();
+        Start {
+            http: http_address(self.node).to_string(),
+            peer: peer_address(self.node).to_string(),
+            prelude: Some(self.isolation.enter(self.child.id())),
+            ..Start::new(&format!("node{}", self.node), directory, &seeds)
+        }
+    }
+}
+
 impl Drop for Port {
     fn drop(&mut self) {
         let _ended_before = self.child.kill();
@@ -88,32 +130,9 @@ impl Site {
         let mut ports = Vec::new();
         let mut nodes = Vec::new();
         for node in 0..NODES {
-            let child = Command::new("unshare")
-                .args(isolation.unshare())
-                .args(["sh", "-c", "ip link set lo up && exec \"$@\"", "sh"])
-                .arg(env::current_exe().expect("a process has a program"))
-                .args(["--ignored", "--exact", "nemesis::the_port_of_a_node"])
-                .env(DIRECTORY, directory)
-                .env(NODE, node.to_string())
-                .stdin(Stdio::piped())
-                .stdout(Stdio::null())
-                .spawn()
-                .expect("`unshare` exists");
-            let port = Port { child };
-            let socket = port_datagram(directory, node);
-            until("port of a node", async || {
-                if socket.exists() { Ok(()) } else { Err("none") }
-            })
-            .await;
-            let others = (0..NODES).filter(|other| *other != node);
-            let seeds: Vec<_> = others
-                .map(|other| peer_address(other).to_string())
-                .collect();
-            let mut start = Start::new(&format!("node{node}"), directory, &seeds);
-            start.http = http_address(node).to_string();
-            start.peer = peer_address(node).to_string();
+            let port = Port::start(isolation, directory, node).await;
+            let mut start = port.node(directory, 0..NODES);
             start.more = vec!["--cluster-secret-file".into(), secret.clone().into()];
-            start.prelude = Some(isolation.enter(port.child.id()));
             nodes.push(Some(run_node(start).await));
             ports.push(port);
         }
@@ -122,13 +141,13 @@ impl Site {
             dead: vec![None; NODES],
             ports,
             network,
-            resets: [0; NODES],
+            resets: [0; MAX_NODES],
         }
     }
 
     /// The HTTP address of each node, for clients.
     pub(crate) fn http(&self) -> &[String] {
-        self.network.http()
+        &self.network.http()[..NODES]
     }
 
     /// Runs all planned faults, and returns after `length`.
@@ -219,35 +238,36 @@ impl Site {
     pub(crate) fn close(mut self) -> Vec<String> {
         let mut wrong = Vec::new();
         for process in self.nodes.iter_mut().filter_map(Option::take) {
-            let start = process.terminate();
-            let log = log_beside(&start.data);
-            let log = fs::read_to_string(&log).expect("a node logs");
-            let alarms = log.lines().filter(|line| {
-                line.contains("panicked")
-                    || line.contains("ERROR")
-                    || line.contains("\"level\":\"error\"")
-            });
-            wrong.extend(alarms.map(|line| format!("{} logged {line}", start.name)));
-            let output = run(grapevine().arg("verify").arg("--data").arg(&start.data));
-            if !output.status.success() {
-                let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-                wrong.push(format!(
-                    "{}: {stdout}{}",
-                    start.name,
-                    error_message(&output)
-                ));
-            }
+            wrong.extend(stop_and_verify(process));
         }
         self.ports.clear();
         wrong
     }
 }
 
-async fn run_node(start: Start) -> NodeProcess {
+pub(crate) async fn run_node(start: Start) -> NodeProcess {
     let started = tokio::task::spawn_blocking(|| NodeProcess::start(start)).await;
     started.expect("a node starts")
 }
 
-fn log_beside(data: &Path) -> PathBuf {
-    data.with_extension("log")
+/// Stops a node. Returns the errors in its log and in its closed store.
+pub(crate) fn stop_and_verify(process: NodeProcess) -> Vec<String> {
+    let start = process.terminate();
+    let log = fs::read_to_string(start.data.with_extension("log")).expect("a node logs");
+    let alarms = log.lines().filter(|line| {
+        line.contains("panicked") || line.contains("ERROR") || line.contains("\"level\":\"error\"")
+    });
+    let mut wrong: Vec<_> = alarms
+        .map(|line| format!("{} logged {line}", start.name))
+        .collect();
+    let output = run(grapevine().arg("verify").arg("--data").arg(&start.data));
+    if !output.status.success() {
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        wrong.push(format!(
+            "{}: {stdout}{}",
+            start.name,
+            error_message(&output)
+        ));
+    }
+    wrong
 }
