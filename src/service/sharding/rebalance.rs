@@ -177,7 +177,7 @@ impl Service {
             Ok::<_, Infallible>((vec![layout.to_cell(edit.dot, edit.time)], edit.time))
         });
         let time = write.await?;
-        tracing::warn!(copies, ?lost, "stored a new layout");
+        tracing::info!(copies, ?lost, "stored a new layout");
         let mut maps = self.router.changes();
         let published = maps.wait_for(|map| map.as_ref().is_some_and(|map| map.id.time >= time));
         // The layout is durable, so the request has succeeded in any case.
