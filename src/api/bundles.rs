@@ -31,6 +31,9 @@ pub struct BundleImported {
     /// How many partitions were left out, because the other node lacks deletions that were
     /// garbage-collected here. Their data comes after it has imported a new bundle of this node.
     pub deferred: u64,
+    /// The partitions of the bundle that this node does not have. Import it on their replicas too.
+    #[schema(value_type = Vec<u32>)]
+    pub skipped: Vec<u8>,
     /// The bundle token to use as `since` for the next export.
     pub token: String,
 }

@@ -8,9 +8,10 @@ use std::{
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use grapevine_client::{Client, ClientError, ClientOptions};
+use grapevine_model::{PARTITIONS, PartitionSet};
 use grapevine_store::bundle;
 use indicatif::ProgressBar;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::{fs::File, task::spawn_blocking};
 
 use super::{
@@ -133,9 +134,25 @@ impl Export {
             node.bundles().export(since, file, progress).await
         };
         let verified = save_verified(&self.output, "exporting", written).await?;
-        let result = json!({ "partitions": verified.partitions, "entities": verified.entities });
-        self.summary.print(&result)
+        self.summary.print(&contents(&verified))
     }
+}
+
+/// Describes a file that a node has written. Warns if the node has only a part of the data.
+pub(super) fn contents(file: &bundle::ImportStats) -> Value {
+    let mut result = json!({ "partitions": file.partitions, "entities": file.entities });
+    if file.listed.len() < PARTITIONS {
+        let user_data = file
+            .listed
+            .iter()
+            .filter(|it| PartitionSet::USER.contains(**it));
+        result["shard"] = user_data.map(|partition| partition.get()).collect();
+        eprintln!(
+            "grapevine: the cluster is sharded, so the file has only the partitions of this node; \
+             `grapevine cluster layout` names nodes that have all partitions together"
+        );
+    }
+    result
 }
 
 impl Import {
@@ -144,6 +161,12 @@ impl Import {
         let node = self.node.client()?;
         verify(&self.file).await?;
         let result = node.bundles().import(&self.file).await?;
+        if !result.skipped.is_empty() {
+            eprintln!(
+                "grapevine: this node lacks the skipped partitions; import the file on their \
+                 replicas too"
+            );
+        }
         self.summary.print(&serde_json::to_value(&result)?)
     }
 }

@@ -69,7 +69,9 @@ impl Worker for Census {
             ..CensusTotals::default()
         };
         for partition in PartitionId::all() {
-            self.count(partition, &mut totals).await?;
+            if self.store.snapshot().state().present().contains(partition) {
+                self.count(partition, &mut totals).await?;
+            }
         }
         totals.unix_ms = self.clock.unix_ms();
         *self.last.lock().expect("no holder panics") = Some(totals);

@@ -5,7 +5,7 @@
 //! every clock. When the barrier is causally stable, this node has all that was renewed in time.
 //!
 //! An absent member blocks the barriers. If the expired values then take more space than the limit,
-//! the oldest are removed early. One live member is chosen for each key.
+//! the oldest are removed early. One live replica is chosen for each key.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +27,7 @@ use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
 use tokio::sync::{Mutex, watch};
 
-use super::worker::{Worker, alive, blocking, is_chosen};
+use super::worker::{WorkShare, Worker, blocking};
 
 /// The pause between two rounds. Data needs two of them: for its barrier, and for its removal.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
@@ -78,11 +78,10 @@ impl Worker for Expiry {
     }
 
     async fn round(&self) -> Result<(), StoreError> {
-        let Some(ours) = self.store.replica() else {
+        let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
             return Ok(());
         };
-        let alive = alive(&*self.cluster).await;
-        let is_ours = |row: &ExpiryRow| is_chosen(ours, &alive, row.id.key());
+        let is_ours = |row: &ExpiryRow| share.includes(row.id.partition(), row.id.key());
         let before_ms = self.clock.unix_ms().saturating_sub(self.max_clock_skew_ms);
         let mut state = self.state.lock().await;
         self.find_evictions(&mut state).await;
@@ -263,8 +262,10 @@ impl Expiry {
                     });
                     match dot {
                         Ok(dot) => written.extend(dot.map(|dot| (row, dot))),
-                        // A damaged row must not block the clean-up of the others.
-                        Err(WriteError::Store(StoreError::Row { .. })) => {}
+                        // A damaged row or a released partition must not block the others.
+                        Err(WriteError::Store(
+                            StoreError::Row { .. } | StoreError::NotReplica(_),
+                        )) => {}
                         Err(WriteError::Store(error)) => return Err(error),
                         Err(WriteError::Rejected(never)) => match never {},
                     }
@@ -307,6 +308,9 @@ impl Scan {
                 cursor = Some(row.to_vec());
                 ControlFlow::Break(())
             })?;
+            // A partition that is being copied or deleted has rows too.
+            let present = snapshot.state().present();
+            rows.retain(|row| present.contains(row.id.partition()));
             Ok((rows, cursor))
         });
         let (rows, cursor) = page.await?;

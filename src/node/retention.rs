@@ -1,6 +1,6 @@
 //! Deletes messages of topics that have too many or too old ones, oldest first, every few seconds.
 //!
-//! One live member is chosen for each topic. If two members believe that they are chosen, both
+//! One live replica is chosen for each topic. If two members believe that they are chosen, both
 //! delete the same messages, and the deletions merge to the same result. A deletion is a normal
 //! write: it covers only what this node holds, and the deleted messages are garbage-collected
 //! later.
@@ -13,7 +13,7 @@ use std::{
 };
 
 use grapevine_cluster::ClusterView;
-use grapevine_crdt::{LwwMap, ReplicaId, Timestamp};
+use grapevine_crdt::{LwwMap, Timestamp};
 use grapevine_model::{
     Collection, EntityId, MessageId, PartitionId, PostRecord, Retention, Topic, TopicEntity,
     read_topic_key,
@@ -22,7 +22,7 @@ use grapevine_store::{EntityRow, Range, Snapshot, Store, StoreError, list_groups
 use grapevine_util::clock::WallClock;
 use tokio::task::JoinSet;
 
-use super::worker::{Worker, alive, blocking, is_chosen, write};
+use super::worker::{WorkShare, Worker, blocking, write};
 
 /// The pause before each check of the topics.
 const RETENTION_PERIOD: Duration = Duration::from_secs(5);
@@ -60,14 +60,16 @@ impl Worker for TopicRetention {
 
     /// Checks every topic for which this node is chosen, and deletes what exceeds its limits.
     async fn round(&self) -> Result<(), StoreError> {
-        let Some(ours) = self.store.replica() else {
+        let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
             return Ok(());
         };
-        let alive = alive(&*self.cluster).await;
-        let topics = self.topics(ours, alive).await?;
+        let topics = self.topics(share).await?;
         let before = core::mem::take(&mut *self.counted.lock().expect(NOT_POISONED));
         for (topic, partition) in topics {
             let snapshot = self.store.snapshot();
+            if !snapshot.state().present().contains(partition) {
+                continue;
+            }
             let content = snapshot.state().partition(partition).steps;
             let scan = TopicScan {
                 is_new: before.get(&topic) != Some(&content),
@@ -90,11 +92,7 @@ impl Worker for TopicRetention {
 }
 
 impl TopicRetention {
-    async fn topics(
-        &self,
-        ours: ReplicaId,
-        alive: Vec<ReplicaId>,
-    ) -> Result<Vec<(Topic, PartitionId)>, StoreError> {
+    async fn topics(&self, share: WorkShare) -> Result<Vec<(Topic, PartitionId)>, StoreError> {
         let snapshot = self.store.snapshot();
         blocking(move || {
             let mut topics = Vec::new();
@@ -105,7 +103,7 @@ impl TopicRetention {
                 None,
                 &mut |name, partition| {
                     if let Ok(topic) = Topic::new(name)
-                        && is_chosen(ours, &alive, name)
+                        && share.includes(partition, name)
                     {
                         topics.push((topic, partition));
                     }
@@ -232,6 +230,7 @@ pub(super) async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreE
 
 #[cfg(test)]
 mod tests {
+    use grapevine_crdt::ReplicaId;
     use std::convert::Infallible;
 
     use grapevine_contacts::SCHEMA;
@@ -240,7 +239,7 @@ mod tests {
     use grapevine_util::clock::SystemClock;
 
     use super::*;
-    use crate::worker::tests::Alive;
+    use crate::worker::{is_chosen, tests::Alive};
 
     async fn post(store: &Store, topic: &Topic, ms: u64, request: Option<[u8; 16]>) {
         let id = MessageId::new(Timestamp::from_unix_ms(ms), 0);

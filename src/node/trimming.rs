@@ -1,7 +1,7 @@
 //! Trims the conflicts of contacts and maps regularly. [`trim`](grapevine_contacts::trim) explains
 //! which ones are deleted, and why two nodes cannot undo each other's work.
 //!
-//! One live member is chosen for each contact, so that not every node writes the same. If the nodes
+//! One live replica is chosen for each contact, so that not every node writes the same. If the nodes
 //! disagree about which members are alive, a contact may be trimmed by more than one node, or by
 //! none until the next round.
 
@@ -9,12 +9,12 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use grapevine_cluster::ClusterView;
 use grapevine_contacts as contacts;
-use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Store, StoreError};
 use grapevine_util::clock::WallClock;
 
-use super::worker::{Worker, alive, blocking, is_chosen, write};
+use super::worker::{WorkShare, Worker, blocking, write};
 
 /// The pause before each search for conflicts to trim.
 const TRIM_PERIOD: Duration = Duration::from_secs(60 * 60);
@@ -49,15 +49,14 @@ impl Worker for TrimWorker {
 
     /// Checks every contact that may have conflicts, and trims those for which this node is chosen.
     async fn round(&self) -> Result<(), StoreError> {
-        let Some(ours) = self.store.replica() else {
+        let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
             return Ok(());
         };
-        let alive = alive(&*self.cluster).await;
         let collections = Collection::ALL.into_iter();
         for collection in collections.filter(|it| it.rules().keeps_conflicts) {
             let mut after = None;
             loop {
-                let found = self.step(collection, after, ours, alive.clone()).await?;
+                let found = self.step(collection, after, share.clone()).await?;
                 for id in found.to_trim {
                     tracing::debug!(%id, "trimming conflicts");
                     let trimmed = write(&self.store, id, move |edit| {
@@ -92,8 +91,7 @@ impl TrimWorker {
         &self,
         collection: Collection,
         after: Option<String>,
-        ours: ReplicaId,
-        alive: Vec<ReplicaId>,
+        share: WorkShare,
     ) -> Result<TrimCandidates, StoreError> {
         let snapshot = self.store.snapshot();
         let now = Timestamp::from_unix_ms(self.clock.unix_ms());
@@ -102,9 +100,9 @@ impl TrimWorker {
             let mut left = CONTACTS_PER_STEP;
             snapshot.list_conflicting(collection, after.as_deref(), &mut |id, entity| {
                 let key = id.key().to_owned();
-                let any_dot = Dot::new(ours, Seq::new(u64::MAX));
+                let any_dot = Dot::new(share.ours, Seq::new(u64::MAX));
                 if !trim(collection, &entity, any_dot, now).is_empty()
-                    && is_chosen(ours, &alive, &key)
+                    && share.includes(id.partition(), &key)
                 {
                     found.to_trim.push(id);
                 }
@@ -126,14 +124,14 @@ mod tests {
     use grapevine_contacts::{
         ContactDraft, MAX_CONFLICTS_PER_FIELD, SCHEMA, WriteStamp, conflicts::conflicts, edits,
     };
-    use grapevine_crdt::{CausalContext, FieldCell};
+    use grapevine_crdt::{CausalContext, FieldCell, ReplicaId};
     use grapevine_model::{Claim, EntityCells, Op};
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
     use serde_json::json;
 
     use super::*;
-    use crate::worker::tests::Alive;
+    use crate::worker::{is_chosen, tests::Alive};
 
     fn replica(number: u8) -> ReplicaId {
         ReplicaId::from_bytes([number; 16])

@@ -1,14 +1,15 @@
 //! What the background loops of a node share: rounds with pauses between them, and access to the
 //! store.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use grapevine_cluster::ClusterView;
+use grapevine_cluster::{ClusterView, ShardMap};
 use grapevine_crdt::{FieldCell, ReplicaId};
-use grapevine_model::{EntityId, short_hash};
+use grapevine_model::{EntityId, PartitionId, short_hash};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 /// A task that runs again and again, with a pause before each round.
 pub(super) trait Worker: Send + Sync + 'static {
@@ -51,7 +52,8 @@ pub(super) async fn write(
 ) -> Result<(), StoreError> {
     let written = store.write(id, |edit| Ok::<_, Infallible>((decide(edit), ())));
     match written.await {
-        Ok(()) => Ok(()),
+        // A partition that was released meanwhile is the work of its owners.
+        Ok(()) | Err(WriteError::Store(StoreError::NotReplica(_))) => Ok(()),
         Err(WriteError::Rejected(never)) => match never {},
         Err(WriteError::Store(error)) => Err(error),
     }
@@ -89,6 +91,43 @@ impl WorkerHandle {
     }
 }
 
+/// Divides the background work on user data among the live replicas.
+#[derive(Clone, Debug)]
+pub(super) struct WorkShare {
+    /// The replica id of this node.
+    pub(super) ours: ReplicaId,
+    alive: Vec<ReplicaId>,
+    shards: Option<Arc<ShardMap>>,
+}
+
+impl WorkShare {
+    /// Returns the share of this node now; `None` before its first write.
+    pub(super) async fn new(store: &Store, cluster: &dyn ClusterView) -> Option<Self> {
+        let shards = cluster.driver().and_then(|it| it.shards().borrow().clone());
+        Some(Self {
+            ours: store.replica()?,
+            alive: alive(cluster).await,
+            shards,
+        })
+    }
+
+    /// Returns true if this node is responsible for `key`, which is in `partition`.
+    pub(super) fn includes(&self, partition: PartitionId, key: &str) -> bool {
+        let Some(map) = &self.shards else {
+            return is_chosen(self.ours, &self.alive, key);
+        };
+        // A former owner refuses writes while it releases, so it works only if no owner can.
+        let mut replicas = map.replicas(partition);
+        let is_owner = |store: &_| map.layout.is_owner(*store, partition);
+        if replicas.iter().any(is_owner) {
+            replicas.retain(is_owner);
+        }
+        let id = |store: &Uuid| ReplicaId::from_bytes(store.into_bytes());
+        let alive: Vec<ReplicaId> = replicas.iter().map(id).collect();
+        replicas.contains(&map.local) && is_chosen(id(&map.local), &alive, key)
+    }
+}
+
 /// Returns true if `ours` is the node that is responsible for `key`, among the nodes in `alive`.
 /// This is rendezvous hashing: all nodes with the same list choose the same node, and when a node
 /// goes, only its keys move to others.
@@ -103,10 +142,11 @@ pub(super) fn is_chosen(ours: ReplicaId, alive: &[ReplicaId], key: &str) -> bool
 
 #[cfg(test)]
 pub(super) mod tests {
-    use std::sync::Mutex;
+    use std::{collections::BTreeSet, sync::Mutex};
 
-    use grapevine_cluster::{ForgetError, Health, MemberStatus, NodeStatus};
-    use grapevine_model::Root;
+    use grapevine_cluster::{ForgetError, Health, MemberStatus, NodeStatus, ShardNode};
+    use grapevine_crdt::{Dot, Seq, Timestamp};
+    use grapevine_model::{Layout, LayoutId, LayoutMember, PartitionSet, Root};
 
     use super::*;
 
@@ -123,6 +163,71 @@ pub(super) mod tests {
             chosen[winners[0]] += 1;
         }
         assert!(chosen.iter().all(|count| *count > 50), "{chosen:?}");
+    }
+
+    /// Returns the stores that are chosen for `key`. 1 and 2 own partition 0, and 3 owned it.
+    fn chosen_stores(up: &[u128], key: &str) -> Vec<u128> {
+        let member = |store| LayoutMember {
+            store: Uuid::from_u128(store),
+            name: String::new(),
+            zone: String::new(),
+            weight: 100,
+        };
+        let layout = Arc::new(Layout {
+            replication_factor: 2,
+            members: [1, 2, 3, 4].map(member).into(),
+            owners: vec![vec![0, 1]],
+            accepted_loss: PartitionSet::EMPTY,
+        });
+        let ours = ReplicaId::from_bytes([1; 16]);
+        let id = LayoutId {
+            time: Timestamp::ZERO,
+            dot: Dot::new(ours, Seq::new(1)),
+        };
+        let node = |store: u128| ShardNode {
+            name: String::new(),
+            peer: String::new(),
+            is_up: up.contains(&store),
+            is_evicted: false,
+            layout: Some(id),
+            present: if store < 4 {
+                PartitionSet::USER
+            } else {
+                PartitionSet::EMPTY
+            },
+            bootstrapping: PartitionSet::EMPTY,
+            releasing: PartitionSet::EMPTY,
+        };
+        let is_chosen = |local: &u128| {
+            let shards = Some(Arc::new(ShardMap {
+                id,
+                layout: Arc::clone(&layout),
+                local: Uuid::from_u128(*local),
+                nodes: [1, 2, 3, 4]
+                    .map(|it| (Uuid::from_u128(it), node(it)))
+                    .into(),
+            }));
+            let alive = Vec::new();
+            WorkShare {
+                ours,
+                alive,
+                shards,
+            }
+            .includes(PartitionId::new(0), key)
+        };
+        up.iter().copied().filter(is_chosen).collect()
+    }
+
+    #[test]
+    fn with_a_layout_exactly_one_live_replica_is_chosen_and_owners_come_first() {
+        let keys = || (0..50).map(|number| format!("key {number}"));
+        let chosen = |up: &[u128]| -> BTreeSet<Vec<u128>> {
+            keys().map(|key| chosen_stores(up, &key)).collect()
+        };
+        assert_eq!(chosen(&[1, 2, 3, 4]), [vec![1], vec![2]].into());
+        assert_eq!(chosen(&[2, 3, 4]), [vec![2]].into());
+        assert_eq!(chosen(&[3, 4]), [vec![3]].into());
+        assert_eq!(chosen(&[4]), [vec![]].into());
     }
 
     /// A cluster with the given live members.

@@ -4,7 +4,7 @@ use std::{fs::File, io::BufReader};
 
 use grapevine_api::{BundleImported, BundleToken};
 use grapevine_cluster::BundleLink;
-use grapevine_model::{Cut, Role};
+use grapevine_model::{Cut, PartitionId, PartitionSet, Role};
 use grapevine_store::bundle::{BundleError, BundleHeader, Export, Importer};
 use tokio::{sync::SemaphorePermit, task::spawn_blocking};
 
@@ -104,6 +104,7 @@ impl Service {
             store: self.store.identity().store_id,
             unix_ms: self.clock.unix_ms(),
             is_full: false,
+            partitions: PartitionSet::EMPTY,
             membership: membership.map_err(ServiceError::internal)??,
         })
     }
@@ -131,6 +132,7 @@ impl BundleImport<'_> {
             entities: imported.entities,
             changes: imported.changes,
             deferred: imported.deferred,
+            skipped: imported.skipped.into_iter().map(PartitionId::get).collect(),
             token: service.current_token(),
         })
     }

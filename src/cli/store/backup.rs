@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::{fs::File, runtime::Handle, task::spawn_blocking};
 
 use crate::{
-    bundle::{Node, save_verified},
+    bundle::{Node, contents, save_verified},
     terminal::output::{Summary, printable},
 };
 
@@ -49,8 +49,7 @@ impl Backup {
             node.bundles().backup(file, progress).await
         };
         let verified = save_verified(&self.output, "backing up", written).await?;
-        let result = json!({ "partitions": verified.partitions, "entities": verified.entities });
-        self.summary.print(&result)
+        self.summary.print(&contents(&verified))
     }
 }
 

@@ -29,6 +29,16 @@ pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let partition = PartitionId::new(next);
         next = next.wrapping_add(1);
+        // The partitions of the system are always present, so the loop reaches its pause.
+        if !shared
+            .store
+            .snapshot()
+            .state()
+            .present()
+            .contains(partition)
+        {
+            continue;
+        }
         tokio::select! {
             () = shared.stopping.cancelled() => return,
             () = sleep(pause) => {}
@@ -45,9 +55,14 @@ async fn scrub_partition(shared: &Arc<Shared>, partition: PartitionId) -> Result
         let store = shared.store.clone();
         let read = spawn_blocking(move || {
             let snapshot = store.snapshot();
+            snapshot.require(partition.into())?;
             scrub(&*snapshot, partition, after.as_ref(), MAX_SCRUBBED_A_STEP)
         });
-        let ScrubPage { damaged, next } = read.await.unwrap_or(Err(StoreError::Closed))?;
+        let ScrubPage { damaged, next } = match read.await.unwrap_or(Err(StoreError::Closed)) {
+            // The partition was released meanwhile, and its rows are being deleted.
+            Err(StoreError::NotReplica(_)) => return Ok(()),
+            page => page?,
+        };
         if !damaged.is_empty() {
             recount(shared, partition, damaged).await?;
         }

@@ -46,6 +46,15 @@ enum Source {
     Snapshot(Arc<Snapshot>),
 }
 
+impl Source {
+    fn snapshot(&self) -> Arc<Snapshot> {
+        match self {
+            Self::Live(store) => store.snapshot(),
+            Self::Snapshot(snapshot) => Arc::clone(snapshot),
+        }
+    }
+}
+
 struct OpenPartition {
     id: PartitionId,
     snapshot: Arc<Snapshot>,
@@ -66,15 +75,17 @@ impl Export {
     }
 
     fn from_source(source: Source, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
+        let partitions = source.snapshot().state().present();
         let header = BundleHeader {
             is_full: since == Cut::default(),
+            partitions,
             ..header
         };
         Ok(Self {
             source,
             since,
             writer: BundleWriter::begin(Vec::new(), header)?,
-            remaining: Box::new(PartitionId::all()),
+            remaining: Box::new(partitions.iter()),
             open: None,
             written: (0, 0),
             ended: false,
@@ -95,10 +106,9 @@ impl Export {
             self.ended = true;
             return self.writer.finish();
         };
-        let snapshot = match &self.source {
-            Source::Live(store) => store.snapshot(),
-            Source::Snapshot(snapshot) => Arc::clone(snapshot),
-        };
+        let snapshot = self.source.snapshot();
+        // The header lists the partition, so it would count as empty after a release.
+        snapshot.require(id.into())?;
         let head = PartitionHead::new(snapshot.state(), id, self.since.vector(id));
         if let Some(head) = head {
             self.open = Some(OpenPartition {

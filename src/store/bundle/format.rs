@@ -7,7 +7,7 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 
-use grapevine_model::{EntityCells, Invalid, PartitionId};
+use grapevine_model::{EntityCells, Invalid, PartitionId, PartitionSet};
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -18,7 +18,7 @@ use crate::StoreError;
 const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
 /// The version of the format. Files of other versions are refused.
-pub(crate) const BUNDLE_VERSION: u8 = 7;
+pub(crate) const BUNDLE_VERSION: u8 = 8;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.
 /// One entity must fit, because it is never split.
@@ -40,6 +40,9 @@ pub struct BundleHeader {
     pub unix_ms: u64,
     /// True if it has everything of that node. [`Export`](super::Export) sets it.
     pub is_full: bool,
+    /// The partitions that the node has. One without a section is empty, or has nothing new.
+    /// [`Export`](super::Export) sets them.
+    pub partitions: PartitionSet,
     /// That node's knowledge of the members. Only the layer above reads it.
     pub membership: Vec<u8>,
 }
@@ -289,7 +292,7 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = "475642554e444c4507000000210005666c65657404736869701008080808080808080808080808080808050101090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c756503100707070707070707070707070707070701000101780000000303010118fbd8157f83b6c264e6e689e3a89bd92727a8f5a07740ec156d1a9a2a861dde";
+    const GOLDEN: &str = "475642554e444c4508000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c75650310070707070707070707070707070707070100010178000000030301018b4fef09199907b0f12d1a308ebdc5eaa6286843878fbe260823681c1db25061";
 
     fn sections() -> Vec<Section> {
         let replica = ReplicaId::from_bytes([7; 16]);
@@ -330,6 +333,7 @@ mod tests {
             store: Uuid::from_bytes([8; 16]),
             unix_ms: 5,
             is_full: true,
+            partitions: PartitionSet::ALL,
             membership: vec![9],
         }
     }
@@ -382,7 +386,7 @@ mod tests {
             Err(BundleError::Version(6))
         ));
         assert!(matches!(
-            read(b"GVBUNDLE\x07\xff\xff\xff\xff"),
+            read(b"GVBUNDLE\x08\xff\xff\xff\xff"),
             Err(BundleError::Damaged(_))
         ));
     }

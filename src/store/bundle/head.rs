@@ -34,6 +34,8 @@ pub enum Plan {
     /// Nothing yet: the writer lacks deletions that were garbage-collected here. It rejoins the
     /// partition from the next bundle of this node, and sends its own edits again after that.
     Defer,
+    /// Nothing: this node does not have the partition.
+    Absent,
 }
 
 impl PartitionHead {

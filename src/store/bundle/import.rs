@@ -38,6 +38,10 @@ pub struct ImportStats {
     pub changes: u64,
     /// The number of partitions that were left out until the writer has rejoined them.
     pub deferred: u64,
+    /// The partitions that the writer of the bundle has.
+    pub listed: Vec<PartitionId>,
+    /// The partitions with data in the bundle that this node does not have.
+    pub skipped: Vec<PartitionId>,
 }
 
 /// How this store takes the data of a bundle.
@@ -153,7 +157,9 @@ impl Importer {
         }
         let admission = admit(&header)?;
         let is_returning = admission == Admission::Rejoin;
-        if is_returning && !header.is_full {
+        let present = self.store.snapshot().state().present();
+        // An evicted store must rejoin all its partitions before it is a member again.
+        if is_returning && !(header.is_full && header.partitions.includes(present)) {
             return Err(BundleError::ReaderEvicted);
         }
         let mut missing: u64 = 0;
@@ -174,6 +180,9 @@ impl Importer {
                 }
                 let plan = self.plan(&head, is_returning, &outline.omissions)?;
                 imported.deferred += u64::from(plan == Plan::Defer);
+                imported
+                    .skipped
+                    .extend((plan == Plan::Absent).then_some(head.partition));
                 ops.begin(head, plan);
                 Ok(())
             }
@@ -213,6 +222,9 @@ impl Importer {
             return Err(BundleError::Clock { ahead_ms });
         }
         let (snapshot, partition) = (self.store.snapshot(), head.partition);
+        if !snapshot.state().present().contains(partition) {
+            return Ok(Plan::Absent);
+        }
         let ours = snapshot.state().partition(partition);
         let missing = ours.vector.lag_behind(&head.base);
         if missing > 0 {
@@ -236,6 +248,7 @@ fn walk(
     let (mut reader, header) = BundleReader::begin(input)?;
     let mut imported = ImportStats {
         from: header.node.clone(),
+        listed: header.partitions.iter().collect(),
         ..ImportStats::default()
     };
     let mut current: Option<PartitionHead> = None;
@@ -249,6 +262,9 @@ fn walk(
                     .is_some_and(|before| before.partition >= head.partition)
                 {
                     return Err(damaged("its partitions are not in order"));
+                }
+                if !header.partitions.contains(head.partition) {
+                    return Err(damaged("it has a partition that its header does not list"));
                 }
                 check_head(&head)?;
                 if before.is_some() {

@@ -22,7 +22,7 @@ impl PartitionImport {
         let rejoin = match plan {
             Plan::Merge => None,
             Plan::Rejoin(cause) => Some((RejoinBuilder::new(cause), ours.vector.clone())),
-            Plan::Skip | Plan::Defer => return None,
+            Plan::Skip | Plan::Defer | Plan::Absent => return None,
         };
         Some(Self { head, rejoin })
     }

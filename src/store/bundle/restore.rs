@@ -19,7 +19,8 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_model::Schema;
+use grapevine_crdt::Timestamp;
+use grapevine_model::{Claim, Op, PartitionSet, Schema, Transition};
 use grapevine_util::clock::WallClock;
 use tokio::runtime::Handle;
 
@@ -150,9 +151,29 @@ fn create_store(
     // A new store has no evictions and imports everything.
     let import_result = importer.import(input, &mut |_| Ok(Admission::Merge));
     let result = import_result.map_err(RestoreError::from);
-    let result = result.and_then(|_| finish(&store));
+    let result = result.and_then(|_| Ok(release_others(&store, header.partitions)?));
+    let result = result.and_then(|()| finish(&store));
     Handle::current().block_on(store.close());
     result
+}
+
+/// A new store has all partitions. Those that the backup lacks must not count as empty.
+fn release_others(store: &Store, listed: PartitionSet) -> Result<(), StoreError> {
+    Handle::current().block_on(async {
+        let mut outcomes = Vec::new();
+        for partition in PartitionSet::USER.difference(listed).iter() {
+            let op = Op {
+                partition,
+                entities: Vec::new(),
+                claim: Claim::Transition(Transition::Release(None)),
+            };
+            outcomes.push(store.enqueue(op, Timestamp::ZERO).await?);
+        }
+        for outcome in outcomes {
+            outcome.await.unwrap_or(Err(StoreError::Closed))?;
+        }
+        Ok(())
+    })
 }
 
 /// Moves the files to their place, the write-ahead log last: without it, `data.redb` does not open.
@@ -171,8 +192,8 @@ mod tests {
     use std::convert::Infallible;
 
     use grapevine_contacts::SCHEMA;
-    use grapevine_crdt::{LwwMap, Timestamp};
-    use grapevine_model::{Claim, Collection, EntityId, Op, Outcome, PartitionId};
+    use grapevine_crdt::LwwMap;
+    use grapevine_model::{Collection, EntityId, Outcome, PartitionId};
     use grapevine_util::clock::SystemClock;
     use tokio::task::spawn_blocking;
 
@@ -218,6 +239,7 @@ mod tests {
             store: uuid::Uuid::nil(),
             unix_ms: 1,
             is_full: true,
+            partitions: PartitionSet::ALL,
             membership: Vec::new(),
         }
     }

@@ -62,6 +62,7 @@ fn header(cluster: &str) -> BundleHeader {
         store: WRITER,
         unix_ms: 1,
         is_full: false,
+        partitions: grapevine_model::PartitionSet::ALL,
         membership: Vec::new(),
     }
 }
