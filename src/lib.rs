@@ -34,6 +34,7 @@
 //! With `default-features = false`, the build has no axum and no clap.
 
 pub use grapevine_api as api;
+pub use grapevine_api::WriteConcern;
 pub use grapevine_config::{ConfigError, LinkKind, NodeConfig};
 #[cfg(feature = "servers")]
 pub use grapevine_node::Node;

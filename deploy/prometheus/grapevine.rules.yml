@@ -135,6 +135,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} saw two groups of voters meet: a lease may have had two holders"
+      - alert: GrapevineWritesUnconfirmed
+        expr: rate(grapevine_write_concern_unconfirmed_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes on {{ $labels.instance }} reach fewer replicas than their write concern needs"
+      - alert: GrapevineOldHints
+        expr: grapevine_hints_oldest_age_seconds > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a write that has waited for a replica for {{ $value | humanizeDuration }}"
       - alert: GrapevineFewDescriptors
         expr: process_open_fds{job="grapevine"} / process_max_fds{job="grapevine"} > 0.8
         for: 10m

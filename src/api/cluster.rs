@@ -27,6 +27,8 @@ pub struct ClusterStatus {
     pub divergences: Vec<Divergence>,
     /// Counts of events that must never happen.
     pub alarms: Alarms,
+    /// The writes that this node stores until a replica can be reached.
+    pub hints: crate::HintsSummary,
 }
 
 /// The node that answers.

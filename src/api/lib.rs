@@ -10,6 +10,7 @@ mod contacts;
 mod counters;
 mod duplicates;
 mod export;
+mod hints;
 mod import;
 mod invalid_field;
 mod kv;
@@ -26,6 +27,7 @@ mod summary;
 mod tokens;
 mod topics;
 mod trash;
+mod write_concern;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -44,6 +46,7 @@ pub use contacts::{
 pub use counters::{CountBody, Counter, Tally, TallyBody};
 pub use duplicates::{ContactName, DuplicateReason, Duplicates};
 pub use export::ExportFormat;
+pub use hints::{Hint, Hinted, HintsSummary};
 pub use import::{
     CardReport, CardStatus, ImportCounts, ImportLine, ImportReport, RejectedProperty,
 };
@@ -70,6 +73,7 @@ pub use summary::{ContactsSummary, GroupSize};
 pub use tokens::{NewToken, Ticket, TokenDraft, TokenInfo};
 pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
 pub use trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
+pub use write_concern::{InvalidWriteConcern, WriteConcern};
 
 /// A page of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

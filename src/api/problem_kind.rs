@@ -90,6 +90,10 @@ problem_kinds! {
     Timeout: SERVICE_UNAVAILABLE, "timeout", "The request took too long", true;
     /// Some live members do not have the same data yet.
     NotConverged: GATEWAY_TIMEOUT, "not-converged", "The members are not known to hold the same data", false;
+    /// Too few replicas confirmed the write in time. It has happened, and is not undone.
+    Unconfirmed: GATEWAY_TIMEOUT, "unconfirmed", "Too few replicas have confirmed the write", true;
+    /// The write concern needs more replicas than the cluster has. Nothing was written.
+    TooFewReplicas: UNPROCESSABLE_ENTITY, "too-few-replicas", "The cluster has too few replicas for this write concern", false;
     /// A counter did not reach the expected value in time.
     NotReached: CONFLICT, "not-reached", "The counter did not reach the value in time", false;
     /// The node has not yet received the writes of the session. Nothing was written.

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::{
+    hints::Hints,
     nodes::NodeArgs,
     terminal::{
         output::{Output, counted, printable, rendered, table},
@@ -80,6 +81,9 @@ enum Action {
             value_parser = clap::value_parser!(u64).range(0..=60))]
         seconds: u64,
     },
+    /// List the writes that a node stores until a replica can be reached, or drop one
+    #[command(after_help = "Example:\n  grapevine cluster hints --node http://ship:7801")]
+    Hints(Hints),
     /// Show or set the voters: the few members that keep the leases for `grapevine lock`
     Voters {
         #[command(subcommand)]
@@ -206,6 +210,7 @@ impl Cluster {
                 };
                 output.emit(&voters, voters_text)?;
             }
+            Action::Hints(hints) => hints.run(&client, &mut output).await?,
             Action::Wait(wait) => wait.run(&client, &mut output).await?,
         }
         output.flush()
@@ -356,6 +361,10 @@ fn status_text(status: &ClusterStatus) -> String {
     for member in status.members.iter().filter(|member| member.stalled) {
         let why = "it is alive, but the backlog does not shrink";
         warn("sync is stalled", &member.name, Some(why), None);
+    }
+    if let Some(age_ms) = status.hints.oldest_age_ms {
+        let hints = status.hints.count.to_string();
+        warn("hints that wait for a replica", &hints, None, Some(age_ms));
     }
     for peer in &status.refused {
         warn("refused", &peer.name, Some(&peer.reason), None);

@@ -19,6 +19,7 @@ mod counter;
 mod dev;
 mod dump;
 mod flags;
+mod hints;
 mod kv;
 mod lease;
 mod listen;

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
-use grapevine_client::{Client, ClientOptions};
+use grapevine_client::{Client, ClientOptions, WriteConcern};
 
 use super::terminal::output::Output;
 
@@ -52,6 +52,10 @@ pub(super) struct NodeArgs {
         value_parser = clap::value_parser!(u64).range(1..=86_400)
     )]
     timeout: Option<u64>,
+    /// Replicas that make each write durable first: a number, `majority` or `all`; `any` allows a
+    /// hint [default: the setting of the node]
+    #[arg(long, global = true, value_name = "REPLICAS", help_heading = SHARED)]
+    write_concern: Option<WriteConcern>,
     #[command(flatten)]
     access: AccessArgs,
 }
@@ -131,6 +135,9 @@ impl NodeArgs {
         let mut options = ClientOptions::default();
         if let Some(seconds) = self.timeout {
             options = options.response_timeout(Duration::from_secs(seconds));
+        }
+        if let Some(concern) = self.write_concern {
+            options = options.write_concern(concern);
         }
         for node in &self.node {
             options = options.node(node)?;

@@ -162,6 +162,11 @@ impl BufferedResponse {
     }
 
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
+        if self.status == StatusCode::ACCEPTED
+            && let Ok(hinted) = serde_json::from_slice(&self.body)
+        {
+            return Err(ClientError::Hinted(hinted));
+        }
         serde_json::from_slice(&self.body).map_err(|error| ClientError::Unexpected {
             node: self.node.clone(),
             why: error.to_string(),

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::BytesMut;
+use grapevine_api::WriteConcern;
 use hyper::{
     Request, Response,
     body::Incoming,
@@ -49,7 +50,14 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A client for a cluster. Clones share the connections and the session.
 #[derive(Clone, Debug)]
-pub struct Client(Arc<Inner>, Option<Arc<HeldLease>>);
+pub struct Client(Arc<Inner>, WriteOptions);
+
+/// The options that differ between clients of one session.
+#[derive(Clone, Debug)]
+struct WriteOptions {
+    lease: Option<Arc<HeldLease>>,
+    concern: Option<WriteConcern>,
+}
 
 /// A lease under which a client writes.
 #[derive(Debug)]
@@ -101,6 +109,7 @@ impl Client {
                 .pool_timer(TokioTimer::new())
                 .build(connector)
         });
+        let (lease, concern) = (None, options.write_concern);
         let inner = Inner {
             http,
             uploads: Arc::default(),
@@ -108,7 +117,7 @@ impl Client {
             preferred: AtomicUsize::new(0),
             session: Session::default(),
         };
-        Ok(Self(Arc::new(inner), None))
+        Ok(Self(Arc::new(inner), WriteOptions { lease, concern }))
     }
 
     /// Returns a client with the same nodes and connections, and a new session that continues from
@@ -135,7 +144,21 @@ impl Client {
     pub fn under_lease(&self, name: &str, token: u64) -> Self {
         let name = HeaderValue::try_from(escaped(name)).expect("escaped text is ASCII");
         let token = token.into();
-        Self(self.0.clone(), Some(Arc::new(HeldLease { name, token })))
+        let mut client = self.clone();
+        client.1.lease = Some(Arc::new(HeldLease { name, token }));
+        client
+    }
+
+    /// Returns a client of the same session whose writes have this write concern. If too few
+    /// replicas confirm a write in time, the error is [`ProblemKind::Unconfirmed`], and the write is
+    /// not undone.
+    ///
+    /// [`ProblemKind::Unconfirmed`]: crate::ProblemKind::Unconfirmed
+    #[must_use]
+    pub fn with_write_concern(&self, concern: WriteConcern) -> Self {
+        let mut client = self.clone();
+        client.1.concern = Some(concern);
+        client
     }
 
     /// Returns the session token, or `None` before the first write. Another client can continue the
@@ -164,6 +187,7 @@ impl Client {
             .map(|node| {
                 let mut options = self.0.options.clone();
                 options.nodes = vec![node.clone()];
+                options.write_concern = self.1.concern;
                 Self::new(options)
             })
             .collect()
@@ -266,7 +290,12 @@ impl Client {
         if self.0.options.session {
             self.0.session.put(request.headers_mut());
         }
-        if let Some(lease) = self.1.as_ref().filter(|_| call.is_write()) {
+        if let Some(concern) = self.1.concern.filter(|_| call.is_write()) {
+            let value = HeaderValue::try_from(concern.to_string()).expect("a concern is ASCII");
+            let headers = request.headers_mut();
+            headers.insert("grapevine-write-concern", value);
+        }
+        if let Some(lease) = self.1.lease.as_ref().filter(|_| call.is_write()) {
             let headers = request.headers_mut();
             headers.insert("grapevine-lease", lease.name.clone());
             headers.insert("grapevine-fencing-token", lease.token.clone());

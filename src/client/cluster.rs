@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use grapevine_api::{ClusterLayout, ClusterStatus, RebalanceBody, RebalancePlan};
+use grapevine_api::{ClusterLayout, ClusterStatus, Hint, RebalanceBody, RebalancePlan};
 use hyper::Method;
 use serde::Serialize;
 use serde_json::Value;
@@ -11,6 +11,7 @@ use super::{
     call::{Call, escaped},
     client::Client,
     error::ClientError,
+    list::List,
     problem::ProblemKind,
 };
 
@@ -59,6 +60,19 @@ impl Cluster<'_> {
         let mut call = Call::new(Method::POST, "/v1/cluster/rebalance".to_owned()).json(body)?;
         call.timeout = Some(REBALANCE_TIMEOUT);
         self.0.send(call).await?.json()
+    }
+
+    /// Lists the hints of the node that responds, the oldest first. Each node has its own, so use a
+    /// client of one node.
+    #[must_use]
+    pub fn hints(&self) -> List<Hint> {
+        List::new(self.0, Call::get("/v1/cluster/hints"))
+    }
+
+    /// Drops a hint of the node that responds. Its write is lost.
+    pub async fn drop_hint(&self, id: &str) -> Result<(), ClientError> {
+        let path = format!("/v1/cluster/hints/{}", escaped(id));
+        self.0.send(Call::new(Method::DELETE, path)).await.map(drop)
     }
 
     /// Waits until all members have the same data as the node that answers, for at most `wait` (up

@@ -65,6 +65,10 @@ pub enum ClientError {
     /// happened.
     #[error("{0}")]
     Problem(Box<Problem>),
+    /// The write is accepted as a hint, so it has no result yet. Only a write of a contact with
+    /// [`WriteConcern::Any`](crate::WriteConcern::Any) returns this. Do not repeat it.
+    #[error("no replica of {} can be reached; the write is stored as the hint {}", .0.key, .0.hint)]
+    Hinted(grapevine_api::Hinted),
     /// The response has an unknown format: the server is not a Grapevine node, or has another
     /// version. A write may have happened.
     #[error("unexpected answer from {node}: {why}")]
@@ -112,6 +116,7 @@ impl ClientError {
             | Self::Request(_)
             | Self::Source { .. }
             | Self::Target { .. }
+            | Self::Hinted(_)
             | Self::Unexpected { .. } => false,
         }
     }
@@ -129,7 +134,7 @@ impl ClientError {
             | Self::Unreachable { .. } => false,
             Self::NoResponse { write, .. } => *write,
             Self::Problem(problem) => problem.may_have_happened(),
-            Self::Unexpected { .. } => true,
+            Self::Hinted(_) | Self::Unexpected { .. } => true,
         }
     }
 }

@@ -73,10 +73,11 @@ pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
     BundleImported, CardReport, CardStatus, ClusterLayout, ClusterStatus, ContactName,
-    DuplicateReason, Duplicates, ExportFormat, ImportCounts, ImportReport, LayoutBlock, Member,
-    MemberMoves, MemberPartitions, NewToken, NodeStatus, RebalanceBody, RebalancePlan,
-    RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
-    RejectedProperty, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo, TrashEntry,
+    DuplicateReason, Duplicates, ExportFormat, Hint, Hinted, HintsSummary, ImportCounts,
+    ImportReport, LayoutBlock, Member, MemberMoves, MemberPartitions, NewToken, NodeStatus,
+    RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome,
+    RecoveryReport, RejectedProperty, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo,
+    TrashEntry, WriteConcern,
 };
 pub use import::ContactsFile;
 pub use kv::{KeyEntry, KeyValues, Number, Value};

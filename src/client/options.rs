@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use grapevine_api::WriteConcern;
 use hyper::header::HeaderValue;
 
 use super::{address::NodeAddress, error::ClientError};
@@ -30,6 +31,7 @@ pub struct ClientOptions {
     pub(super) rounds: u32,
     pub(super) round_pause: Duration,
     pub(super) session: bool,
+    pub(super) write_concern: Option<WriteConcern>,
     /// The `Authorization` header. It is marked as sensitive, so that debug output does not show
     /// it.
     pub(super) authorization: Option<HeaderValue>,
@@ -44,6 +46,7 @@ impl Default for ClientOptions {
             rounds: 3,
             round_pause: Duration::from_millis(100),
             session: true,
+            write_concern: None,
             authorization: None,
             authorities: None,
         }
@@ -83,6 +86,14 @@ impl ClientOptions {
     #[must_use]
     pub fn session(mut self, session: bool) -> Self {
         self.session = session;
+        self
+    }
+
+    /// Sets the number of replicas that make each write durable before it returns. Default: the
+    /// setting `write_concern` of the node.
+    #[must_use]
+    pub fn write_concern(mut self, concern: WriteConcern) -> Self {
+        self.write_concern = Some(concern);
         self
     }
 

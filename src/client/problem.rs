@@ -62,7 +62,9 @@ impl Problem {
 
     /// Returns true if the request may succeed on another node, or later.
     pub(super) fn is_retryable(&self) -> bool {
-        self.status >= 500 && self.kind != Some(ProblemKind::NotConverged)
+        // The node has already waited for the other members.
+        let has_waited = [ProblemKind::NotConverged, ProblemKind::Unconfirmed].map(Some);
+        self.status >= 500 && !has_waited.contains(&self.kind)
     }
 }
 

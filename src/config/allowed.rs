@@ -9,6 +9,7 @@ use std::{
 };
 
 use grapevine_contacts::{Region, SortLocale};
+use grapevine_model::WriteConcern;
 use grapevine_secret::Secret;
 use ipnet::IpNet;
 use serde_json::Value;
@@ -86,6 +87,14 @@ where
     allowed(description, move |text| {
         let number = text.trim().parse().ok()?;
         range.contains(&number).then_some(number)
+    })
+}
+
+/// A default write concern. Hints are left out, because a client must ask for them.
+pub(super) fn write_concern() -> CheckedParser<WriteConcern> {
+    allowed("1 to 65535 replicas, `majority` or `all`", |text| {
+        let concern = text.trim().parse().ok();
+        concern.filter(|concern| *concern != WriteConcern::Any)
     })
 }
 

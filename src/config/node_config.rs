@@ -6,7 +6,7 @@ use std::{
 };
 
 use grapevine_contacts::{Region, SortLocale};
-use grapevine_model::Retention;
+use grapevine_model::{Retention, WriteConcern};
 use grapevine_secret::Secrets;
 use ipnet::IpNet;
 use serde::{Serialize, Serializer};
@@ -15,7 +15,7 @@ use super::{
     ConfigError,
     allowed::{
         address, locale, name, network, number, origin, path, reachable, reachable_host, region,
-        seed,
+        seed, write_concern,
     },
 };
 
@@ -166,6 +166,15 @@ settings! {
     /// How long a member may be silent, while this node runs, before it is evicted
     #[arg(long, help_heading = "Replication", value_name = "S")]
     max_offline_s: u64 = 2_592_000, allow number::<u64>(10..=315_360_000, "seconds");
+    /// Number of replicas that make a write durable before the response, if the request names none
+    #[arg(long, help_heading = "Replication", value_name = "REPLICAS")]
+    write_concern: WriteConcern = WriteConcern::ONE, allow write_concern();
+    /// How long a write waits for the replicas that its write concern needs
+    #[arg(long, help_heading = "Replication", value_name = "MS")]
+    write_concern_timeout_ms: u64 = 5_000, allow number::<u64>(10..=600_000, "milliseconds");
+    /// Space for hints: writes with the write concern `any` that wait for a replica
+    #[arg(long, help_heading = "Replication", value_name = "MIB")]
+    hints_max_mib: u64 = 256, allow number::<u64>(0..=65_536, "MiB");
     /// Pause after each partition in the background check of the stored data (scrub); 0 turns the
     /// check off
     #[arg(long, help_heading = "Storage", value_name = "MS")]

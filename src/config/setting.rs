@@ -9,6 +9,7 @@ use clap::{
     builder::{PossibleValue, Resettable, TypedValueParser},
     error::{ContextKind, ContextValue, ErrorKind},
 };
+use grapevine_model::WriteConcern;
 use serde_json::Value;
 
 use super::{LogConfig, NodeConfig, allowed::CheckedParser, node_config::IDENTITY_HEADINGS};
@@ -172,6 +173,8 @@ impl Setting {
         } else if numbers.iter().any(|number| parsed == *number) {
             let number = value.as_number().map(ToString::to_string);
             (number, ", given as a whole number")
+        } else if parsed == TypeId::of::<WriteConcern>() && value.is_number() {
+            (Some(value.to_string()), "")
         } else {
             (text(value), ", given as a string")
         };

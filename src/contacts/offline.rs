@@ -1,5 +1,7 @@
 //! Edits of contacts that clients made offline.
 
+use std::sync::Arc;
+
 use grapevine_crdt::{FieldCell, FieldKey, OutsideEdit};
 use grapevine_model::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
@@ -23,6 +25,25 @@ enum Operation {
     Create(Box<ContactDraft>, [u8; 32]),
     Patch(ContactPatch),
     Remove,
+}
+
+/// Returns the operation that creates a contact. `request` identifies the request that asked for it.
+#[must_use]
+pub fn offline_creation(draft: Box<ContactDraft>, request: [u8; 32]) -> Arc<dyn OfflineOperation> {
+    Arc::new(Operation::Create(draft, request))
+}
+
+/// Returns the operation for a JSON merge patch that only sets fields or entries; otherwise `None`.
+/// Without a version, a removal could not say which values it removes.
+#[must_use]
+pub fn offline_patch(patch: &Value) -> Option<Arc<dyn OfflineOperation>> {
+    let read = ContactPatch::read(patch, &Value::Null).ok()?;
+    (read.only_sets() && !has_null(patch)).then(|| Arc::new(Operation::Patch(read)) as _)
+}
+
+fn has_null(json: &Value) -> bool {
+    let members = json.as_object();
+    json.is_null() || members.is_some_and(|members| members.values().any(has_null))
 }
 
 pub(super) fn read_operation(

@@ -117,6 +117,12 @@ impl ContactPatch {
         Ok(Self(changes))
     }
 
+    /// Returns true if the patch removes nothing, and changes no groups.
+    pub(crate) fn only_sets(&self) -> bool {
+        let sets = |change: &Change| !matches!(change, Change::Delete | Change::Group(..));
+        self.0.iter().all(|(_, change)| sets(change))
+    }
+
     /// Returns the changes, with the attributes of `entity` in place of the names of groups.
     fn changes(&self, entity: &Entity) -> Vec<(String, Change)> {
         let mut changes: Vec<(String, Change)> = Vec::new();

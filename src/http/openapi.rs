@@ -5,6 +5,7 @@
 
 pub(super) mod describe;
 pub(super) mod docs;
+mod write_concern;
 
 use std::sync::LazyLock;
 
@@ -95,6 +96,7 @@ pub(super) fn description() -> Value {
     schemas["Problem"] = json!(describe::Problem::schema());
     schemas["Problem"]["properties"]["type"]["enum"] =
         ProblemKind::ALL.iter().map(|kind| kind.urn()).collect();
+    schemas["Hinted"] = json!(grapevine_api::Hinted::schema());
     name_items(schemas);
     let schemas = schemas.clone();
     description["components"]["securitySchemes"]["bearer"] = json!({
@@ -209,6 +211,10 @@ fn complete(path: &str, method: &str, operation: &mut Value) {
     let body = &operation["requestBody"]["content"];
     let (has_body, has_json) = (body.is_object(), body["application/json"].is_object());
     let guarded = !OPEN.contains(&path);
+    // Leases have a session too, but their own majority.
+    if in_session && !reads && !path.starts_with("/v1/leases") {
+        write_concern::describe(operation);
+    }
     operation["security"] = if guarded {
         // Without any token in the cluster, requests need none.
         json!([{"bearer": []}, {}])

@@ -8,7 +8,7 @@ use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use grapevine_api::InvalidField;
+use grapevine_api::{InvalidField, WriteConcern};
 use grapevine_model::InvalidTopic;
 use grapevine_service::{RequestId, ServiceError};
 use serde_json::{Map, Value, json};
@@ -195,6 +195,15 @@ impl From<ServiceError> for Problem {
                 Self::new(ProblemKind::NoReplica, detail)
             }
             ServiceError::Timeout(_) => Self::new(ProblemKind::Timeout, detail),
+            ServiceError::TooFewReplicas { .. } => {
+                Self::new(ProblemKind::TooFewReplicas, detail).about(WriteConcern::HEADER)
+            }
+            ServiceError::Unconfirmed {
+                required,
+                confirmed,
+            } => Self::new(ProblemKind::Unconfirmed, detail)
+                .with("required", required.into())
+                .with("confirmed", confirmed.into()),
             ServiceError::CrossPartition => Self::new(ProblemKind::Conflict, detail),
             ServiceError::NoSpace(_) => Self::new(ProblemKind::NoSpace, detail),
             ServiceError::ClockOff(_) => Self::new(ProblemKind::ClockOff, detail),

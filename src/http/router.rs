@@ -15,7 +15,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
     HttpState, batch, bundle,
-    cluster::{health, layout, log_level, members, metrics},
+    cluster::{health, hints, layout, log_level, members, metrics},
     contacts::{
         conflicts, contact, duplicates, export, history, import, list, merge, photo, summary, trash,
     },
@@ -106,6 +106,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
         .routes(routes!(members::leave))
         .routes(routes!(layout::get))
         .routes(routes!(layout::rebalance))
+        .routes(routes!(hints::list))
+        .routes(routes!(hints::delete))
         .routes(routes!(leases::voters, leases::set_voters))
         .routes(routes!(leases::list))
         .routes(routes!(leases::get))

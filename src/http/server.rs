@@ -16,6 +16,7 @@ pub(super) mod metered_response;
 mod progress;
 mod request_deadline;
 pub(super) mod request_id;
+mod write_concern;
 
 use self::request_id::RequestIdExt as _;
 use std::{
@@ -237,10 +238,13 @@ async fn handle_request(
         let id = authorization.id(&request);
         let passed = authorization.pass(&mut request, &id, context.client);
         let response_future = pin!(async {
-            let (response, caller) = match passed {
+            let (mut response, caller) = match passed {
                 Ok(caller) => (context.route(request, caller.as_ref()).await, caller),
                 Err(problem) => (problem.into_response(), None),
             };
+            if let Some(caller) = caller.as_ref().filter(|it| it.tracker().is_some()) {
+                response = Box::pin(write_concern::confirmed(state, caller, response)).await;
+            }
             if is_live(&response) || (is_small(&response) && !shares_connection) {
                 return response;
             }

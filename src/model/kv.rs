@@ -16,7 +16,7 @@ use super::{
 };
 
 pub use super::number::AddError;
-pub use offline::kv_json;
+pub use offline::{kv_json, offline_operation};
 
 /// The rules of the collection. The index has the values that expire.
 pub(super) const RULES: CollectionRules = CollectionRules::user("kv");

@@ -44,6 +44,7 @@ pub use expiry_index::ExpiryRow;
 pub use garbage_kind::GarbageKind;
 pub use grant::{Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed};
 pub use grant_id::GrantId;
+pub use grapevine_api::WriteConcern;
 pub use grapevine_api::session::token_text::InvalidToken;
 pub use grapevine_api::session::{
     MAX_SESSION_TOKEN_BYTES, Moment, PARTITIONS, PartitionId, SessionToken,

@@ -151,6 +151,23 @@ impl EditOutcome {
 }
 
 impl OfflineEdit {
+    /// Returns the edit of a client that has read nothing of `target`.
+    #[must_use]
+    pub fn without_version(
+        id: Uuid,
+        target: EntityId,
+        at_ms: i64,
+        operation: Arc<dyn OfflineOperation>,
+    ) -> Self {
+        Self {
+            id,
+            target,
+            at_ms,
+            version: EntityVersion::default(),
+            operation,
+        }
+    }
+
     /// Returns the time of the edit by this node's clock, which shows `now_ms`. The client's clock
     /// is `ahead_ms` ahead of it. The result is never later than `now_ms`.
     #[must_use]

@@ -5,6 +5,7 @@ use std::{io, net::SocketAddr, path::PathBuf};
 use grapevine_cluster::MemberListError;
 use grapevine_config::ConfigError;
 use grapevine_lease::LeaseFileError;
+use grapevine_service::HintFileError;
 use grapevine_store::StoreError;
 
 /// The reason why a node did not start. Everything that it had opened is closed again.
@@ -61,6 +62,9 @@ pub enum NodeError {
     /// The lease file cannot be opened.
     #[error("{0}; if it is damaged, delete the file: the node then gives up its vote on leases")]
     Leases(#[from] LeaseFileError),
+    /// The file of hints cannot be opened.
+    #[error("{0}; if it is damaged, delete the file: the writes in it are then lost")]
+    Hints(#[from] HintFileError),
     /// This node cannot be added to the member list.
     #[error("cannot add this node to the member list: {0}")]
     MemberList(#[from] MemberListError),

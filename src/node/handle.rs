@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use grapevine_api::{
     Change, ClusterLayout, Contact, ContactBody, MapEntry, Message, MessageBody, MessageOrder,
-    Page, RebalanceBody, RebalancePlan, SetEntry,
+    Page, RebalanceBody, RebalancePlan, SetEntry, WriteConcern,
 };
 use grapevine_contacts::{ContactDraft, contact_key};
 use grapevine_model::{
@@ -27,8 +27,8 @@ type Result<T> = core::result::Result<T, ServiceError>;
 /// Reads and writes the data of a node in the same process. It is cheap to clone, and has all
 /// rights.
 ///
-/// A write returns when it is durable on this node. The limits and errors are those of the HTTP
-/// API.
+/// A write returns when it is durable on as many replicas as its write concern needs: by default,
+/// on one. The limits and errors are those of the HTTP API.
 ///
 /// A list comes in pages of at most 1,000 items. Pass `None` as `cursor` for the first page, and
 /// its `next` for the page after it.
@@ -36,6 +36,8 @@ type Result<T> = core::result::Result<T, ServiceError>;
 pub struct Handle {
     service: Arc<Service>,
     caller: Caller,
+    /// `None` stands for the setting of the node.
+    concern: Option<WriteConcern>,
 }
 
 impl NodeCore {
@@ -45,6 +47,7 @@ impl NodeCore {
         Handle {
             service: Arc::clone(&self.service),
             caller: self.service.admit_owner(),
+            concern: None,
         }
     }
 }
@@ -58,6 +61,16 @@ impl Handle {
     /// Returns the partitions of each member.
     pub async fn layout(&self) -> Result<ClusterLayout> {
         self.service.cluster_layout(&self.caller).await
+    }
+
+    /// Returns a handle whose writes have this write concern. If too few replicas confirm a write in
+    /// time, the error is [`ServiceError::Unconfirmed`], and the write is not undone.
+    #[must_use]
+    pub fn with_write_concern(&self, concern: WriteConcern) -> Self {
+        Self {
+            concern: Some(concern),
+            ..self.clone()
+        }
     }
 
     /// Returns the contact `id`, if it exists.
@@ -296,11 +309,15 @@ impl Handle {
             command: command.into(),
             preconditions: Preconditions::default(),
         };
-        Ok(self
-            .service
-            .write(&self.caller, Session::default(), write)
-            .await?
-            .0)
+        let tracker = self.service.write_tracker(self.concern);
+        let own = tracker.map(|it| self.caller.clone().with_tracker(Some(it)));
+        let caller = own.as_ref().unwrap_or(&self.caller);
+        let result = self.service.write(caller, Session::default(), write).await;
+        // A deletion of a missing entity counts as success.
+        if let Ok(_) | Err(ServiceError::NotFound(_)) = result {
+            self.service.confirm(caller).await?;
+        }
+        Ok(result?.0)
     }
 }
 

@@ -17,7 +17,7 @@ use grapevine_contacts::SCHEMA;
 use grapevine_crdt::ReplicaId;
 use grapevine_lease::Leasing;
 use grapevine_secret::Keyring;
-use grapevine_service::{Checkpoints, Service, ServiceOptions, access::Grants};
+use grapevine_service::{Checkpoints, Hints, Service, ServiceOptions, access::Grants};
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
 use grapevine_sync::engine::EngineConfig;
 use grapevine_util::{clock::WallClock, warnings::Warnings};
@@ -174,6 +174,7 @@ impl NodeCore {
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
+        let hints = open_hints(config).await?;
         let local = local_peer(config, &advertiser);
         let (tcp, udp) = addresses.sockets.unzip();
         let listener = tcp.map(TcpTransport::new).transpose();
@@ -243,6 +244,7 @@ impl NodeCore {
             checkpoints: Some(Arc::clone(&checkpoints)),
             leasing: Some(leasing.clone()),
             peers: Some(keyring),
+            hints,
             ..ServiceOptions::from(config)
         };
         let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
@@ -343,6 +345,12 @@ async fn open_store(config: &NodeConfig, clock: Arc<dyn WallClock>) -> Result<St
     let options = store_options(config);
     let opened = spawn_blocking(move || Store::open(options, clock)).await;
     Ok(opened.unwrap_or(Err(StoreError::Closed))?)
+}
+
+async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {
+    let (directory, max_bytes) = (config.data.clone(), config.hints_max_mib * 1024 * 1024);
+    let opened = spawn_blocking(move || Hints::open(&directory, max_bytes)).await;
+    Ok(opened.map_err(|_panicked| StoreError::Closed)??)
 }
 
 /// Refuses to start if clients need tokens but peers need no secret, because any node could join

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_service::{
-    Caller, ClientAddress, RequestId, RequestSource, Service, ServiceError,
+    Caller, ClientAddress, RequestId, RequestSource, Service, ServiceError, WriteTracker,
     access::{Principal, Refusal},
 };
 
@@ -55,6 +55,8 @@ pub(super) struct Client {
     caller: Option<Caller>,
     /// Why it was not let in.
     refused: RedisError,
+    /// The writes of this connection, for the write concern and `WAIT`.
+    pub(super) tracker: WriteTracker,
     pub(super) protocol: Protocol,
     pub(super) name: String,
     pub(super) transaction: Option<Transaction>,
@@ -71,6 +73,7 @@ impl Client {
         id: u64,
     ) -> Self {
         Self {
+            tracker: WriteTracker::new(service.default_write_concern()),
             service,
             shared,
             id,
@@ -123,7 +126,10 @@ impl Client {
             id: RequestId::Generated(self.id),
         };
         (self.caller, self.refused) = match self.service.admit(token, source) {
-            Ok(caller) => (Some(caller), NO_AUTH),
+            Ok(caller) => (
+                Some(caller.with_tracker(Some(self.tracker.clone()))),
+                NO_AUTH,
+            ),
             Err(refusal) => (None, refused(refusal)),
         };
     }

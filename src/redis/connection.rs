@@ -327,6 +327,7 @@ async fn alone(
         Run::Alone(Alone::SetScan) => client.sscan(arguments).await,
         Run::Alone(Alone::Members) => client.smembers(arguments).await,
         Run::Alone(Alone::Exec) => exec(client, pipeline).await,
+        Run::Alone(Alone::Wait) => client.wait(arguments).await,
         Run::Alone(Alone::Subscribe) => client.subscribe(arguments, false).await,
         Run::Alone(Alone::PatternSubscribe) => client.subscribe(arguments, true).await,
         Run::Data(_) => Err(RedisError::SYNTAX),

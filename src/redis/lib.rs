@@ -32,6 +32,7 @@ mod shared;
 mod subscriptions;
 mod table;
 mod transaction;
+mod wait;
 
 pub use decoder::{CommandLimits, Decoder, ProtocolError};
 pub use meter::Meter;

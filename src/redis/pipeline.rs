@@ -6,7 +6,7 @@ use std::{collections::VecDeque, vec};
 use grapevine_model::EntityId;
 use grapevine_service::{
     Caller, Command, KeyOperation, KeyReply, KeysCommand, Preconditions, Reply as ServiceReply,
-    Service, ServiceError, Write,
+    Service, ServiceError, Write, WriteTracker,
 };
 
 use super::reply::{RedisError, Reply};
@@ -159,8 +159,19 @@ impl Pipeline {
 
     async fn commit(&mut self, service: &Service, caller: &Caller) -> Result<Results, RedisError> {
         let writes = std::mem::take(&mut self.writes);
-        let (results, rest) = service.write_some(caller, writes.into()).await?;
+        let needs_confirmation = caller
+            .tracker()
+            .is_some_and(WriteTracker::needs_confirmation);
+        let are_reads = needs_confirmation.then(|| writes.iter().map(is_read).collect::<Vec<_>>());
+        let (mut results, rest) = service.write_some(caller, writes.into()).await?;
         self.writes = rest.into();
+        if let Err(error) = service.confirm(caller).await {
+            for (result, is_read) in results.iter_mut().zip(are_reads.unwrap_or_default()) {
+                if !is_read && result.is_ok() {
+                    *result = Err(error.clone());
+                }
+            }
+        }
         Ok(results)
     }
 
@@ -199,4 +210,8 @@ impl Pipeline {
             }
         }
     }
+}
+
+fn is_read(write: &Result<Write, ServiceError>) -> bool {
+    matches!(write, Ok(Write { command: Command::Keys(keys), .. }) if keys.is_read())
 }

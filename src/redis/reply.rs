@@ -42,6 +42,8 @@ impl From<ServiceError> for RedisError {
         let word = match error {
             ServiceError::Forbidden(_) => "NOPERM",
             ServiceError::NotReplica(_) | ServiceError::NoReplica(_) => "CLUSTERDOWN",
+            ServiceError::TooFewReplicas { .. } => "NOREPLICAS",
+            ServiceError::Unconfirmed { .. } => "UNCONFIRMED",
             ServiceError::CrossPartition => "CROSSSLOT",
             _ => "ERR",
         };

@@ -62,6 +62,7 @@ pub(super) enum Alone {
     SetScan,
     Members,
     Exec,
+    Wait,
     Subscribe,
     PatternSubscribe,
 }
@@ -98,7 +99,7 @@ const PAIRS: [i8; 3] = [1, -1, 2];
 const NONE: [i8; 3] = [0; 3];
 
 /// All commands, the most frequent first.
-pub(super) static COMMANDS: [Command; 78] = [
+pub(super) static COMMANDS: [Command; 79] = [
     data("get", 2, Access::Read, ONE, keys::get),
     data("set", -3, Access::Write, ONE, keys::set),
     data("mget", -2, Access::Read, ALL, keys::mget),
@@ -167,6 +168,7 @@ pub(super) static COMMANDS: [Command; 78] = [
     ),
     other("multi", 1, Access::Nothing, Run::Own(multi::multi)),
     other("exec", 1, Access::Nothing, Run::Alone(Alone::Exec)),
+    other("wait", 3, Access::Nothing, Run::Alone(Alone::Wait)),
     other("discard", 1, Access::Nothing, Run::Own(multi::discard)),
     other("watch", -2, Access::Nothing, Run::Own(multi::watch)),
     other("unwatch", 1, Access::Nothing, Run::Own(multi::unwatch)),

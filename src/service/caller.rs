@@ -6,7 +6,7 @@ use grapevine_config::AuditLog;
 use grapevine_model::{Collection, EntityId, Grant, Limit, Role};
 use grapevine_util::clock::WallClock;
 
-use super::{RequestSource, ServiceError, audit};
+use super::{RequestSource, ServiceError, WriteTracker, audit};
 use crate::access::{Guard, Principal};
 
 /// A client that was admitted, with its rights. Every operation of the service checks them.
@@ -18,6 +18,8 @@ pub struct Caller {
     pub(super) clock: Arc<dyn WallClock>,
     /// The changes that the audit log records.
     pub(super) audit: AuditLog,
+    /// The write concern and the writes so far. Without it, one replica is enough.
+    pub(super) tracker: Option<WriteTracker>,
 }
 
 /// The token was revoked or expired after the request began, or the cluster got its first token.
@@ -30,6 +32,21 @@ impl Caller {
     #[must_use]
     pub const fn principal(&self) -> &Principal {
         &self.principal
+    }
+
+    /// Sets the tracker that records the writes of this client for [`Service::confirm`].
+    ///
+    /// [`Service::confirm`]: crate::Service::confirm
+    #[must_use]
+    pub fn with_tracker(mut self, tracker: Option<WriteTracker>) -> Self {
+        self.tracker = tracker;
+        self
+    }
+
+    /// Returns the tracker of the client's writes, if it has one.
+    #[must_use]
+    pub const fn tracker(&self) -> Option<&WriteTracker> {
+        self.tracker.as_ref()
     }
 
     /// Returns an error if the client would not be admitted any more.

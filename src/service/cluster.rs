@@ -59,6 +59,7 @@ impl Service {
                 divergences: health.alarms.divergences,
                 clashes: health.alarms.clashes,
             },
+            hints: self.hints.summary(self.now_ms()),
         })
     }
 
@@ -152,6 +153,7 @@ impl Service {
 
     async fn leave(&self, wait: Duration) -> Result<(), ServiceError> {
         let until = Instant::now() + wait;
+        self.wait_for_hints(until).await?;
         // If another request already makes this node leave, `cluster.leave` returns an error that
         // says so.
         let _no_writes = if self.cluster.is_leaving() {
@@ -163,6 +165,8 @@ impl Service {
                 ServiceError::NotConverged(detail.to_owned())
             })?)
         };
+        // A write that was in progress may have become a hint.
+        self.wait_for_hints(until).await?;
         let left = self.cluster.leave(until - Instant::now()).await;
         left.map_err(|error| match error {
             LeaveError::Alone | LeaveError::Leaving => {
@@ -195,6 +199,8 @@ impl Service {
         caller.check_sees_cluster()?;
         self.cluster.measure(out).await;
         self.measure_sharding(out);
+        self.confirmations.measure(out);
+        self.hints.measure(out, self.now_ms());
         if let Some(leasing) = &self.leasing {
             leasing.measure(out);
         }

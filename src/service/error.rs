@@ -108,6 +108,25 @@ pub enum ServiceError {
     /// A replica did not respond. A write may have happened.
     #[error("{0}")]
     Timeout(String),
+    /// The write concern needs more replicas than the cluster has.
+    #[error("the write concern needs {required} replicas, but the data has only {copies}")]
+    TooFewReplicas {
+        /// The number of replicas that the concern needs.
+        required: usize,
+        /// The replication factor, or the number of members without a layout.
+        copies: usize,
+    },
+    /// Too few replicas confirmed a write in time. The write has happened, and is not undone.
+    #[error(
+        "only {confirmed} of {required} replicas confirmed the write in time; it is not undone, and \
+         reaches the others later"
+    )]
+    Unconfirmed {
+        /// The number of replicas that the concern needs.
+        required: usize,
+        /// The number of replicas on which the write is durable.
+        confirmed: usize,
+    },
     /// The keys of one transaction are in several partitions, and the cluster has a layout.
     #[error(
         "the keys of this request are in several partitions; give them one hash tag, as in \

@@ -11,9 +11,11 @@ mod bundles;
 mod caller;
 mod cluster;
 mod commands;
+mod concern;
 mod error;
 mod fair_semaphore;
 mod fencing;
+mod hints;
 mod lease_sessions;
 mod leases;
 mod live;
@@ -57,7 +59,9 @@ pub use commands::{
     KvCommand, MAX_TTL_S, MapCommand, OfflineCommand, RecoverCommand, Replies, Reply, SetCommand,
     TopicCommand, Write, message_tag, photo_tag, value_tag,
 };
+pub use concern::WriteTracker;
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
+pub use hints::{HintFileError, Hints};
 pub use leases::{LeaseEvent, LeaseListener, MAX_LEASE_WAIT};
 pub use live::checkpoint_rows::{PrunePlan, cut_at, holds, horizon, knows};
 pub use live::checkpoints::{Checkpoints, TombstoneRetention};

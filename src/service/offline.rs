@@ -5,19 +5,20 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
 use grapevine_api::{MergeResult, MergeResults};
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::{Rank, Timestamp};
+use grapevine_crdt::{Dot, Rank, Timestamp};
 use grapevine_model::{EditOutcome, EntityVersion, OfflineEdit, PartitionId, Role, rfc3339};
 use grapevine_store::Snapshot;
 use serde_json::Value;
 
 use super::{
     Caller, Command, OfflineCommand, Preconditions, Reply, Service, ServiceError, Session, Write,
-    Writes, commands::Commits,
+    Writes,
+    commands::{Commits, EditSource},
 };
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
@@ -27,7 +28,49 @@ const MAX_AGE_ERROR_MS: u64 = 60 * 60 * 1_000;
 /// because even a small edit may lose to a large value.
 const MAX_LATER_BYTES: usize = 8 * 1_024 * 1_024;
 
+/// The range of times in which this node accepts offline edits.
+pub(crate) struct OfflineWindow {
+    now_ms: u64,
+    good_for_ms: u64,
+    /// If deletions take too much space, they are forgotten earlier. The traces of edits of the
+    /// same age are then forgotten too.
+    forgotten: Rank,
+}
+
+impl OfflineWindow {
+    /// Returns the write of an edit that was made at `time`; `None` if it is too old.
+    pub(crate) fn write(
+        &self,
+        edit: OfflineEdit,
+        source: EditSource,
+        time: Timestamp,
+        own: Arc<Mutex<BTreeSet<Dot>>>,
+    ) -> Option<Write> {
+        let last_ms = time.unix_ms() + self.good_for_ms;
+        (self.now_ms <= last_ms).then(|| Write {
+            id: edit.target.clone(),
+            command: Command::Offline(Box::new(OfflineCommand {
+                edit,
+                source,
+                requested_time: time,
+                forgotten: self.forgotten,
+                until: Timestamp::from_unix_ms(last_ms + MAX_AGE_ERROR_MS),
+                own,
+            })),
+            preconditions: Preconditions::default(),
+        })
+    }
+}
+
 impl Service {
+    pub(crate) fn offline_window(&self) -> Result<OfflineWindow, ServiceError> {
+        Ok(OfflineWindow {
+            now_ms: self.clock.unix_ms(),
+            good_for_ms: self.checkpoints.good_for_ms(),
+            forgotten: Rank::at(self.checkpoints.horizon()?.time),
+        })
+    }
+
     /// Merges the edits of an offline client, whose clock shows `client_now_ms`. Returns their
     /// results, and the new session token.
     pub async fn merge_offline(
@@ -52,37 +95,22 @@ impl Service {
         let partitions: BTreeSet<PartitionId> = partitions.collect();
         let needs = self.prepare_writes(caller, &session, &partitions).await?;
 
-        // If deletions take too much space, they are forgotten earlier. The traces of edits of the
-        // same age are then forgotten too.
-        let forgotten = Rank::at(self.checkpoints.horizon()?.time);
-        let good_for_ms = self.checkpoints.good_for_ms();
+        let window = self.offline_window()?;
         let (mut indices, mut writes, mut own) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (index, edit) in edits {
-            let (id, requested_time) = (edit.target.clone(), edit.adjusted_time(ahead_ms, now_ms));
-            if now_ms.saturating_sub(requested_time.unix_ms()) > good_for_ms {
+            let (id, time) = (edit.target.clone(), edit.adjusted_time(ahead_ms, now_ms));
+            let source = EditSource::Client(given[index].clone());
+            let own = Arc::clone(own.entry(id.clone()).or_default());
+            if let Some(write) = window.write(edit, source, time, own) {
+                indices.push(index);
+                writes.push(Ok(write));
+            } else {
                 caller
                     .begin(Role::Write, "merge")
                     .with_entity(&id)
                     .end_with(false);
                 set_status(&mut results[index], EditOutcome::TooOld);
-                continue;
             }
-            let command = Command::Offline(Box::new(OfflineCommand {
-                edit,
-                json: given[index].clone(),
-                requested_time,
-                forgotten,
-                until: Timestamp::from_unix_ms(
-                    requested_time.unix_ms() + good_for_ms + MAX_AGE_ERROR_MS,
-                ),
-                own: Arc::clone(own.entry(id.clone()).or_default()),
-            }));
-            indices.push(index);
-            writes.push(Ok(Write {
-                id,
-                command,
-                preconditions: Preconditions::default(),
-            }));
         }
 
         let (mut indices, mut all_written, mut later_bytes) =

@@ -13,7 +13,7 @@ use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_contacts::{Region, SortLocale};
 use grapevine_crdt::HybridClock;
 use grapevine_lease::Leasing;
-use grapevine_model::Retention;
+use grapevine_model::{Retention, WriteConcern};
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
 use grapevine_util::clock::{SystemClock, WallClock};
@@ -21,8 +21,8 @@ use tokio::sync::{RwLock, RwLockReadGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Caller, Checkpoints, Feed, RequestSource, ServiceError, TombstoneRetention,
-    address_book::import::MAX_IMPORTS, audit, commands::SharedCommits,
+    Caller, Checkpoints, Feed, Hints, RequestSource, ServiceError, TombstoneRetention,
+    address_book::import::MAX_IMPORTS, audit, commands::SharedCommits, concern::Confirmations,
     fair_semaphore::FairSemaphore, lease_sessions::StoredData, session::SessionWaiters,
     sharding::Router,
 };
@@ -61,6 +61,12 @@ pub struct ServiceOptions {
     pub max_listeners: usize,
     /// The time between two heartbeats to them.
     pub heartbeat: Duration,
+    /// The write concern of requests that name none.
+    pub write_concern: WriteConcern,
+    /// The time that a write waits for the replicas that its concern needs.
+    pub write_concern_timeout: Duration,
+    /// The hints of the node. The default stores none.
+    pub hints: Hints,
 }
 
 impl Default for ServiceOptions {
@@ -87,6 +93,9 @@ impl From<&NodeConfig> for ServiceOptions {
             token_wait: Duration::from_millis(config.token_wait_ms),
             max_listeners: config.max_listeners,
             heartbeat: Duration::from_millis(config.heartbeat_ms),
+            write_concern: config.write_concern,
+            write_concern_timeout: Duration::from_millis(config.write_concern_timeout_ms),
+            hints: Hints::default(),
         }
     }
 }
@@ -102,6 +111,10 @@ pub struct Service {
     pub(super) grants: Grants,
     /// Chooses the replicas of partitions, and calls them.
     pub(crate) router: Router,
+    /// The default write concern, and the metrics of confirmations.
+    pub(crate) confirmations: Confirmations,
+    /// The writes that wait for a replica.
+    pub(crate) hints: Hints,
     /// The leases, if the program keeps any.
     pub(super) leasing: Option<Leasing>,
     /// The changes that the audit log records.
@@ -167,8 +180,11 @@ impl Service {
             }
             None => (Grants::new(store.clone()), guard),
         };
+        options.hints.resume_clock(&store);
         Self {
             router: Router::new(cluster.driver()),
+            confirmations: Confirmations::new(options.write_concern, options.write_concern_timeout),
+            hints: options.hints,
             checkpoints,
             guard: Arc::new(guard),
             grants,
@@ -260,6 +276,7 @@ impl Service {
             guard: self.guard.clone(),
             clock: self.clock.clone(),
             audit: self.audit,
+            tracker: None,
         })
     }
 

@@ -50,7 +50,7 @@ impl Default for SessionWaiters {
 
 impl SessionWaiters {
     /// Asks the peers for new writes, once for all waiting requests.
-    fn request_sync(&self, cluster: &dyn ClusterView) {
+    pub(super) fn request_sync(&self, cluster: &dyn ClusterView) {
         let mut last_request = self
             .last_request
             .lock()

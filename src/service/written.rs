@@ -52,6 +52,12 @@ pub struct WriteReceipt {
 }
 
 impl WriteReceipt {
+    /// Returns all dots, each with its partition.
+    pub(crate) fn dots(&self) -> impl Iterator<Item = (PartitionId, Dot)> {
+        let dots = self.own.iter().chain(&self.retained);
+        dots.map(|dot| (self.partition, *dot))
+    }
+
     /// Returns the dot of the write; `None` if nothing had to be written.
     pub(crate) const fn own(&self) -> Option<Dot> {
         self.own

@@ -421,7 +421,9 @@ async fn every_example_in_the_api_description_works() {
                 }
                 let response = request.send().await.expect("the node answers");
                 let status = response.status();
-                if !status.is_success() {
+                // A node without a layout has no hint. The tests of hints drop a real one.
+                let lacks_hint = operation.name() == "dropHint" && status.as_u16() == 404;
+                if !status.is_success() && !lacks_hint {
                     let text = response.text().await.unwrap_or_default();
                     panic!(
                         "the example of {} gets the answer {status}: {text}",

@@ -35,3 +35,4 @@ mod torn;
 mod traces;
 mod undo;
 mod unread;
+mod write_concern;

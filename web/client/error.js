@@ -3,7 +3,9 @@
 /**
  * The problems after which a write may have happened. Other responses say that nothing was written.
  */
-const IN_DOUBT = ["internal", "unavailable", "timeout", "insufficient-storage"];
+const IN_DOUBT = ["internal", "unavailable", "timeout", "insufficient-storage", "unconfirmed"];
+/** The problems after which the node has already waited for the other members. */
+const HAS_WAITED = ["not-converged", "unconfirmed"];
 
 /**
  * An error of a request. `mayHaveHappened` says whether a write may have taken effect in spite of
@@ -34,7 +36,7 @@ export class GrapevineError extends Error {
 
   /** Whether another node, or the same one later, may give another response. */
   get isTemporary() {
-    return (this.status === 0 || this.status >= 500) && this.kind !== "not-converged";
+    return (this.status === 0 || this.status >= 500) && !HAS_WAITED.includes(this.kind);
   }
 }
 

@@ -8,6 +8,7 @@ import { Trash } from "./trash.js";
 import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, sleep, writeJson } from "./util.js";
 
 /** @import { Call, Change, ClientOptions, Lease, SubscriptionOptions } from "./types.js" */
+/** @import { WriteConcern } from "./types.js" */
 
 /** How long a node may be silent, in milliseconds. */
 const TIMEOUT_MS = 10_000;
@@ -51,6 +52,7 @@ export class Grapevine {
   #discovers;
   #timeoutMs;
   #rounds;
+  #writeConcern;
 
   /** @param {ClientOptions} [options] */
   constructor(options = {}) {
@@ -62,6 +64,7 @@ export class Grapevine {
     this.#nodes = [...new Set(nodes.map((node) => new URL(node).origin))].slice(0, MAX_NODES);
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.#rounds = options.rounds ?? ROUNDS;
+    this.#writeConcern = options.writeConcern;
     /** The access token. It can be changed at any time. */
     this.token = options.token ?? "";
     /** See `ClientOptions`. It can be changed at any time. */
@@ -87,20 +90,40 @@ export class Grapevine {
    * @param {Pick<Lease, "name" | "token">} lease
    */
   underLease({ name, token }) {
+    const client = this.#copy(this.#writeConcern);
+    client.#lease = {
+      "Grapevine-Lease": encodeURIComponent(name),
+      "Grapevine-Fencing-Token": String(token),
+    };
+    return client;
+  }
+
+  /**
+   * Returns a client whose writes have this write concern. If too few replicas confirm a write in
+   * time, the error is `unconfirmed`, and the write is not undone.
+   * @param {WriteConcern} concern
+   */
+  withWriteConcern(concern) {
+    return this.#copy(concern);
+  }
+
+  /**
+   * Returns a client that continues the session of this one.
+   * @param {WriteConcern | undefined} writeConcern
+   */
+  #copy(writeConcern) {
     const options = {
       nodes: this.nodes,
       token: this.token,
       timeoutMs: this.#timeoutMs,
       rounds: this.#rounds,
+      writeConcern,
       onSessionLost: this.onSessionLost,
       onUnauthorized: this.onUnauthorized,
     };
     const client = new Grapevine(options);
     client.#session = this.#session;
-    client.#lease = {
-      "Grapevine-Lease": encodeURIComponent(name),
-      "Grapevine-Fencing-Token": String(token),
-    };
+    client.#lease = this.#lease;
     return client;
   }
 
@@ -267,6 +290,8 @@ export class Grapevine {
     const { token } = this;
     if (token) headers.set("Authorization", `Bearer ${token}`);
     if (this.#session) headers.set("Grapevine-Token", this.#session);
+    if (this.#writeConcern !== undefined && method !== "GET")
+      headers.set("Grapevine-Write-Concern", String(this.#writeConcern));
     let body = call.body;
     if (call.json !== undefined) {
       headers.set("Content-Type", "application/json");
@@ -300,8 +325,9 @@ export class Grapevine {
       this.#respondedAt.set(node, Date.now());
       onProgress();
       if (response.status === 401) this.onUnauthorized?.(token);
-      if (!response.ok) throw await readProblem(node, response);
+      // A write that was not confirmed has a token too.
       this.#session = response.headers.get("Grapevine-Token") ?? this.#session;
+      if (!response.ok) throw await readProblem(node, response);
       return await read(response, onProgress);
     } catch (error) {
       if (error instanceof GrapevineError) throw error;

@@ -11,11 +11,18 @@
  * @property {number} [timeoutMs] How long a node may be silent: before its response, and between
  *   two parts of it. An upload also gets the time that it needs at 64 kbit/s.
  * @property {number} [rounds] How often to ask all nodes before giving up.
+ * @property {WriteConcern} [writeConcern] The replicas that make each write durable before it
+ *   returns. The default is the setting of the node.
  * @property {() => void} [onSessionLost] If no reachable node has the client's last writes, the
  *   client begins a new session, calls this, and repeats the request. Without this option, the
  *   request fails with `behind`.
  * @property {(token: string) => void} [onUnauthorized] Called for each response with the status
  *   401, with the token that the request had.
+ */
+
+/**
+ * @typedef {number | "majority" | "all" | "any"} WriteConcern A number of replicas. With `any`, a
+ *   write that reaches no replica may become a hint, and then returns `{ hint, key }`.
  */
 
 /**
@@ -174,6 +181,7 @@
  *   blocked_ms: number }[] }} collection
  * @property {{ name: string, replica: string, partition: number, lasted_ms: number }[]} divergences
  * @property {{ damaged: number, divergences: number, clashes: number }} alarms
+ * @property {{ count: number, bytes: number, oldest_age_ms: number | null }} hints
  */
 /**
  * @typedef {{ name: string, holder: string, token: number, ttl: number, since: string,

@@ -10,7 +10,7 @@ use super::output::{ReaderGone, printable};
 /// The exit codes, for the help text.
 pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success, or stopped by the user; 1 the command failed, or a node answered with an error \
     (also \"not found\"); 2 wrong command line or setting; 3 no node could be reached, or no node answered a read; 4 no answer to \
-    a write, so it may or may not have happened; 75 `lock` has lost its lease.";
+    a write, so it may or may not have happened, or too few replicas confirmed it; 75 `lock` has lost its lease.";
 
 /// The command failed to start, failed while it ran, or got an error as answer.
 const FAILED: u8 = 1;
@@ -30,6 +30,10 @@ pub(crate) const LEASE_LOST: u8 = 75;
 /// Prints the error and returns the exit code.
 pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
     if error.is::<ReaderGone>() {
+        return ExitCode::SUCCESS;
+    }
+    if let Some(hinted @ ClientError::Hinted(_)) = error.downcast_ref() {
+        eprintln!("grapevine: {}", printable(&hinted.to_string()));
         return ExitCode::SUCCESS;
     }
     let line = one_line(error);

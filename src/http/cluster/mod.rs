@@ -1,6 +1,7 @@
 //! `/v1/cluster`, health checks, metrics and the log level.
 
 pub(super) mod health;
+pub(super) mod hints;
 pub(super) mod layout;
 pub(super) mod log_level;
 pub(super) mod members;

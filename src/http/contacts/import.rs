@@ -11,7 +11,7 @@ use axum::{
 };
 use grapevine_api::{CardReport, CardStatus, ImportLine, ImportReport};
 use grapevine_contacts::UnreadableFile;
-use grapevine_service::{Import, ImportError, ImportFormat};
+use grapevine_service::{Caller, Import, ImportError, ImportFormat};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -95,7 +95,7 @@ pub(crate) async fn import(mut request: ApiRequest<ImportQuery>) -> ApiResult {
     let mut import = import.await?;
     if is_streamed {
         let (sender, lines) = mpsc::channel(MAX_CHUNKS_WAITING);
-        tokio::spawn(async move { stream(&state, import, &sender).await });
+        tokio::spawn(async move { stream(&state, &request.caller, import, &sender).await });
         let mut response = Response::new(relayed(lines));
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(JSON_LINES));
@@ -141,7 +141,12 @@ async fn next(import: &mut Import) -> Result<Option<Vec<CardReport>>, Problem> {
 }
 
 /// Imports all cards, and sends a line of JSON for each. Stops if the client is gone.
-async fn stream(state: &HttpState, mut import: Import, sender: &mpsc::Sender<Bytes>) {
+async fn stream(
+    state: &HttpState,
+    caller: &Caller,
+    mut import: Import,
+    sender: &mpsc::Sender<Bytes>,
+) {
     let last = loop {
         match next(&mut import).await {
             Ok(Some(cards)) => {
@@ -152,10 +157,11 @@ async fn stream(state: &HttpState, mut import: Import, sender: &mpsc::Sender<Byt
             }
             Ok(None) => {
                 let (summary, token) = state.end_import(import);
+                let unconfirmed = state.confirm(caller).await.err();
                 break ImportLine::End {
                     summary,
                     token: Some(token),
-                    problem: None,
+                    problem: unconfirmed.map(|error| Problem::from(error).into_parts().1),
                 };
             }
             Err(problem) => {

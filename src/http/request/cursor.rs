@@ -34,6 +34,8 @@ pub(crate) enum ListKind {
     Leases,
     /// Deleted contacts and groups, the latest deletion first.
     Trash,
+    /// The hints of a node, the oldest first.
+    Hints,
 }
 
 impl ListKind {
@@ -52,6 +54,7 @@ impl ListKind {
             Self::Leases => 0xf8,
             Self::Sets => 0xf9,
             Self::Trash => 0xe0,
+            Self::Hints => 0xe1,
         }
     }
 }

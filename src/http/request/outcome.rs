@@ -5,7 +5,7 @@ use axum::{
     response::Response,
 };
 use grapevine_api::{
-    Contact, Counter, FieldNumber, Message, Number, Photo, SetChange, Tally, TopicSettings,
+    Contact, Counter, FieldNumber, Hinted, Message, Number, Photo, SetChange, Tally, TopicSettings,
 };
 use grapevine_crdt::Timestamp;
 use grapevine_model::rfc3339;
@@ -48,6 +48,7 @@ pub(crate) enum ResponseValue<'a> {
     Contact(&'a Contact),
     Photo(&'a Photo),
     Message(&'a Message),
+    Hinted(&'a Hinted),
 }
 
 impl<'a> Outcome<'a> {
@@ -77,6 +78,14 @@ impl<'a> Outcome<'a> {
             Reply::Topic(topic) => (Some(ResponseValue::Topic(topic)), false, None),
             Reply::Contact { contact, is_new } => {
                 (Some(ResponseValue::Contact(contact)), *is_new, None)
+            }
+            Reply::Hinted(hinted) => {
+                return Ok(Self {
+                    status: StatusCode::ACCEPTED,
+                    tag: None,
+                    value: Some(ResponseValue::Hinted(hinted)),
+                    json: to_json(hinted)?,
+                });
             }
             Reply::Card { is_new } => (None, *is_new, None),
             Reply::Photo { photo, tag, is_new } => (

@@ -122,6 +122,12 @@ impl Authorization {
             || (is_dav && carddav::is_read(method.as_str()));
         let writing = if is_dav { Role::Write } else { Role::Add };
         caller.require(if is_read { Role::Read } else { writing })?;
+        let caller = if is_read {
+            caller
+        } else {
+            let concern = super::write_concern::read(headers)?;
+            caller.with_tracker(self.state.write_tracker(concern))
+        };
         request.extensions_mut().insert(caller.clone());
         Ok(Some(caller))
     }

@@ -25,7 +25,7 @@ const ANY: &str = "*";
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE");
 const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
     "Authorization, Content-Type, If-Match, If-None-Match, Idempotency-Key, Grapevine-Token, \
-     Grapevine-Lease, Grapevine-Fencing-Token, Last-Event-ID, X-Request-Id",
+     Grapevine-Lease, Grapevine-Fencing-Token, Grapevine-Write-Concern, Last-Event-ID, X-Request-Id",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, WWW-Authenticate, X-Request-Id",

@@ -1,11 +1,13 @@
 //! Key-values for offline clients: the JSON that they get, and the edits that they send back.
 
+use std::sync::Arc;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_crdt::{Deadline, Entity, FieldCell, FieldKey, LwwMap, OutsideEdit, Timestamp};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::{DEFAULT_CONTENT_TYPE, KeyValue, encode};
+use super::{DEFAULT_CONTENT_TYPE, EncodedValue, KeyValue, encode};
 use crate::{
     EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
     WinningEdit, merged,
@@ -23,6 +25,12 @@ enum Operation {
     /// Stores this encoded value.
     Put(Vec<u8>),
     Delete,
+}
+
+/// Returns the operation that stores `value` without a lifetime, or deletes the key.
+#[must_use]
+pub fn offline_operation(value: Option<EncodedValue>) -> Arc<dyn OfflineOperation> {
+    Arc::new(value.map_or(Operation::Delete, |value| Operation::Put(value.bytes)))
 }
 
 pub(super) fn read_operation(

@@ -10,7 +10,7 @@ use grapevine_contacts::{
     read_contact,
 };
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, Role, Since};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role, Since};
 use grapevine_store::Snapshot;
 
 use crate::{
@@ -288,6 +288,10 @@ impl Service {
         caller.check(&id)?;
         caller.require(Role::Write)?;
         let (entity, group) = self.read_group(&id).await?;
+        if group.is_some() || !entity.is_visible() {
+            // An earlier attempt may have deleted the card, and changed the members of its group.
+            self.confirm_later(caller, PartitionSet::USER)?;
+        }
         let now = group.as_ref().map(|group| group.tag(&entity));
         let now = now.or_else(|| entity.is_visible().then(|| CardTag::from_entity(&entity)));
         if let Some(read) = sent_tag(&preconditions).filter(|_| self.merges_cards) {

@@ -11,7 +11,7 @@ use grapevine_contacts::{
     membership::{GroupName, MembershipChange},
 };
 use grapevine_crdt::{Entity, Timestamp};
-use grapevine_model::{Collection, EntityId, Role};
+use grapevine_model::{Collection, EntityId, PartitionSet, Role};
 use grapevine_store::Rows;
 
 use super::cards::{CardWritten, card_write};
@@ -87,6 +87,8 @@ impl Service {
     ) -> Result<CardWritten, ServiceError> {
         caller.require(Role::Write)?;
         caller.check_all(Collection::Contacts, "")?;
+        // An earlier attempt may have changed the members.
+        self.confirm_later(caller, PartitionSet::USER)?;
         let (mut entity, mut group) = self.read_group(&id).await?;
         let is_taken = entity.is_visible() && group_of_card(&entity).is_none();
         if is_taken && !self.merges_cards {

@@ -18,7 +18,7 @@ use grapevine_contacts::{
     vcard::edit::CardOwner,
 };
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, Role};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Role};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     task::spawn_blocking,
@@ -209,6 +209,7 @@ impl Service {
         caller.require(Role::Write)?;
         caller.check_all(Collection::Contacts, "")?;
         drop(self.begin_writing()?);
+        self.check_concern(caller)?;
         let permit = self.imports.clone().try_acquire_owned();
         let permit = permit.map_err(|_none_left| {
             let detail = format!("this node already runs {MAX_IMPORTS} imports; try again later");
@@ -256,6 +257,10 @@ impl Service {
     /// Ends an import. Returns the number of its cards and the new session token.
     #[must_use]
     pub fn end_import(&self, import: Import) -> (ImportCounts, String) {
+        // A card that changed nothing depends on an earlier import.
+        if let Some(tracker) = import.permit.caller.tracker() {
+            tracker.add_partitions(PartitionSet::USER);
+        }
         import.permit.audited.end_with(true);
         let token = self.token_after(import.session, import.written);
         (import.counts, token)

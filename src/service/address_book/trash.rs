@@ -6,7 +6,7 @@ use grapevine_contacts::{
     trash::{Deletion, before_deletion},
 };
 use grapevine_crdt::{Entity, Timestamp};
-use grapevine_model::{Collection, EntityId, Role, rfc3339};
+use grapevine_model::{Collection, EntityId, PartitionSet, Role, rfc3339};
 
 use crate::{
     Caller, ContactCommand, MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest, Preconditions, Reply,
@@ -90,6 +90,8 @@ impl Service {
             TrashSelection::Ids(_) => None,
             TrashSelection::Since { since, .. } => Some(since),
         };
+        // An earlier attempt may have restored what is no longer in the trash.
+        self.confirm_later(caller, PartitionSet::USER)?;
         let (ids, next) = self.select_deleted(caller, &session, selection).await?;
         let writes = ids.into_iter().map(|id| Write {
             id,

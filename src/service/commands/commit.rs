@@ -55,6 +55,7 @@ impl Service {
                 self.renew_message_id(write)?;
             }
         }
+        let hints = self.prepare_hints(caller, &writes);
         let commit = self.commit(caller, needs.as_ref(), writes, Commits::One);
         let mut result = commit.await?;
         if let Some(full) = result.full {
@@ -72,7 +73,9 @@ impl Service {
             }
             Ok(reply)
         });
-        let replies = reply_to_all(replies.collect(), &joined);
+        let mut replies = replies.collect();
+        self.store_hints(caller, hints, &mut replies).await;
+        let replies = reply_to_all(replies, &joined);
         Ok((replies, self.token_after(session, all_written)))
     }
 
@@ -124,8 +127,10 @@ impl Service {
             write.authorize(caller).map(|()| write)
         });
         let writes: Vec<_> = authorized.collect();
+        let is_sharded = self.router.is_sharded();
+        self.track_writes(caller, &writes, is_sharded)?;
         let audited = begin_audit(caller, &writes);
-        let result = if self.router.is_sharded() {
+        let result = if is_sharded {
             let needs = Needs::default();
             forwarded(self.forward(caller, &needs, writes, Commits::Many).await)
         } else {
@@ -133,7 +138,7 @@ impl Service {
             let shared = self.shared_commits.get_or_init(start);
             shared.commit(writes, self.context(caller)).await?
         };
-        end_audit(audited, &result);
+        end_commit(caller, audited, &result);
         let replies = result.replies.into_iter();
         let replies = replies.map(|outcome| outcome.map(|(reply, _written)| reply));
         Ok((replies.collect(), result.rest))
@@ -212,10 +217,11 @@ impl Service {
         writes: Vec<Result<Write, ServiceError>>,
         commits: Commits,
     ) -> Result<CommitResult, ServiceError> {
+        self.track_writes(caller, &writes, needs.is_some())?;
         let audited = begin_audit(caller, &writes);
         if let Some(needs) = needs {
             let result = forwarded(self.forward(caller, needs, writes, commits).await);
-            end_audit(audited, &result);
+            end_commit(caller, audited, &result);
             return Ok(result);
         }
         let context = self.context(caller);
@@ -225,8 +231,23 @@ impl Service {
             })
         });
         let result = result.await?;
-        end_audit(audited, &result);
+        end_commit(caller, audited, &result);
         Ok(result)
+    }
+
+    /// Checks the write concern, and notes the partitions that replicas must confirm. A forwarded
+    /// write gets their version vectors from its replica instead.
+    fn track_writes(
+        &self,
+        caller: &Caller,
+        writes: &[Result<Write, ServiceError>],
+        are_forwarded: bool,
+    ) -> Result<(), ServiceError> {
+        if are_forwarded || caller.tracker().is_none() {
+            return self.check_concern(caller);
+        }
+        let partitions = writes.iter().flatten().flat_map(Write::partitions);
+        self.confirm_later(caller, partitions.collect())
     }
 
     pub(super) fn context(&self, caller: &Caller) -> Context {
@@ -262,6 +283,14 @@ fn begin_audit(caller: &Caller, writes: &[Result<Write, ServiceError>]) -> Vec<V
             .map_or_else(|_| Vec::new(), |write| write.audited(caller))
     };
     writes.iter().map(begin).collect()
+}
+
+/// Records the outcomes for the write concern and in the audit log.
+fn end_commit(caller: &Caller, audited: Vec<Vec<AuditEntry>>, result: &CommitResult) {
+    if let Some(tracker) = caller.tracker().filter(|it| it.needs_confirmation()) {
+        tracker.add_receipts(result.replies.iter().flatten().flat_map(|(_, it)| it));
+    }
+    end_audit(audited, result);
 }
 
 /// Ends the entries of the writes that were tried, and drops the others.

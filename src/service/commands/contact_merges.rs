@@ -166,6 +166,8 @@ impl Service {
             return Err(ServiceError::malformed("other", detail));
         }
         caller.check(&other)?;
+        // An earlier attempt may have changed the other contact.
+        self.confirm_later(caller, other.partition().into())?;
         let command = command(OtherContact(other.clone()));
         let audited = caller.begin(Role::Write, command.name());
         let audited = audited.with_entity(&other);

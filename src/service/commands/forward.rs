@@ -202,6 +202,7 @@ impl Forwarding<'_> {
             needs: self.needs.within(partitions),
             routes,
             is_read: self.commits == Commits::None,
+            is_tracked: self.caller.tracker().is_some(),
             writes,
         };
         if store == service.store.identity().store_id {
@@ -211,6 +212,9 @@ impl Forwarding<'_> {
     }
 
     fn receive(&mut self, store: Uuid, parts: Vec<Part>, response: WriteResponse) {
+        if let Some(tracker) = self.caller.tracker() {
+            tracker.add_writes(&response.vectors);
+        }
         let mut results = response.results.into_iter();
         let mut has_progressed = false;
         for mut part in parts {

@@ -52,7 +52,8 @@ pub use self::{
 pub(super) use self::{
     cards::{CardOperation, header_tag, sent_tag},
     forward::Commits,
-    replica::WriteCall,
+    offline::EditSource,
+    replica::{Origin, WriteCall},
     topics::no_message,
 };
 pub use offline::OfflineCommand;

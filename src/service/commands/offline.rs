@@ -18,7 +18,7 @@ use super::{
     cards::{assign_groups_at, assign_stale_groups},
     writer::Context,
 };
-use crate::ServiceError;
+use crate::{ServiceError, hints::HintEdit};
 
 /// The client of an edit that arrives within this time was online, and knew of earlier renames of
 /// groups (milliseconds).
@@ -30,8 +30,7 @@ const MAX_ONLINE_DELAY_MS: u64 = 10_000;
 #[serde(into = "EncodedCommand", try_from = "EncodedCommand")]
 pub struct OfflineCommand {
     pub(crate) edit: OfflineEdit,
-    /// The edit as the client sent it.
-    pub(crate) json: Value,
+    pub(crate) source: EditSource,
     pub(crate) requested_time: Timestamp,
     pub(crate) forgotten: Rank,
     pub(crate) until: Timestamp,
@@ -40,10 +39,28 @@ pub struct OfflineCommand {
     pub(crate) own: Arc<Mutex<BTreeSet<Dot>>>,
 }
 
+/// The form of an edit that can be sent to a replica.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum EditSource {
+    /// The JSON that a client has sent.
+    Client(Value),
+    /// A write that a coordinator has stored as a hint.
+    Hint(HintEdit),
+}
+
+impl EditSource {
+    pub(crate) fn read(&self) -> Result<OfflineEdit, String> {
+        match self {
+            Self::Client(json) => OfflineEdit::from_json(json, SCHEMA),
+            Self::Hint(hint) => hint.to_offline_edit(),
+        }
+    }
+}
+
 /// A command as it is sent to a replica.
 #[derive(Serialize, Deserialize)]
 struct EncodedCommand {
-    json: Value,
+    source: EditSource,
     requested_time: Timestamp,
     forgotten: Rank,
     until: Timestamp,
@@ -54,7 +71,7 @@ impl From<OfflineCommand> for EncodedCommand {
     fn from(command: OfflineCommand) -> Self {
         let own = command.own().clone();
         Self {
-            json: command.json,
+            source: command.source,
             requested_time: command.requested_time,
             forgotten: command.forgotten,
             until: command.until,
@@ -68,8 +85,8 @@ impl TryFrom<EncodedCommand> for OfflineCommand {
 
     fn try_from(command: EncodedCommand) -> Result<Self, String> {
         Ok(Self {
-            edit: OfflineEdit::from_json(&command.json, SCHEMA)?,
-            json: command.json,
+            edit: command.source.read()?,
+            source: command.source,
             requested_time: command.requested_time,
             forgotten: command.forgotten,
             until: command.until,

@@ -19,7 +19,7 @@ use grapevine_store::{BatchWriter, Snapshot};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, ContactCommand, Reply, Write,
+    Command, ContactCommand, EditSource, Reply, Write,
     request::{Full, Outcome, run_all},
     writer::Context,
 };
@@ -38,7 +38,7 @@ const MAX_READ_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// The client of a forwarded request, and the settings of its coordinator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Origin {
+pub(crate) struct Origin {
     /// The access token with its id.
     grant: Option<(String, Grant)>,
     now_ms: u64,
@@ -53,6 +53,8 @@ pub(crate) struct WriteCall {
     /// The replicas from which changes of contacts read other partitions.
     pub(super) routes: Routes,
     pub(super) is_read: bool,
+    /// True if the response must have the version vectors, for a write concern.
+    pub(super) is_tracked: bool,
     pub(super) writes: Vec<Write>,
 }
 
@@ -66,6 +68,8 @@ pub(crate) struct WriteResponse {
     pub(super) results: Vec<Option<WriteResult>>,
     /// The reason why some writes were not tried.
     pub(super) full: Option<Full>,
+    /// The version vectors of the partitions after the writes, if the call asks for them.
+    pub(super) vectors: Needs,
 }
 
 /// The access of the writer thread to the partitions of other nodes.
@@ -126,7 +130,11 @@ impl Call for WriteCall {
             let follow_ups = Mutex::default();
             context.others = Some(Arc::new(OtherPartitions { rows, follow_ups }));
         }
-        service.commit_forwarded(writes, context).await
+        let mut response = service.commit_forwarded(writes, context).await?;
+        if self.is_tracked {
+            response.vectors = Needs::from_vectors(&service.store.snapshot(), partitions);
+        }
+        Ok(response)
     }
 }
 
@@ -155,12 +163,13 @@ impl WriteCall {
         Ok(WriteResponse {
             results,
             full: None,
+            vectors: Needs::default(),
         })
     }
 }
 
 impl Service {
-    pub(super) fn origin(&self, caller: &Caller) -> Origin {
+    pub(crate) fn origin(&self, caller: &Caller) -> Origin {
         let grant = caller.grant();
         Origin {
             grant: grant.map(|grant| (grant.id().to_string(), Grant::clone(grant))),
@@ -170,7 +179,7 @@ impl Service {
     }
 
     /// Returns the client of a forwarded request. Its coordinator writes the audit log.
-    fn forwarded_caller(&self, origin: &Origin) -> Caller {
+    pub(crate) fn forwarded_caller(&self, origin: &Origin) -> Caller {
         let mut caller = self.admit_owner();
         caller.audit = AuditLog::Off;
         if let Some((id, grant)) = origin.grant.clone() {
@@ -195,9 +204,11 @@ impl Service {
         for write in &mut writes {
             self.renew_message_id(write)?;
             if let Command::Offline(command) = &mut write.command {
-                // The edits of one entity share the list of their writes.
-                let own = own_by_entity.entry(write.id.clone());
-                command.own = Arc::clone(own.or_insert_with(|| Arc::clone(&command.own)));
+                // The edits of one entity share the list of their writes. A hint has seen no other.
+                if let EditSource::Client(_) = command.source {
+                    let own = own_by_entity.entry(write.id.clone());
+                    command.own = Arc::clone(own.or_insert_with(|| Arc::clone(&command.own)));
+                }
                 // The horizon of the coordinator may be older.
                 let forgotten = Rank::at(self.checkpoints.horizon()?.time);
                 command.forgotten = command.forgotten.max(forgotten);
@@ -214,6 +225,7 @@ impl Service {
         let mut response = WriteResponse {
             results: writes.iter().map(|_| None).collect(),
             full: None,
+            vectors: Needs::default(),
         };
         let mut pending: Vec<_> = writes.into_iter().enumerate().collect();
         for _ in 0..MAX_COMMITS {

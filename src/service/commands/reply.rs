@@ -1,6 +1,8 @@
 //! The replies to writes.
 
-use grapevine_api::{FieldNumber, Message, Number, RecoveryOutcome, SetChange, TopicSettings};
+use grapevine_api::{
+    FieldNumber, Hinted, Message, Number, RecoveryOutcome, SetChange, TopicSettings,
+};
 use grapevine_contacts::{Change, Contact, Photo};
 use grapevine_model::{
     Collection, Counter, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR, Tally,
@@ -93,6 +95,8 @@ pub enum Reply {
     },
     /// The results of a [`KeysCommand`](super::KeysCommand), one for each operation.
     Keys(Vec<KeyReply>),
+    /// No replica could be reached, so this node has stored the write as a hint.
+    Hinted(Hinted),
     /// The result of an edit that was made offline.
     Merged {
         /// The outcome of the edit.
@@ -139,6 +143,7 @@ impl Reply {
             | Self::Imported(_)
             | Self::Restored { .. }
             | Self::Recovered(_)
+            | Self::Hinted(_)
             | Self::Photo { .. } => 0,
         }
     }

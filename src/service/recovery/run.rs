@@ -8,7 +8,8 @@ use grapevine_api::{
 use grapevine_contacts::IndexList;
 use grapevine_crdt::Entity;
 use grapevine_model::{
-    Collection, EntityCells, EntityId, RecoveryFilter, Retention, Role, TopicEntity, read_topic_key,
+    Collection, EntityCells, EntityId, PartitionSet, RecoveryFilter, Retention, Role, TopicEntity,
+    read_topic_key,
 };
 use grapevine_store::bundle::Selection;
 use tokio::{
@@ -54,6 +55,10 @@ impl Service {
         let filter = RecoveryFilter::new(&options.collections, &options.prefix);
         let filter =
             filter.map_err(|error| ServiceError::malformed("collection", error.to_string()))?;
+        if !options.dry_run {
+            // An earlier attempt may have recovered what is now unchanged.
+            self.confirm_later(caller, PartitionSet::USER)?;
+        }
         let Ok(permit) = self.bundle_imports.try_acquire() else {
             let detail = "another backup or bundle is being read; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));

@@ -20,6 +20,24 @@ impl Needs {
         Self(entries.map(|(id, vector)| (*id, vector.clone())).collect())
     }
 
+    /// Returns all writes that `snapshot` has in `partitions`. Each partition gets an entry.
+    pub(crate) fn from_vectors(snapshot: &Snapshot, partitions: PartitionSet) -> Self {
+        let vector = |id| (id, snapshot.state().partition(id).vector.clone());
+        Self(partitions.iter().map(vector).collect())
+    }
+
+    /// Returns the partitions that have an entry.
+    pub(crate) fn partitions(&self) -> PartitionSet {
+        self.0.keys().copied().collect()
+    }
+
+    /// Adds the writes of `other`.
+    pub(crate) fn join(&mut self, other: &Self) {
+        for (partition, vector) in &other.0 {
+            self.0.entry(*partition).or_default().join(vector);
+        }
+    }
+
     /// Counts the writes that are missing in `snapshot`.
     pub(crate) fn lacking(&self, snapshot: &Snapshot) -> u64 {
         let lag = |(id, vector): (&PartitionId, _)| {

@@ -7,14 +7,14 @@ use grapevine_cluster::calls::{CallHandler, Channel, serve};
 use tokio_util::sync::CancellationToken;
 
 use super::{CallKind, capacity::CapacityCall, rows::RowsCall};
-use crate::{Service, commands::WriteCall};
+use crate::{Service, commands::WriteCall, concern::Confirm};
 
 /// The time between two checks for connections that nobody uses.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
 
 impl Service {
-    /// Serves the calls of other nodes until `stopping` is cancelled. A node without this future
-    /// cannot take part in sharding, and confirms no writes.
+    /// Serves the calls of other nodes and delivers hints, until `stopping` is cancelled. A node
+    /// without this future cannot take part in sharding, and confirms no writes.
     pub fn serve_calls(
         self: Arc<Self>,
         stopping: CancellationToken,
@@ -32,7 +32,8 @@ impl Service {
                     client.close_idle();
                 }
             });
-            tokio::join!(serve(incoming, self, stopping.clone()), close_idle);
+            let calls = serve(incoming, self.clone(), stopping.clone());
+            tokio::join!(calls, close_idle, self.deliver_hints(&stopping));
         }
     }
 }
@@ -52,6 +53,9 @@ impl CallHandler for Service {
         }
         if is(CallKind::Rows) {
             return self.respond::<RowsCall>(request).await;
+        }
+        if is(CallKind::Confirm) {
+            return self.respond::<Confirm>(request).await;
         }
         // The caller cannot decode an empty response, and reports that.
         Bytes::new()

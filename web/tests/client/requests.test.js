@@ -173,3 +173,17 @@ test("convergence names the members that could not be compared", async (t) => {
     assert.deepEqual([converged, uncompared.map(({ name }) => name)], [live, ["node-2"]]);
   }
 });
+
+test("a write that too few replicas confirm is an error, is sent once, and stays", async (t) => {
+  const pair = await Cluster.start(1);
+  t.after(() => pair.close());
+  const hasty = await pair.add("hasty", "--write-concern-timeout-ms", "50");
+  const grapevine = new Grapevine({ nodes: hasty.url, writeConcern: "all" });
+  await until(async () => (await grapevine.cluster.status()).members.length === 2, "the nodes have met");
+  await pair.nodes[0].kill();
+  await assert.rejects(grapevine.kv.put("number", "1"), { kind: "unconfirmed", mayHaveHappened: true });
+  assert.equal(await (await grapevine.kv.get("number"))?.text(), "1");
+  assert.match(await (await fetch(`${hasty.url}/metrics`)).text(), /write_concern_unconfirmed_total 1\n/);
+  await assert.rejects(grapevine.withWriteConcern(3).kv.delete("number"), { kind: "too-few-replicas" });
+  await grapevine.withWriteConcern(1).kv.delete("number");
+});

@@ -303,7 +303,7 @@ impl Cluster {
             let (id, time) = (edit.target.clone(), Timestamp::from_unix_ms(at_ms));
             let command = OfflineCommand {
                 edit,
-                json,
+                source: crate::commands::EditSource::Client(json),
                 requested_time: time,
                 forgotten: Rank::default(),
                 until: Timestamp::MAX,

@@ -1,0 +1,60 @@
+//! The call `Confirm`: a replica responds when some writes are durable on it.
+
+use std::time::Duration;
+
+use grapevine_model::PartitionSet;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, interval_at};
+
+use crate::{
+    Service, ServiceError,
+    sharding::{Call, CallKind, Needs},
+};
+
+/// Writes arrive by push. After this time without them, the replica asks its peers.
+const PROBE_PERIOD: Duration = Duration::from_millis(200);
+
+/// Waits until the replica has `needs`. It has no time limit: it ends when its caller gives up.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Confirm {
+    pub(super) needs: Needs,
+    /// The partitions whose version vectors the response has.
+    pub(super) read: PartitionSet,
+}
+
+impl Call for Confirm {
+    const KIND: CallKind = CallKind::Confirm;
+    type Response = Needs;
+
+    async fn run(self, service: &Service) -> Result<Needs, ServiceError> {
+        let partitions = self.needs.partitions().union(self.read);
+        let mut commits = service.store.changes();
+        let mut probes = interval_at(Instant::now() + PROBE_PERIOD, PROBE_PERIOD);
+        loop {
+            commits.borrow_and_update();
+            // A snapshot has only durable writes.
+            let snapshot = service.store.snapshot();
+            snapshot.require(partitions)?;
+            if self.needs.lacking(&snapshot) == 0 {
+                check_not_evicted(service)?;
+                return Ok(Needs::from_vectors(&snapshot, self.read));
+            }
+            drop(snapshot);
+            tokio::select! {
+                changed = commits.changed() => changed.map_err(|_| ServiceError::closing())?,
+                _ = probes.tick() => service.waiting.request_sync(&*service.cluster),
+            }
+        }
+    }
+}
+
+/// An evicted store confirms nothing (invariant 20).
+fn check_not_evicted(service: &Service) -> Result<(), ServiceError> {
+    let map = service.router.map();
+    let local = map.as_ref().and_then(|map| map.nodes.get(&map.local));
+    if local.is_some_and(|node| node.is_evicted) {
+        let detail = "this node was evicted, and has not rejoined yet";
+        return Err(ServiceError::NotReplica(detail.to_owned()));
+    }
+    Ok(())
+}

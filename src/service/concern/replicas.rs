@@ -1,0 +1,102 @@
+//! The stores that can confirm a write.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use grapevine_cluster::{MemberList, ShardMap};
+use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_store::Store;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::{Service, ServiceError};
+
+/// A store whose call has failed gets no further call for this time.
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// The stores that can confirm a write.
+pub(super) enum Replicas {
+    /// Without a layout: all members that accept connections, and this node.
+    Members(Arc<BTreeSet<Uuid>>),
+    /// With a layout: the replicas of each partition.
+    Shards(Arc<ShardMap>),
+}
+
+impl Replicas {
+    /// Returns the number of copies that the cluster has of each partition.
+    pub(super) fn copies(&self) -> usize {
+        match self {
+            Self::Members(stores) => stores.len(),
+            Self::Shards(map) => map.layout.replication_factor.into(),
+        }
+    }
+
+    /// Returns each store that may be up, with those of `partitions` that it has.
+    pub(super) fn by_store(&self, partitions: PartitionSet) -> Vec<(Uuid, PartitionSet)> {
+        match self {
+            Self::Members(stores) => stores.iter().map(|store| (*store, partitions)).collect(),
+            Self::Shards(map) => {
+                let nodes = map.nodes.iter();
+                let nodes = nodes.filter(|(_, node)| node.is_up && !node.is_evicted);
+                let shares = nodes.map(|(store, it)| (*store, it.present.intersection(partitions)));
+                shares.collect()
+            }
+        }
+    }
+}
+
+/// Remembers the member list, and the stores that have just failed.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaCache {
+    /// The members, with the step count of the member list at which they were read.
+    members: Mutex<Option<(u64, Arc<BTreeSet<Uuid>>)>>,
+    /// The time from which a store gets calls again.
+    paused: Mutex<BTreeMap<Uuid, Instant>>,
+}
+
+impl ReplicaCache {
+    fn members(&self, store: &Store) -> Result<Arc<BTreeSet<Uuid>>, ServiceError> {
+        let snapshot = store.snapshot();
+        let steps = snapshot.state().partition(PartitionId::member_list()).steps;
+        let mut cached = lock(&self.members);
+        if let Some((_, stores)) = cached.as_ref().filter(|(at, _)| *at == steps) {
+            return Ok(Arc::clone(stores));
+        }
+        let members = MemberList::new(store.clone()).members();
+        let members = members.map_err(|error| ServiceError::Unavailable(error.to_string()))?;
+        let stores = members.into_iter().filter(|(_, member)| !member.metered);
+        let stores = stores.map(|(_, member)| member.store_id);
+        let stores = Arc::new(stores.chain([store.identity().store_id]).collect());
+        *cached = Some((steps, Arc::clone(&stores)));
+        Ok(stores)
+    }
+
+    /// Records a failed call, so that not every write dials a node that is down.
+    pub(super) fn pause(&self, store: Uuid) {
+        let (mut paused, now) = (lock(&self.paused), Instant::now());
+        paused.retain(|_, until| *until > now);
+        paused.insert(store, now + RETRY_AFTER);
+    }
+
+    pub(super) fn is_paused(&self, store: Uuid) -> bool {
+        let until = lock(&self.paused).get(&store).copied();
+        until.is_some_and(|until| until > Instant::now())
+    }
+}
+
+impl Service {
+    pub(super) fn confirming_replicas(&self) -> Result<Replicas, ServiceError> {
+        let members = || self.confirmations.replicas.members(&self.store);
+        match self.router.map() {
+            Some(map) => Ok(Replicas::Shards(map)),
+            None => members().map(Replicas::Members),
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

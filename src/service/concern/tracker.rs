@@ -1,0 +1,119 @@
+//! Records the writes of a request, or of a Redis connection, until they are confirmed.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use grapevine_api::WriteConcern;
+use grapevine_model::PartitionSet;
+
+use crate::{WriteReceipt, sharding::Needs};
+
+/// The write concern of a client, and its writes so far. Clones share them.
+#[derive(Clone, Debug)]
+pub struct WriteTracker {
+    concern: WriteConcern,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The writes since the last confirmation.
+    recent: Tracked,
+    /// All writes before it, with the number of stores that have confirmed each of them.
+    earlier: Option<(Tracked, usize)>,
+}
+
+/// The writes that replicas must confirm.
+#[derive(Debug, Default)]
+pub(super) struct Tracked {
+    /// The writes that are known by their dots.
+    pub(super) needs: Needs,
+    /// The partitions whose version vectors must still be read, and added to `needs`.
+    pub(super) unread: PartitionSet,
+}
+
+impl Tracked {
+    fn join(&mut self, other: &Self) {
+        self.needs.join(&other.needs);
+        self.unread = self.unread.union(other.unread);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.needs.0.is_empty() && self.unread.is_empty()
+    }
+}
+
+impl WriteTracker {
+    /// Returns a tracker without writes.
+    #[must_use]
+    pub fn new(concern: WriteConcern) -> Self {
+        Self {
+            concern,
+            state: Arc::default(),
+        }
+    }
+
+    /// Returns the write concern.
+    #[must_use]
+    pub const fn concern(&self) -> WriteConcern {
+        self.concern
+    }
+
+    /// Returns true if a response may have to wait for more than one store.
+    #[must_use]
+    pub fn needs_confirmation(&self) -> bool {
+        !matches!(self.concern, WriteConcern::ONE | WriteConcern::Any)
+    }
+
+    /// Adds all writes that the replicas of this node's routes have in `partitions`.
+    pub(crate) fn add_partitions(&self, partitions: PartitionSet) {
+        let recent = &mut self.state().recent;
+        recent.unread = recent.unread.union(partitions);
+    }
+
+    /// Adds writes by their dots.
+    pub(crate) fn add_writes(&self, writes: &Needs) {
+        self.state().recent.needs.join(writes);
+    }
+
+    /// Adds the writes of receipts. They may be in other partitions than a request names, and may
+    /// keep cells that no version vector covers yet.
+    pub(crate) fn add_receipts<'a>(&self, receipts: impl Iterator<Item = &'a WriteReceipt>) {
+        let needs = &mut self.state().recent.needs.0;
+        for (partition, dot) in receipts.flat_map(WriteReceipt::dots) {
+            let vector = needs.entry(partition).or_default();
+            vector.advance(dot.replica, dot.seq);
+        }
+    }
+
+    /// Takes the writes since the last confirmation.
+    pub(super) fn take_recent(&self) -> Tracked {
+        std::mem::take(&mut self.state().recent)
+    }
+
+    /// Takes the writes that fewer than `required` stores have confirmed.
+    pub(super) fn take_below(&self, required: usize) -> Tracked {
+        let mut state = self.state();
+        let mut tracked = std::mem::take(&mut state.recent);
+        if let Some((earlier, _)) = state.earlier.take_if(|(_, stores)| *stores < required) {
+            tracked.join(&earlier);
+        }
+        tracked
+    }
+
+    /// Records that `stores` have confirmed `tracked`.
+    pub(super) fn put_back(&self, tracked: &Tracked, stores: usize) {
+        let mut state = self.state();
+        let (earlier, fewest) = state.earlier.get_or_insert((Tracked::default(), stores));
+        earlier.join(tracked);
+        *fewest = stores.min(*fewest);
+    }
+
+    /// Returns the number of stores that have confirmed all earlier writes; `None` without any.
+    pub(super) fn confirmed(&self) -> Option<usize> {
+        self.state().earlier.as_ref().map(|(_, stores)| *stores)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,322 @@
+//! Checks a write concern before the write, and waits for the confirmations after it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
+use grapevine_api::WriteConcern;
+use grapevine_crdt::VersionVector;
+use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_telemetry::metrics::Exposition;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use tokio::time::{Instant, sleep_until, timeout_at};
+use uuid::Uuid;
+
+use super::{
+    Confirm, WriteTracker,
+    replicas::{RETRY_AFTER, ReplicaCache},
+    tracker::Tracked,
+};
+use crate::{
+    Caller, Service, ServiceError,
+    sharding::{Call as _, Needs},
+};
+
+/// The settings of write concern, and its metrics.
+#[derive(Debug)]
+pub(crate) struct Confirmations {
+    default: WriteConcern,
+    timeout: Duration,
+    pub(super) replicas: ReplicaCache,
+    seconds: Histogram,
+    unconfirmed: AtomicU64,
+    refused: AtomicU64,
+}
+
+impl Confirmations {
+    pub(crate) fn new(default: WriteConcern, timeout: Duration) -> Self {
+        Self {
+            default,
+            timeout,
+            replicas: ReplicaCache::default(),
+            // 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
+            seconds: Histogram::new(exponential_buckets(0.000_1, 2.5, 14)),
+            unconfirmed: AtomicU64::default(),
+            refused: AtomicU64::default(),
+        }
+    }
+
+    pub(crate) fn measure(&self, out: &mut Exposition) {
+        let help = "Time that requests waited for replicas to confirm their writes";
+        out.histogram("grapevine_write_concern_wait_seconds", help, &self.seconds);
+        let help = "Requests whose writes too few replicas confirmed in time";
+        let unconfirmed = self.unconfirmed.load(Ordering::Relaxed);
+        out.count("grapevine_write_concern_unconfirmed", help, unconfirmed);
+        let help = "Requests that were refused, because the cluster has too few replicas for them";
+        let refused = self.refused.load(Ordering::Relaxed);
+        out.count("grapevine_write_concern_refused", help, refused);
+    }
+}
+
+impl Service {
+    /// Returns the write concern of requests that name none.
+    #[must_use]
+    pub const fn default_write_concern(&self) -> WriteConcern {
+        self.confirmations.default
+    }
+
+    /// Returns the tracker for one request; `None` if the concern is 1, which needs none. Give it to
+    /// the caller, and call [`Self::confirm`] before the response.
+    #[must_use]
+    pub fn write_tracker(&self, concern: Option<WriteConcern>) -> Option<WriteTracker> {
+        let concern = concern.unwrap_or(self.confirmations.default);
+        (concern != WriteConcern::ONE).then(|| WriteTracker::new(concern))
+    }
+
+    /// Refuses a write whose concern the cluster cannot meet, even with all members up.
+    pub(crate) fn check_concern(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let Some(tracker) = caller.tracker().filter(|it| it.needs_confirmation()) else {
+            return Ok(());
+        };
+        let copies = self.confirming_replicas()?.copies();
+        // A new node would be its own majority.
+        if let Some(reason) = self.cluster.catching_up().filter(|_| copies == 1) {
+            let detail = format!("this node does not know the other replicas yet: {reason}");
+            return Err(ServiceError::NoReplica(detail));
+        }
+        let required = tracker.concern().required(copies);
+        if required > copies {
+            self.confirmations.refused.fetch_add(1, Ordering::Relaxed);
+            return Err(ServiceError::TooFewReplicas { required, copies });
+        }
+        Ok(())
+    }
+
+    /// Checks the concern of a request whose result depends on what it reads in `partitions`. The
+    /// response then waits for that data, even if the request writes nothing.
+    pub(crate) fn confirm_later(
+        &self,
+        caller: &Caller,
+        partitions: PartitionSet,
+    ) -> Result<(), ServiceError> {
+        self.check_concern(caller)?;
+        if let Some(tracker) = caller.tracker() {
+            tracker.add_partitions(partitions);
+        }
+        Ok(())
+    }
+
+    /// Waits until the writes of `caller` since the last call meet its write concern.
+    pub async fn confirm(&self, caller: &Caller) -> Result<(), ServiceError> {
+        match caller.tracker().filter(|it| it.needs_confirmation()) {
+            Some(tracker) => Box::pin(self.confirm_recent(tracker)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn confirm_recent(&self, tracker: &WriteTracker) -> Result<(), ServiceError> {
+        let mut writes = tracker.take_recent();
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let (began, state) = (Instant::now(), &self.confirmations);
+        let copies = self.confirming_replicas()?.copies();
+        let required = tracker.concern().required(copies);
+        let counted = self.count_stores(&mut writes, required, began + state.timeout);
+        let confirmed = counted.await;
+        tracker.put_back(&writes, confirmed);
+        state.seconds.observe(began.elapsed().as_secs_f64());
+        if confirmed < required {
+            state.unconfirmed.fetch_add(1, Ordering::Relaxed);
+            return Err(ServiceError::Unconfirmed {
+                required,
+                confirmed,
+            });
+        }
+        Ok(())
+    }
+
+    /// Waits at most `within` until `required` stores have all writes of `tracker`, or all replicas
+    /// have them. Returns the number of stores. Without writes, it counts the replicas that respond.
+    pub async fn wait_for_stores(
+        &self,
+        tracker: &WriteTracker,
+        required: usize,
+        within: Duration,
+    ) -> Result<usize, ServiceError> {
+        let required = required.min(self.confirming_replicas()?.copies());
+        let (mut writes, deadline) = (tracker.take_below(required), Instant::now() + within);
+        let has_writes = !writes.is_empty();
+        if !has_writes {
+            if let Some(stores) = tracker.confirmed() {
+                return Ok(stores);
+            }
+            let nothing = PartitionId::user_partitions().map(|it| (it, VersionVector::default()));
+            writes.needs = Needs(nothing.collect());
+        }
+        let counted = Box::pin(self.count_stores(&mut writes, required, deadline));
+        let stores = self.unless_closing(counted).await;
+        if has_writes {
+            tracker.put_back(&writes, stores.as_ref().map_or(0, |stores| *stores));
+        }
+        stores.map(|stores| tracker.confirmed().unwrap_or(stores))
+    }
+
+    /// Asks the replicas until `required` stores have confirmed each partition of `writes`. Returns
+    /// the lowest number of stores that a partition has then, or at `deadline`.
+    async fn count_stores(
+        &self,
+        writes: &mut Tracked,
+        required: usize,
+        deadline: Instant,
+    ) -> usize {
+        while self.read_vectors(writes, deadline).await.is_err() {
+            sleep_until(deadline.min(Instant::now() + RETRY_AFTER)).await;
+            if Instant::now() >= deadline {
+                return 0;
+            }
+        }
+        let mut tally = Tally::new(writes.needs.partitions());
+        let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
+        loop {
+            let lacking = tally.below(required);
+            if lacking.is_empty() {
+                return tally.fewest();
+            }
+            let replicas = self.confirming_replicas();
+            for (store, partitions) in replicas.iter().flat_map(|it| it.by_store(lacking)) {
+                let partitions = partitions.difference(tally.confirmed_by(store));
+                let is_paused = || self.confirmations.replicas.is_paused(store);
+                if !partitions.is_empty() && !is_paused() && called.insert(store) {
+                    let needs = writes.needs.within(partitions);
+                    calls.push(self.confirm_on(store, needs, deadline));
+                }
+            }
+            tokio::select! {
+                biased;
+                Some((store, confirmed)) = calls.next() => {
+                    called.remove(&store);
+                    tally.add(store, confirmed);
+                }
+                () = sleep_until(deadline.min(Instant::now() + RETRY_AFTER)) => {}
+            }
+            if Instant::now() >= deadline {
+                return tally.fewest();
+            }
+        }
+    }
+
+    /// Replaces the unread partitions of `writes` by their version vectors: those of this node, and
+    /// those of the replicas to which it routes.
+    async fn read_vectors(
+        &self,
+        writes: &mut Tracked,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        let snapshot = self.store.snapshot();
+        let local = writes.unread.intersection(snapshot.state().present());
+        writes.needs.join(&Needs::from_vectors(&snapshot, local));
+        drop(snapshot);
+        if self.router.is_sharded() || local != writes.unread {
+            let routes = self.router.route(writes.unread, &[])?;
+            let calls = routes.into_iter().map(|(store, read)| async move {
+                let needs = Needs::default();
+                let within = deadline.saturating_duration_since(Instant::now());
+                self.call(store, &Confirm { needs, read }, within).await
+            });
+            for vectors in try_join_all(calls).await? {
+                writes.needs.join(&vectors);
+            }
+        }
+        writes.unread = PartitionSet::EMPTY;
+        Ok(())
+    }
+
+    /// Returns `store`, and the partitions that it has confirmed.
+    async fn confirm_on(
+        &self,
+        store: Uuid,
+        needs: Needs,
+        deadline: Instant,
+    ) -> (Uuid, PartitionSet) {
+        let (partitions, read) = (needs.partitions(), PartitionSet::EMPTY);
+        let call = Confirm { needs, read };
+        let is_confirmed = if store == self.store.identity().store_id {
+            matches!(timeout_at(deadline, call.run(self)).await, Ok(Ok(_)))
+        } else {
+            let within = deadline.saturating_duration_since(Instant::now());
+            self.call(store, &call, within).await.is_ok()
+        };
+        if is_confirmed {
+            return (store, partitions);
+        }
+        if Instant::now() < deadline {
+            self.confirmations.replicas.pause(store);
+        }
+        (store, PartitionSet::EMPTY)
+    }
+}
+
+/// The confirmations so far. A store counts once, however often it restarts or responds.
+struct Tally {
+    partitions: PartitionSet,
+    confirmed: BTreeMap<Uuid, PartitionSet>,
+}
+
+impl Tally {
+    const fn new(partitions: PartitionSet) -> Self {
+        Self {
+            partitions,
+            confirmed: BTreeMap::new(),
+        }
+    }
+
+    fn add(&mut self, store: Uuid, partitions: PartitionSet) {
+        let all = self.confirmed_by(store).union(partitions);
+        self.confirmed.insert(store, all);
+    }
+
+    fn confirmed_by(&self, store: Uuid) -> PartitionSet {
+        let confirmed = self.confirmed.get(&store).copied();
+        confirmed.unwrap_or(PartitionSet::EMPTY)
+    }
+
+    fn stores(&self, partition: PartitionId) -> usize {
+        let confirmed = self.confirmed.values();
+        confirmed.filter(|it| it.contains(partition)).count()
+    }
+
+    /// Returns the partitions that fewer than `required` stores have confirmed.
+    fn below(&self, required: usize) -> PartitionSet {
+        let partitions = self.partitions.iter();
+        partitions
+            .filter(|it| self.stores(*it) < required)
+            .collect()
+    }
+
+    fn fewest(&self) -> usize {
+        let stores = self.partitions.iter().map(|it| self.stores(it));
+        stores.min().unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_counts_once_and_only_for_the_partitions_that_it_has_confirmed() {
+        let [one, two] = [1, 2].map(|number| PartitionSet::from(PartitionId::new(number)));
+        let [ann, bob] = [1, 2].map(Uuid::from_u128);
+        let mut tally = Tally::new(one.union(two));
+        tally.add(ann, one.union(two));
+        tally.add(ann, two);
+        tally.add(bob, one);
+        assert_eq!((tally.fewest(), tally.below(2)), (1, two));
+        tally.add(bob, two);
+        assert_eq!((tally.fewest(), tally.below(2)), (2, PartitionSet::EMPTY));
+    }
+}

@@ -1,0 +1,260 @@
+//! `hints.redb`: the hints of this node. It is not part of the store, of a bundle or of a backup.
+//!
+//! Every function blocks, and every change is durable when it returns.
+
+use std::{collections::BTreeMap, fs::File, ops::Bound, path::Path};
+
+use grapevine_model::{EntityId, PartitionId, PartitionSet};
+use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use uuid::Uuid;
+
+use super::hint::{HintId, HintedWrite};
+
+/// For each id: the partition, the entity, and the write as CBOR.
+const HINTS: TableDefinition<'static, u128, (u8, &str, &[u8])> = TableDefinition::new("hints_v1");
+/// For each entity with hints: the time of its latest one, in milliseconds since 1970.
+const LATEST: TableDefinition<'static, &str, u64> = TableDefinition::new("latest_v1");
+/// For each hint that a replica has refused: the reason.
+const REFUSALS: TableDefinition<'static, u128, &str> = TableDefinition::new("refusals_v1");
+
+const CACHE_BYTES: usize = 4 * 1_024 * 1_024;
+/// The approximate space of a hint beside its write.
+const HINT_OVERHEAD_BYTES: u64 = 128;
+/// The maximum number of hints that one read returns.
+const MAX_HINTS_PER_READ: usize = 1_000;
+/// A read ends with the hint that reaches this size.
+const MAX_BYTES_PER_READ: u64 = 4 * 1_024 * 1_024;
+
+/// `hints.redb` cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use hints.redb: {0}")]
+pub struct HintFileError(pub(super) Box<redb::Error>);
+
+impl<E: Into<redb::Error>> From<E> for HintFileError {
+    fn from(error: E) -> Self {
+        Self(Box::new(error.into()))
+    }
+}
+
+/// The number, size and times of the stored hints.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Totals {
+    /// The number of hints in each partition that has some.
+    pub(super) counts: BTreeMap<PartitionId, u64>,
+    pub(super) bytes: u64,
+    /// The oldest and the newest hint.
+    pub(super) range: Option<(HintId, HintId)>,
+}
+
+impl Totals {
+    fn add(&mut self, partition: PartitionId, bytes: u64) {
+        *self.counts.entry(partition).or_default() += 1;
+        self.bytes += bytes;
+    }
+
+    fn remove(&mut self, partition: PartitionId, bytes: u64) {
+        match self.counts.get_mut(&partition) {
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) | None => drop(self.counts.remove(&partition)),
+        }
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+}
+
+/// A hint as it was read.
+#[derive(Debug)]
+pub(super) struct StoredHint {
+    pub(super) id: HintId,
+    pub(super) partition: PartitionId,
+    /// `None` if it is damaged, or another version wrote it.
+    pub(super) write: Option<HintedWrite>,
+    pub(super) bytes: u64,
+    pub(super) refusal: Option<String>,
+}
+
+/// The open file.
+pub(super) struct HintFile {
+    database: Database,
+    pub(super) totals: Totals,
+}
+
+impl HintFile {
+    /// Opens the file, or creates it.
+    pub(super) fn open(path: &Path) -> Result<Self, HintFileError> {
+        let database = Database::builder()
+            .set_cache_size(CACHE_BYTES)
+            .create(path)?;
+        #[cfg(unix)]
+        if let Some(directory) = path.parent() {
+            File::open(directory)?.sync_all()?;
+        }
+        let mut totals = Totals::default();
+        let transaction = database.begin_write()?;
+        transaction.open_table(LATEST)?;
+        transaction.open_table(REFUSALS)?;
+        for row in transaction.open_table(HINTS)?.iter()? {
+            let (_, value) = row?;
+            let (partition, entity, write) = value.value();
+            totals.add(PartitionId::new(partition), size(entity, write));
+        }
+        let mut file = Self { database, totals };
+        file.commit(transaction)?;
+        Ok(file)
+    }
+
+    /// Stores writes, while all hints together have at most `max_bytes`. Returns the id of each
+    /// write that fits. Its time is after `after_ms`, and after that of the entity's last hint.
+    pub(super) fn insert(
+        &mut self,
+        writes: &[(EntityId, Vec<u8>)],
+        after_ms: u64,
+        max_bytes: u64,
+    ) -> Result<Vec<Option<HintId>>, HintFileError> {
+        let (transaction, mut ids) = (self.database.begin_write()?, Vec::new());
+        let mut hints = transaction.open_table(HINTS)?;
+        let mut latest = transaction.open_table(LATEST)?;
+        for (target, write) in writes {
+            let (entity, partition) = (target.to_string(), target.partition());
+            let bytes = size(&entity, write);
+            if self.totals.bytes + bytes > max_bytes {
+                ids.push(None);
+                continue;
+            }
+            let last_ms = latest.get(&*entity)?.map_or(0, |it| it.value());
+            let id = HintId::new(last_ms.max(after_ms) + 1);
+            latest.insert(&*entity, id.unix_ms())?;
+            hints.insert(id.0.as_u128(), (partition.get(), &*entity, &write[..]))?;
+            self.totals.add(partition, bytes);
+            ids.push(Some(id));
+        }
+        drop((hints, latest));
+        if ids.iter().any(Option::is_some) {
+            self.commit(transaction)?;
+        }
+        Ok(ids)
+    }
+
+    /// Returns the next hints of `partitions` that follow `after`, the oldest first.
+    pub(super) fn read(
+        &self,
+        after: Option<HintId>,
+        partitions: PartitionSet,
+    ) -> Result<Vec<StoredHint>, HintFileError> {
+        let transaction = self.database.begin_read()?;
+        let refusals = transaction.open_table(REFUSALS)?;
+        let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.0.as_u128()));
+        let (mut hints, mut read_bytes) = (Vec::new(), 0);
+        for row in transaction
+            .open_table(HINTS)?
+            .range((from, Bound::Unbounded))?
+        {
+            let (key, value) = row?;
+            let (partition, entity, write) = value.value();
+            let (partition, bytes) = (PartitionId::new(partition), size(entity, write));
+            if !partitions.contains(partition) {
+                continue;
+            }
+            hints.push(StoredHint {
+                id: HintId(Uuid::from_u128(key.value())),
+                partition,
+                write: ciborium::from_reader(write).ok(),
+                bytes,
+                refusal: refusals.get(key.value())?.map(|it| it.value().to_owned()),
+            });
+            read_bytes += bytes;
+            if hints.len() == MAX_HINTS_PER_READ || read_bytes >= MAX_BYTES_PER_READ {
+                break;
+            }
+        }
+        Ok(hints)
+    }
+
+    /// Deletes the hints `done`, and records why others were `refused`. Returns the number of
+    /// deleted hints.
+    pub(super) fn update(
+        &mut self,
+        done: &[HintId],
+        refused: &[(HintId, String)],
+    ) -> Result<u64, HintFileError> {
+        let (transaction, mut deleted) = (self.database.begin_write()?, 0);
+        let mut hints = transaction.open_table(HINTS)?;
+        let mut latest = transaction.open_table(LATEST)?;
+        let mut refusals = transaction.open_table(REFUSALS)?;
+        for id in done {
+            let Some(value) = hints.remove(id.0.as_u128())? else {
+                continue;
+            };
+            let (partition, entity, write) = value.value();
+            if latest
+                .get(entity)?
+                .is_some_and(|it| it.value() == id.unix_ms())
+            {
+                latest.remove(entity)?;
+            }
+            refusals.remove(id.0.as_u128())?;
+            self.totals
+                .remove(PartitionId::new(partition), size(entity, write));
+            deleted += 1;
+        }
+        for (id, reason) in refused {
+            // The operator may have dropped it meanwhile.
+            if hints.get(id.0.as_u128())?.is_some() {
+                refusals.insert(id.0.as_u128(), &**reason)?;
+            }
+        }
+        drop((hints, latest, refusals));
+        self.commit(transaction)?;
+        Ok(deleted)
+    }
+
+    fn commit(&mut self, transaction: redb::WriteTransaction) -> Result<(), HintFileError> {
+        let hints = transaction.open_table(HINTS)?;
+        let ids = [hints.first()?, hints.last()?];
+        let [first, last] = ids.map(|row| Some(HintId(Uuid::from_u128(row?.0.value()))));
+        self.totals.range = first.zip(last);
+        drop(hints);
+        Ok(transaction.commit()?)
+    }
+}
+
+fn size(entity: &str, write: &[u8]) -> u64 {
+    (2 * entity.len() + write.len()) as u64 + HINT_OVERHEAD_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_model::Collection;
+
+    use super::*;
+
+    fn write(key: &str) -> (EntityId, Vec<u8>) {
+        let id = EntityId::new(Collection::Kv, key).expect("the key is valid");
+        (id, vec![0; 100])
+    }
+
+    fn times(file: &mut HintFile, keys: &[&str], after_ms: u64) -> Vec<Option<u64>> {
+        let writes: Vec<_> = keys.iter().map(|key| write(key)).collect();
+        let ids = file
+            .insert(&writes, after_ms, 1_000)
+            .expect("it is written");
+        ids.into_iter().map(|id| id.map(HintId::unix_ms)).collect()
+    }
+
+    #[test]
+    fn a_hint_is_later_than_the_clock_and_than_the_last_hint_of_its_entity() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("hints.redb");
+        let mut file = HintFile::open(&path).expect("it is created");
+        let first = times(&mut file, &["a", "b", "a"], 50);
+        assert_eq!(first, [Some(51), Some(51), Some(52)]);
+        drop(file);
+        // The clock was set back, and the fifth hint does not fit.
+        let mut file = HintFile::open(&path).expect("it opens");
+        assert_eq!(times(&mut file, &["a", "c"], 10), [Some(53), None]);
+        let stored = file.read(None, PartitionSet::USER).expect("it is read");
+        let ids: Vec<HintId> = stored.iter().map(|hint| hint.id).collect();
+        assert_eq!(file.update(&ids, &[]).expect("it is written"), 4);
+        assert_eq!((file.totals.bytes, file.totals.range), (0, None));
+        assert!(file.totals.counts.is_empty());
+    }
+}

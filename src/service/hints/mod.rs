@@ -1,0 +1,19 @@
+//! Hinted handoff: a write with the concern `any` that reaches no replica becomes an offline edit,
+//! which this node stores and delivers later.
+//!
+//! `hint` turns a write into a hint, `file` stores hints, `handoff` accepts and lists them, and
+//! `delivery` sends them to replicas.
+//!
+//! Invariants (27 to 30 in `docs/sharding-design.md`): only a write that no replica has run becomes
+//! a hint. A hint keeps its time. A hinted deletion writes its tombstone unless a later write is
+//! there. A hint is deleted only after a replica has merged it, or when the operator drops it.
+
+mod delivery;
+mod file;
+mod handoff;
+mod hint;
+mod store;
+
+pub use file::HintFileError;
+pub(crate) use hint::{HintEdit, HintedWrite};
+pub use store::Hints;

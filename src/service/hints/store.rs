@@ -1,0 +1,136 @@
+//! The hints of a node: opens their file when it is needed, and knows their totals.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use grapevine_api::HintsSummary;
+use grapevine_crdt::Timestamp;
+use grapevine_store::{Store, is_no_space};
+use grapevine_telemetry::metrics::{Exposition, to_f64};
+use tokio::{
+    sync::{Mutex, watch},
+    task::spawn_blocking,
+};
+
+use super::file::{HintFile, HintFileError, Totals};
+use crate::ServiceError;
+
+const FILE_NAME: &str = "hints.redb";
+
+/// The hints of a node. The default has no file, and no space for a hint.
+#[derive(Default)]
+pub struct Hints {
+    slot: Arc<Mutex<Slot>>,
+    pub(super) totals: watch::Sender<Totals>,
+    pub(super) max_bytes: u64,
+    pub(super) stored: AtomicU64,
+    pub(super) delivered: AtomicU64,
+    pub(super) dropped: AtomicU64,
+}
+
+#[derive(Default)]
+struct Slot {
+    /// `None` once the node has stopped.
+    path: Option<PathBuf>,
+    /// `None` before the first hint, and after an error: redb must then be opened again.
+    file: Option<HintFile>,
+}
+
+impl Hints {
+    /// Reads the hints in the data directory. The first hint creates their file. Blocks.
+    pub fn open(directory: &Path, max_bytes: u64) -> Result<Self, HintFileError> {
+        let path = directory.join(FILE_NAME);
+        let file = path.try_exists()?.then(|| HintFile::open(&path));
+        let (path, file) = (Some(path), file.transpose()?);
+        let totals = file.as_ref().map(|file| file.totals.clone());
+        Ok(Self {
+            slot: Arc::new(Mutex::new(Slot { path, file })),
+            totals: watch::Sender::new(totals.unwrap_or_default()),
+            max_bytes,
+            ..Self::default()
+        })
+    }
+
+    /// Makes later writes of this node later than all stored hints.
+    pub(crate) fn resume_clock(&self, store: &Store) {
+        if let Some((_, newest)) = self.totals.borrow().range {
+            store.observe(Timestamp::from_unix_ms(newest.unix_ms() + 1));
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.totals.borrow().range.is_none()
+    }
+
+    /// Runs `work` on a thread for blocking work. It runs to its end even if the future is dropped.
+    pub(super) async fn with_file<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut HintFile) -> Result<T, HintFileError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let (mut slot, totals) = (self.slot.clone().lock_owned().await, self.totals.clone());
+        let done = spawn_blocking(move || {
+            let mut file = match (slot.file.take(), &slot.path) {
+                (Some(file), _) => file,
+                (None, Some(path)) => HintFile::open(path)?,
+                (None, None) => return Err(ServiceError::closing()),
+            };
+            let result = work(&mut file)?;
+            totals.send_replace(file.totals.clone());
+            slot.file = Some(file);
+            Ok(result)
+        });
+        done.await.map_err(ServiceError::internal)?
+    }
+
+    /// Closes the file for good.
+    pub(super) async fn close(&self) {
+        let slot = std::mem::take(&mut *self.slot.lock().await);
+        let _panicked = spawn_blocking(move || drop(slot)).await;
+    }
+
+    pub(crate) fn summary(&self, now_ms: u64) -> HintsSummary {
+        let totals = self.totals.borrow();
+        let oldest_ms = totals.range.map(|(oldest, _)| oldest.unix_ms());
+        HintsSummary {
+            count: totals.counts.values().sum(),
+            bytes: totals.bytes,
+            oldest_age_ms: oldest_ms.map(|oldest_ms| now_ms.saturating_sub(oldest_ms)),
+        }
+    }
+
+    pub(crate) fn measure(&self, out: &mut Exposition, now_ms: u64) {
+        let summary = self.summary(now_ms);
+        let help = "Writes that this node stores until a replica can be reached";
+        out.gauge("grapevine_hints", help, to_f64(summary.count));
+        let help = "Size of the hints; the setting hints_max_mib limits it";
+        out.gauge("grapevine_hints_bytes", help, to_f64(summary.bytes));
+        let age_s = to_f64(summary.oldest_age_ms.unwrap_or(0)) / 1_000.0;
+        let help = "Age of the oldest hint; 0 without hints";
+        out.gauge("grapevine_hints_oldest_age_seconds", help, age_s);
+        let events = [
+            ("stored", &self.stored),
+            ("delivered", &self.delivered),
+            ("dropped", &self.dropped),
+        ];
+        let events = events.map(|(event, count)| {
+            let labels = vec![("event", event.to_owned())];
+            (labels, count.load(Ordering::Relaxed))
+        });
+        let help = "Hints that were stored, delivered to a replica, or dropped by the operator";
+        out.counts("grapevine_hint_events", help, events);
+    }
+}
+
+impl From<HintFileError> for ServiceError {
+    fn from(error: HintFileError) -> Self {
+        match &*error.0 {
+            redb::Error::Io(cause) if is_no_space(cause) => Self::NoSpace(error.to_string()),
+            _ => Self::Unavailable(error.to_string()),
+        }
+    }
+}

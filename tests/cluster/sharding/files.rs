@@ -1,0 +1,163 @@
+//! Backups, bundles and background work of nodes that have only some partitions.
+
+use std::{fs, sync::Arc};
+
+use grapevine_client::{Client, ClientOptions, RebalanceBody};
+use grapevine_config::NodeConfig;
+use grapevine_contacts::SCHEMA;
+use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_node::Node;
+use grapevine_store::bundle::{restore, verify};
+use grapevine_util::clock::SystemClock;
+use reqwest::Method;
+use serde_json::json;
+use tokio::task::spawn_blocking;
+
+use crate::support::{
+    client::NodeClient,
+    nodes::{close, secrets, start, url},
+    shards::Shards,
+    wait::{eventually, until},
+};
+
+/// So few that many partitions stay empty.
+const KEYS: usize = 40;
+
+fn client(node: &Node) -> Client {
+    let options = ClientOptions::default().node(&url(node));
+    options.and_then(ClientOptions::connect).expect("a client")
+}
+
+fn present(node: &Node) -> PartitionSet {
+    node.store().snapshot().state().present()
+}
+
+/// Starts two replicas that have different partitions, and writes some keys.
+async fn two_shards() -> Shards {
+    let shards = Shards::start(2, 1).await;
+    eventually("the releases", async || {
+        let [one, other] = [0, 1].map(|index| present(&shards.replicas[index]));
+        (one.intersection(other) == PartitionSet::SYSTEM).then_some(())
+    })
+    .await;
+    let gateway = NodeClient::new(url(&shards.gateway));
+    for key in 0..KEYS {
+        gateway.put_kv(&key.to_string(), "1").await.expect("stored");
+    }
+    shards
+}
+
+async fn download(node: &Node, path: &str) -> Vec<u8> {
+    let bytes = NodeClient::new(url(node))
+        .bytes(Method::GET, path, None)
+        .await;
+    bytes.expect("the file is downloaded")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_names_the_partitions_of_a_bundle_that_the_node_lacks() {
+    let shards = two_shards().await;
+    let [one, other] = [&shards.replicas[0], &shards.replicas[1]];
+    let bundle = download(one, "/v1/bundle").await;
+    let listed = verify(&bundle[..]).expect("the bundle is valid").listed;
+    assert_eq!(listed.into_iter().collect::<PartitionSet>(), present(one));
+
+    let file = shards.site.data("bundle");
+    fs::write(&file, bundle).expect("the file is written");
+    let before = present(other);
+    let imported = client(other).bundles().import(&file).await;
+    let skipped = imported.expect("the rest is imported").skipped;
+    let snapshot = one.store().snapshot();
+    let has_data = |id: &PartitionId| !snapshot.state().partition(*id).vector.is_empty();
+    let expected = PartitionId::user_partitions().filter(has_data);
+    assert_eq!(skipped, expected.map(PartitionId::get).collect::<Vec<_>>());
+    assert!(!skipped.is_empty() && present(other) == before);
+    let imported = client(one).bundles().import(&file).await;
+    assert!(imported.expect("it is imported").skipped.is_empty());
+    shards.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
+    let mut shards = two_shards().await;
+    let mut backups = Vec::new();
+    for node in &shards.replicas {
+        backups.push((download(node, "/v1/backup").await, present(node)));
+    }
+    shards.replicas.push(shards.gateway);
+    close(shards.replicas).await;
+
+    let (site, mut nodes) = (shards.site, Vec::<Node>::new());
+    for (name, (backup, partitions)) in ["new0", "new1"].into_iter().zip(backups) {
+        let (file, data) = (site.data("backup"), site.data(name));
+        fs::write(&file, backup).expect("the file is written");
+        let restoring = move || restore(&file, &data, Arc::new(SystemClock), SCHEMA, |_| Ok(()));
+        let restored = spawn_blocking(restoring).await.expect("it does not panic");
+        restored.expect("the backup is restored");
+        let config = NodeConfig {
+            cluster_secrets: secrets(),
+            ..site.config(name, &nodes.iter().collect::<Vec<_>>())
+        };
+        let node = start(config).await;
+        assert_eq!(present(&node), partitions);
+        nodes.push(node);
+    }
+    let client = client(&nodes[0]);
+    until("a member list without the old members", async || {
+        let members = client.cluster().status().await.expect("a status").members;
+        for old in members.iter().filter(|it| !it.name.starts_with("new")) {
+            let _retried = client.cluster().forget(&old.replica).await;
+        }
+        let is_done = members.len() == 2 && members.iter().all(|member| member.alive);
+        is_done.then_some(()).ok_or(members)
+    })
+    .await;
+    let body = RebalanceBody {
+        replication_factor: Some(2),
+        ..RebalanceBody::default()
+    };
+    until("a rebalance", async || {
+        client.cluster().rebalance(&body).await
+    })
+    .await;
+    for node in &nodes {
+        eventually("all partitions", async || {
+            (present(node) == PartitionSet::ALL).then_some(())
+        })
+        .await;
+        let node = NodeClient::new(url(node));
+        let keys = until("a list", async || node.whole_list("/v1/kv").await).await;
+        assert_eq!(keys.len(), KEYS);
+    }
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_topic_is_trimmed_by_a_node_that_has_it() {
+    let shards = Shards::start(3, 1).await;
+    let gateway = NodeClient::new(url(&shards.gateway));
+    let topics: Vec<String> = (0..8).map(|it| format!("/v1/topics/t{it}")).collect();
+    for topic in &topics {
+        let limit = gateway.json(Method::PUT, topic, Some(json!({"retain_count": 1})));
+        limit.await.expect("the limit is set");
+        for _ in 0..2 {
+            let (path, message) = (
+                format!("{topic}/messages"),
+                json!({"author": "a", "body": "b"}),
+            );
+            let posted = gateway.json(Method::POST, &path, Some(message)).await;
+            posted.expect("it is posted");
+        }
+    }
+    for topic in &topics {
+        eventually("a trimmed topic", async || {
+            let messages = gateway
+                .whole_list(&format!("{topic}/messages"))
+                .await
+                .ok()?;
+            (messages.len() == 1).then_some(())
+        })
+        .await;
+    }
+    shards.close().await;
+}
