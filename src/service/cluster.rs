@@ -201,6 +201,7 @@ impl Service {
         self.measure_sharding(out);
         self.confirmations.measure(out);
         self.hints.measure(out, self.now_ms());
+        self.router.counts.measure(out);
         if let Some(leasing) = &self.leasing {
             leasing.measure(out);
         }

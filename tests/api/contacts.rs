@@ -99,10 +99,10 @@ async fn putting_back_what_was_read_writes_nothing() {
         &json!({"name": "Ada", "phones": [{"number": "1"}]}),
     )
     .await;
-    let root = server.store.snapshot().state().root();
+    let root = server.vectors();
     let again = server.json("PUT", &path(&created), &created).await;
     assert_eq!(expect(again, 200).await, created);
-    assert_eq!(server.store.snapshot().state().root(), root);
+    assert_eq!(server.vectors(), root);
 }
 
 #[tokio::test]

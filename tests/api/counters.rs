@@ -187,7 +187,7 @@ async fn a_writer_without_slots_for_keys_is_refused_and_still_counts_without_key
     let counter = keyed(&server, up, "key 0", &json!({})).await;
     assert_eq!(expect(counter, 200).await["value"], 1);
     let id = EntityId::new(Collection::Counters, "full").expect("a valid key");
-    let fill = server.store.write(id, move |edit| {
+    let fill = server.store_of(&id).write(id, move |edit| {
         let (mut entity, mut cells) = (edit.entity.clone(), BTreeMap::new());
         let one = KeyedCount {
             direction: Direction::Increment,

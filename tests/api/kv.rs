@@ -36,10 +36,10 @@ async fn a_deleted_key_is_absent_and_deleting_it_again_succeeds() {
     send(server.request("PUT", "/v1/kv/a").body("1")).await;
     assert_eq!(server.delete("/v1/kv/a").await.status(), NO_CONTENT);
     expect_problem(server.get("/v1/kv/a").await, 404, None).await;
-    let root = server.store.snapshot().state().root();
+    let root = server.vectors();
     assert_eq!(server.delete("/v1/kv/a").await.status(), NO_CONTENT);
     assert_ne!(
-        server.store.snapshot().state().root(),
+        server.vectors(),
         root,
         "a delete counts against values that have not arrived"
     );

@@ -30,14 +30,53 @@ async fn delete(server: &TestServer, path: &str) {
     call(server, "DELETE", path, Value::Null).await;
 }
 
-async fn backup(server: &TestServer) -> Vec<u8> {
-    let response = server.get("/v1/backup").await;
-    response.bytes().await.expect("a backup").to_vec()
+/// Returns the backups of the nodes that have the data: one, or three in a sharded run.
+async fn backup(server: &TestServer) -> Vec<Vec<u8>> {
+    let mut files = Vec::new();
+    for request in server.request_of_replicas("/v1/backup") {
+        files.push(
+            send(request)
+                .await
+                .bytes()
+                .await
+                .expect("a backup")
+                .to_vec(),
+        );
+    }
+    files
 }
 
-async fn recover(server: &TestServer, backup: &[u8], query: &str) -> Value {
-    let request = server.request("POST", &format!("/v1/recover?{query}"));
-    expect(send(request.body(backup.to_vec())).await, 200).await
+/// Recovers from each file, and adds up the reports.
+async fn recover(server: &TestServer, backup: &[Vec<u8>], query: &str) -> Value {
+    let mut total = Value::Null;
+    for file in backup {
+        let request = server.request("POST", &format!("/v1/recover?{query}"));
+        add(
+            &mut total,
+            expect(send(request.body(file.clone())).await, 200).await,
+        );
+    }
+    total
+}
+
+fn add(total: &mut Value, report: Value) {
+    match (total, report) {
+        (Value::Object(total), Value::Object(report)) => {
+            for (name, value) in report {
+                add(total.entry(name).or_insert(Value::Null), value);
+            }
+        }
+        (Value::Array(total), Value::Array(items)) => total.extend(items),
+        (Value::Number(total), Value::Number(count)) => {
+            *total = total
+                .as_u64()
+                .into_iter()
+                .chain(count.as_u64())
+                .sum::<u64>()
+                .into();
+        }
+        (total, report) => *total = report,
+    }
 }
 
 /// Returns the counts: recovered, overwritten, unchanged, kept, skipped.
@@ -54,10 +93,10 @@ fn keys(list: &Value) -> Vec<String> {
 }
 
 /// Recovers, and checks that the node writes nothing.
-async fn recover_nothing(server: &TestServer, backup: &[u8], query: &str) -> Value {
-    let before = server.store.snapshot().changed();
+async fn recover_nothing(server: &TestServer, backup: &[Vec<u8>], query: &str) -> Value {
+    let before = server.vectors();
     let report = recover(server, backup, query).await;
-    assert_eq!(server.store.snapshot().changed(), before, "{report}");
+    assert_eq!(server.vectors(), before, "{report}");
     report
 }
 
@@ -155,7 +194,14 @@ async fn an_empty_cluster_gets_the_data_but_not_the_access_tokens() {
     let report = recover(&target, &backup(&source).await, "").await;
     assert_eq!(counts(&report), [9, 0, 0, 0, 0]);
     assert_eq!(visible(&target).await, before);
-    assert_eq!(target.store.snapshot().entity(&id).expect("readable"), None);
+    assert_eq!(
+        target
+            .store_of(&id)
+            .snapshot()
+            .entity(&id)
+            .expect("readable"),
+        None
+    );
     // An external count that is sent again does not count twice.
     call(
         &target,
@@ -234,7 +280,7 @@ async fn only_the_selected_collections_and_prefix_are_recovered() {
     expect_problem(target.get("/v1/kv/out").await, 404, None).await;
     // A file that is damaged at its end writes nothing.
     let request = target.request("POST", "/v1/recover");
-    let refused = send(request.body(file[..file.len() - 1].to_vec())).await;
+    let refused = send(request.body(file[0][..file[0].len() - 1].to_vec())).await;
     expect_problem(refused, 400, Some("body")).await;
     expect_problem(target.get("/v1/maps/in-2").await, 404, None).await;
     source.stop().await;
@@ -243,7 +289,7 @@ async fn only_the_selected_collections_and_prefix_are_recovered() {
 
 /// Stores a value without the checks of the service.
 async fn write_directly(server: &TestServer, id: EntityId, fence: Option<Fence>) {
-    let written = server.store.write_batch(move |batch| {
+    let written = server.store_of(&id).write_batch(move |batch| {
         batch.write_under(fence.as_ref(), &id, |edit| {
             let value = kv::encode("text/plain", b"x", None)?;
             Ok::<_, kv::InvalidValue>((kv::put(&Entity::default(), value, edit.dot, edit.time), ()))
@@ -411,7 +457,9 @@ async fn a_contact_that_was_merged_into_a_recovered_one_is_recovered_too() {
 async fn two_nodes_that_recover_a_counter_at_the_same_time_count_once() {
     let (one, two) = (TestServer::start().await, TestServer::start().await);
     let copy = async |from: &TestServer, to: &TestServer| {
-        let request = to.request("POST", "/v1/bundle").body(backup(from).await);
+        let request = to
+            .request("POST", "/v1/bundle")
+            .body(backup(from).await.remove(0));
         expect(send(request).await, 200).await;
     };
     call(&one, "POST", "/v1/counters/a/increment", json!({"by": 12})).await;

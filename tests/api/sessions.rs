@@ -254,7 +254,7 @@ async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing(
     let contact = json!({ "name": "Ada" });
     server.json("PUT", "/v1/contacts/ada", &contact).await;
     send(server.request("POST", "/v1/counters/visits/increment")).await;
-    let before = server.store.snapshot().state().root();
+    let before = server.vectors();
     let mut behind = SessionToken::default();
     behind.insert_moment(Moment {
         origin: Origin::from(ReplicaId::from_bytes([1; 16])),
@@ -267,7 +267,7 @@ async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing(
         let problem = expect_problem(refused, 503, Some("Grapevine-Token")).await;
         assert_eq!(problem["type"], "urn:problem-type:grapevine:behind");
     }
-    assert_eq!(server.store.snapshot().state().root(), before);
+    assert_eq!(server.vectors(), before);
     assert!(server.cluster.peer_requests.load(Ordering::SeqCst) > 0);
 }
 

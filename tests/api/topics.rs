@@ -320,7 +320,9 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
     // Another node stored the message `second` under the same key, and its record wins the merge
     // with ours.
     let record = "news/~";
-    let snapshot = server.store.snapshot();
+    let topic = grapevine_model::Topic::new("news").expect("a valid name");
+    let store = server.store_of(&topic.settings_id());
+    let snapshot = store.snapshot();
     let mut found = None;
     let listing = grapevine_store::Listing {
         collection: grapevine_model::Collection::Topics,
@@ -334,7 +336,7 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
         })
         .expect("the rows can be read");
     let record = found.expect("there is a record");
-    let removed = server.store.write(record.clone(), |edit| {
+    let removed = store.write(record.clone(), |edit| {
         Ok::<_, std::convert::Infallible>((LwwMap::new(edit.entity).remove(edit.dot), ()))
     });
     removed.await.expect("the removal is written");
@@ -345,7 +347,7 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
         id: grapevine_model::MessageId::new(grapevine_crdt::Timestamp::from_unix_ms(1), 1),
         digest: [0; 16],
     };
-    let renamed = server.store.write(record, move |edit| {
+    let renamed = store.write(record, move |edit| {
         let cell = other.put(edit.dot, edit.time);
         assert!(matches!(cell.field, FieldKey::Register(_)));
         Ok::<_, std::convert::Infallible>((vec![cell], ()))

@@ -12,9 +12,11 @@ use crate::support::{
     nodes::{Site, close, url},
     redis::RedisClient,
     server::ShiftedClock,
+    shards,
 };
 
 struct Pair {
+    /// The two nodes. In a sharded run, they have no data, and three replicas of each follow.
     nodes: Vec<Node>,
     clock: Arc<ShiftedClock>,
     http: reqwest::Client,
@@ -24,16 +26,21 @@ struct Pair {
 impl Pair {
     async fn start() -> Self {
         let (site, clock, mut nodes) = (Site::new(), Arc::new(ShiftedClock::default()), Vec::new());
+        let mut replicas = Vec::new();
         for name in ["a", "b"] {
             let mut config = site.config(name, &[]);
             config.redis = Some(([127, 0, 0, 1], 0).into());
             config.max_clock_skew_ms = 3_600_000;
-            nodes.push(
-                Node::start_with_clock(config, clock.clone())
-                    .await
-                    .expect("the node starts"),
-            );
+            let node = Node::start_with_clock(config.clone(), clock.clone()).await;
+            let node = node.expect("the node starts");
+            if shards::is_sharded_run() {
+                let directory = site.data(&format!("behind-{name}"));
+                replicas
+                    .extend(shards::start_behind(&node, &config, &directory, clock.clone()).await);
+            }
+            nodes.push(node);
         }
+        nodes.extend(replicas);
         Self {
             nodes,
             clock,
@@ -82,7 +89,10 @@ impl Pair {
         let partition = EntityId::new(Collection::Kv, "k")
             .expect("a valid key")
             .partition();
-        let [a, b] = [0, 1].map(|node| self.nodes[node].store());
+        let [a, b] = [0, 1].map(|node| {
+            let owner = self.nodes.get(2 + 3 * node + partition.index() % 3);
+            owner.unwrap_or(&self.nodes[node]).store()
+        });
         pull(a, b, |it| it == partition).await + pull(b, a, |it| it == partition).await
     }
 

@@ -5,3 +5,4 @@ mod files;
 mod hints;
 mod moves;
 mod refusals;
+mod requests;

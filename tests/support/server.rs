@@ -14,9 +14,9 @@ use grapevine_cluster::{
     ClusterView, ForgetError, Health, MemberStatus, NodeStatus, driver::Driver,
 };
 use grapevine_contacts::{Region, SCHEMA};
-use grapevine_crdt::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::{CausalContext, FieldCell, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_http::{HttpLimits, HttpState, serve};
-use grapevine_model::{Claim, EntityCells, EntityId, Op, Root};
+use grapevine_model::{Claim, EntityCells, EntityId, Op, PartitionId, Root};
 use grapevine_node::Node;
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_store::{Store, StoreOptions};
@@ -165,8 +165,30 @@ impl TestServer {
 
     /// Returns the store that has the entity `id`.
     pub(crate) fn store_of(&self, id: &EntityId) -> &Store {
-        let owner = self.nodes.get(id.partition().index() % 3);
+        self.store_at(id.partition())
+    }
+
+    fn store_at(&self, partition: PartitionId) -> &Store {
+        let owner = self.nodes.get(partition.index() % 3);
         owner.map_or(&self.store, |node| node.store())
+    }
+
+    /// Returns the version vectors of the data of users. They change with every write.
+    pub(crate) fn vectors(&self) -> Vec<VersionVector> {
+        let vector = |partition| {
+            let snapshot = self.store_at(partition).snapshot();
+            snapshot.state().partition(partition).vector.clone()
+        };
+        PartitionId::user_partitions().map(vector).collect()
+    }
+
+    /// Returns a `GET` for each node that has data.
+    pub(crate) fn request_of_replicas(&self, path: &str) -> Vec<RequestBuilder> {
+        let Some((_gateway, replicas)) = self.nodes.split_last() else {
+            return vec![self.request("GET", path)];
+        };
+        let request = |node| self.http.client.get(nodes::url(node) + path);
+        replicas.iter().map(request).collect()
     }
 
     pub(crate) fn directory(&self) -> &Path {

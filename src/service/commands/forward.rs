@@ -125,7 +125,12 @@ impl Service {
                 (Some(Ok((_, receipts))), Some(Ok((_, more)))) => receipts.extend(more),
                 (outcome, Some(Err(error))) if is_required => {
                     let detail = format!("only the first of the two contacts was changed: {error}");
-                    *outcome = Some(Err(ServiceError::Unavailable(detail)));
+                    *outcome = Some(Err(match error {
+                        ServiceError::Conflict { field, .. } => {
+                            ServiceError::Conflict { field, detail }
+                        }
+                        _ => ServiceError::Unavailable(detail),
+                    }));
                 }
                 _ => {}
             }

@@ -112,6 +112,11 @@ impl Call for WriteCall {
         // Another replica may accept the writes.
         let writing = service.begin_writing();
         let _writing = writing.map_err(|error| ServiceError::NotReplica(error.to_string()))?;
+        service
+            .router
+            .counts
+            .forwarded_writes
+            .add(self.writes.len());
         let writes = service.prepare_forwarded(&caller, self.writes).await?;
         let mut context = Context {
             now_ms: self.origin.now_ms,

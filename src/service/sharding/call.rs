@@ -134,11 +134,11 @@ impl Service {
     }
 }
 
-fn encode<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), ServiceError> {
+pub(crate) fn encode<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), ServiceError> {
     ciborium::into_writer(value, bytes).map_err(ServiceError::internal)
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ServiceError> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ServiceError> {
     // Some types borrow their bytes from this buffer, so it must have room for the longest.
     let mut buffer = vec![0; bytes.len()];
     ciborium::de::from_reader_with_buffer(bytes, &mut buffer).map_err(ServiceError::internal)

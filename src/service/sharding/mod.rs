@@ -7,6 +7,7 @@
 
 mod attempts;
 mod call;
+mod call_counts;
 mod capacity;
 mod layout_status;
 mod needs;
@@ -17,6 +18,8 @@ mod server;
 
 pub(crate) use attempts::Attempts;
 pub(crate) use call::{Call, CallFailure, CallKind};
+#[cfg(test)]
+pub(crate) use call::{decode, encode};
 pub(crate) use needs::Needs;
 pub(crate) use router::{Router, Routes};
 pub(crate) use rows::{ClusterRows, DataView, ViewSource};

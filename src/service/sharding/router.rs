@@ -16,7 +16,7 @@ use grapevine_model::{PartitionId, PartitionSet};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::attempts::Suspects;
+use super::{attempts::Suspects, call_counts::CallCounts};
 use crate::{Service, ServiceError};
 
 /// The replicas that serve the partitions of a request, each with its partitions.
@@ -27,6 +27,7 @@ pub(crate) struct Router {
     pub(super) client: Option<CallClient>,
     shards: watch::Receiver<Option<Arc<ShardMap>>>,
     pub(super) suspects: Suspects,
+    pub(crate) counts: CallCounts,
     pub(super) service: OnceLock<Weak<Service>>,
 }
 
@@ -37,6 +38,7 @@ impl Router {
             client: driver.map(|driver| CallClient::new(driver.clone(), Channel::Replicas)),
             shards: driver.map_or_else(|| watch::channel(None).1, Driver::shards),
             suspects: Suspects::default(),
+            counts: CallCounts::default(),
             service: OnceLock::new(),
         }
     }
@@ -117,6 +119,8 @@ impl Router {
             }
             None => Err(CallError::NotRun("this node has no peers".to_owned())),
         };
+        self.counts.sent.add(1);
+        self.counts.failed.add(response.is_err().into());
         response.map_err(|error| (name.to_owned(), error))
     }
 }

@@ -41,7 +41,7 @@ async fn torn(server: &TestServer, id: &str) {
     let base = json!({"name": "Ada", "note": "n", "phones": [{"id": "home", "number": "1"}]});
     let path = format!("/v1/contacts/{id}");
     expect(server.json("PUT", &path, &base).await, 201).await;
-    let snapshot = server.store.snapshot();
+    let snapshot = server.store_of(&contact_id(id)).snapshot();
     let stored = snapshot
         .entity(&contact_id(id))
         .expect("the store can be read")

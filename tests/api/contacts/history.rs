@@ -14,7 +14,7 @@ fn ada() -> EntityId {
 
 fn stored(server: &TestServer) -> Entity {
     let stored = server
-        .store
+        .store_of(&ada())
         .snapshot()
         .entity(&ada())
         .expect("the store can be read");
@@ -70,7 +70,7 @@ async fn the_history_shows_what_changed_and_which_node_changed_it() {
     expect(server.delete("/v1/contacts/ada").await, 204).await;
     let changes = history(&server).await;
     let replica = server
-        .store
+        .store_of(&ada())
         .replica()
         .expect("the node has written")
         .to_string();
@@ -235,7 +235,7 @@ async fn a_contact_can_be_restored_after_its_removal_was_garbage_collected() {
     expect(server.delete("/v1/contacts/ada").await, 204).await;
     let partition = ada().partition();
     let stable = server
-        .store
+        .store_of(&ada())
         .snapshot()
         .state()
         .partition(partition)
@@ -249,7 +249,10 @@ async fn a_contact_can_be_restored_after_its_removal_was_garbage_collected() {
             ids: vec![ada()],
         },
     };
-    let outcome = server.store.enqueue(collect, Timestamp::ZERO).await;
+    let outcome = server
+        .store_of(&ada())
+        .enqueue(collect, Timestamp::ZERO)
+        .await;
     outcome
         .expect("the store is open")
         .await

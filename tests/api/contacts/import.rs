@@ -78,10 +78,10 @@ async fn every_sample_file_is_imported_and_a_second_import_changes_nothing() {
         let first = import(&server, file(name)).await;
         assert_eq!(first["created"], cards, "{name}: {first}");
         assert_eq!(first["rejected"], 0, "{name}");
-        let root = server.store.snapshot().state().root();
+        let root = server.vectors();
         let second = import(&server, file(name)).await;
         assert_eq!(second["unchanged"], cards, "{name}: {second}");
-        assert_eq!(server.store.snapshot().state().root(), root, "{name}");
+        assert_eq!(server.vectors(), root, "{name}");
         let there = import(&other, file(name)).await;
         for (card, like) in first["cards"]
             .as_array()
@@ -511,10 +511,10 @@ async fn several_cards_of_one_contact_change_it_on_each_import() {
     let first = card("UID:u\r\nFN:Ada\r\nREV:1");
     let file = [first.clone(), card("UID:u\r\nFN:Ada\r\nREV:2")].concat();
     import(&server, file.clone()).await;
-    let root = server.store.snapshot().state().root();
+    let root = server.vectors();
     assert_eq!(import(&server, file.clone()).await["unchanged"], 2);
     // The node also recognises the first of the two cards alone.
     assert_eq!(import(&server, first).await["unchanged"], 1);
     assert_eq!(import(&server, file).await["unchanged"], 2);
-    assert_eq!(server.store.snapshot().state().root(), root);
+    assert_eq!(server.vectors(), root);
 }

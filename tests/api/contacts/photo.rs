@@ -298,7 +298,7 @@ async fn a_photo_that_lost_a_conflict_can_be_chosen() {
     let server = with_ada().await;
     let id = EntityId::new(Collection::Contacts, "ada").expect("a valid key");
     let stored = server
-        .store
+        .store_of(&id)
         .snapshot()
         .entity(&id)
         .expect("the store can be read");

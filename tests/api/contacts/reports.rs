@@ -275,10 +275,10 @@ async fn importing_a_file_again_or_its_exports_on_any_node_changes_nothing() {
     let one = TestServer::start().await;
     for (content_type, name, bytes) in all_files() {
         import_as(&one, content_type, bytes.clone()).await;
-        let root = one.store.snapshot().state().root();
+        let root = one.vectors();
         let again = import_as(&one, content_type, bytes).await;
         assert_eq!(counts(&again)[..2], [0, 0], "{name}: {again}");
-        assert_eq!(one.store.snapshot().state().root(), root, "{name}");
+        assert_eq!(one.vectors(), root, "{name}");
     }
     let people = list(&one, "?limit=1000").await;
     let mut exports = Vec::new();
@@ -294,7 +294,7 @@ async fn importing_a_file_again_or_its_exports_on_any_node_changes_nothing() {
             one.get(&path).await.text().await.expect("text"),
         ));
     }
-    let root = one.store.snapshot().state().root();
+    let root = one.vectors();
     for (content_type, format, file) in &exports {
         let report = import_as(&one, content_type, file.clone()).await;
         assert_eq!(
@@ -302,7 +302,7 @@ async fn importing_a_file_again_or_its_exports_on_any_node_changes_nothing() {
             [0, 0, people.len() as u64, 0],
             "{format}: {report}"
         );
-        assert_eq!(one.store.snapshot().state().root(), root, "{format}");
+        assert_eq!(one.vectors(), root, "{format}");
     }
     // A CSV file has no photos and no lines that cards keep for export.
     let comparable = |people: &[Value], format: &str| {

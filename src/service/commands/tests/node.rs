@@ -109,6 +109,16 @@ impl Node {
             command,
             preconditions: Preconditions::default(),
         };
+        // Each second node gets its writes from a coordinator. Offline edits share their list of
+        // earlier writes with the test, so they stay as they are.
+        let write =
+            if self.replica.is_multiple_of(2) && !matches!(write.command, Command::Offline(_)) {
+                let mut bytes = Vec::new();
+                crate::sharding::encode(&write, &mut bytes)?;
+                crate::sharding::decode(&bytes)?
+            } else {
+                write
+            };
         let replica = ReplicaId::from_bytes([self.replica; 16]);
         BatchWriter::scope(&mut self.batch, replica, now_ms, |batch| {
             write.run(&context, batch, &mut 0).map(|(reply, _)| reply)

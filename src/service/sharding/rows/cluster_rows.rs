@@ -328,6 +328,7 @@ impl ClusterRows {
         });
         let mut all: Vec<_> = queries.iter().map(|_| Some(Vec::new())).collect();
         let mut has_failed = false;
+        self.service.router.counts.read_rounds.add(1);
         for (store, partitions, indexes, response, took) in join_all(calls).await {
             let mut pages = match response {
                 Ok(RowPages(pages)) => pages.into_iter(),
