@@ -1,7 +1,7 @@
 //! Commands that have arrived together. They are answered in order, and share one read or one
 //! durable commit.
 
-use std::{collections::VecDeque, vec};
+use std::{collections::VecDeque, mem, vec};
 
 use grapevine_model::EntityId;
 use grapevine_service::{
@@ -82,6 +82,8 @@ pub(super) struct Pipeline {
     writes: VecDeque<Result<Write, ServiceError>>,
     /// Whether any of it changes data.
     has_changes: bool,
+    /// True if the commands must share one commit.
+    is_transaction: bool,
     /// True if the last read reached [`MAX_READ_BYTES`].
     has_read_much: bool,
 }
@@ -106,6 +108,7 @@ impl Pipeline {
 
     /// Drops all commands and returns an error, unless they can run as one transaction.
     pub(super) fn check_transaction(&mut self, service: &Service) -> Result<(), RedisError> {
+        self.is_transaction = self.has_changes;
         let checked = service.check_transaction(self.writes.iter().flatten());
         Ok(checked.inspect_err(|_| *self = Self::default())?)
     }
@@ -143,7 +146,7 @@ impl Pipeline {
     /// Gives other clients their turn after a large read. Send its replies first: until then, no
     /// limit counts their memory.
     pub(super) async fn give_way(&mut self) {
-        if std::mem::take(&mut self.has_read_much) {
+        if mem::take(&mut self.has_read_much) {
             tokio::task::yield_now().await;
         }
     }
@@ -158,12 +161,14 @@ impl Pipeline {
     }
 
     async fn commit(&mut self, service: &Service, caller: &Caller) -> Result<Results, RedisError> {
-        let writes = std::mem::take(&mut self.writes);
+        let writes = mem::take(&mut self.writes);
         let needs_confirmation = caller
             .tracker()
             .is_some_and(WriteTracker::needs_confirmation);
         let are_reads = needs_confirmation.then(|| writes.iter().map(is_read).collect::<Vec<_>>());
-        let (mut results, rest) = service.write_some(caller, writes.into()).await?;
+        let (mut results, rest) = service
+            .write_some(caller, writes.into(), mem::take(&mut self.is_transaction))
+            .await?;
         self.writes = rest.into();
         if let Err(error) = service.confirm(caller).await {
             for (result, is_read) in results.iter_mut().zip(are_reads.unwrap_or_default()) {

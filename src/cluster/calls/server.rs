@@ -7,17 +7,19 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::AbortHandle,
+    time::sleep,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{client::lock, envelope::Envelope};
-use crate::transport::Link;
+use crate::transport::{Link, LinkSender};
 
 /// Maximum number of nodes that are connected on one channel.
 pub const MAX_CONNECTIONS: usize = 1_024;
@@ -25,6 +27,11 @@ pub const MAX_CONNECTIONS: usize = 1_024;
 pub const MAX_CALLS: usize = 4_096;
 /// Maximum number of bytes of their requests. A larger request runs alone.
 pub const MAX_CALLS_BYTES: usize = 64 * 1_024 * 1_024;
+
+/// No call begins or responds while this many bytes wait to be sent. A connection takes more, so the
+/// responses of calls that end at the same time still fit.
+const MAX_QUEUED_BYTES: usize = 8 * 1_024 * 1_024;
+const QUEUE_CHECK_PERIOD: Duration = Duration::from_millis(2);
 
 /// Runs the calls of one channel.
 #[async_trait::async_trait]
@@ -59,6 +66,15 @@ pub async fn serve(
     tasks.wait().await;
 }
 
+/// Waits until the queue of the connection is empty, or has room for `bytes` more.
+async fn wait_for_room(sender: &LinkSender, bytes: usize) {
+    while let waiting @ 1.. = sender.waiting_bytes()
+        && waiting + bytes > MAX_QUEUED_BYTES
+    {
+        sleep(QUEUE_CHECK_PERIOD).await;
+    }
+}
+
 async fn serve_link(mut link: Link, handler: &Arc<dyn CallHandler>, stopping: &CancellationToken) {
     let running = InFlightCalls::default();
     let memory = Arc::new(Semaphore::new(MAX_CALLS_BYTES));
@@ -81,7 +97,9 @@ async fn serve_link(mut link: Link, handler: &Arc<dyn CallHandler>, stopping: &C
                 let (handler, sender) = (handler.clone(), link.sender.clone());
                 let in_flight = running.clone();
                 let task = tokio::spawn(async move {
+                    wait_for_room(&sender, 0).await;
                     let response = handler.handle(request).await;
+                    wait_for_room(&sender, response.len()).await;
                     drop(permit);
                     lock(&in_flight).remove(&number);
                     // The caller learns of a lost response from the end of the connection.

@@ -111,7 +111,8 @@ impl Service {
     }
 
     /// Makes writes that belong to no session, in one durable commit: as many as fit. Returns the
-    /// replies to those, and the other writes. There is always at least one reply.
+    /// replies to those, and the other writes. There is always at least one reply. With a layout, all get a reply, and only a transaction is
+    /// limited to one commit.
     ///
     /// A thread of the first caller's runtime may wait for the disk, so that runtime should not
     /// serve peers.
@@ -119,6 +120,7 @@ impl Service {
         &self,
         caller: &Caller,
         writes: Vec<Result<Write, ServiceError>>,
+        is_transaction: bool,
     ) -> Result<(Replies, Vec<Result<Write, ServiceError>>), ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
@@ -132,7 +134,12 @@ impl Service {
         let audited = begin_audit(caller, &writes);
         let result = if is_sharded {
             let needs = Needs::default();
-            forwarded(self.forward(caller, &needs, writes, Commits::Many).await)
+            let commits = if is_transaction {
+                Commits::One
+            } else {
+                Commits::Many
+            };
+            forwarded(self.forward(caller, &needs, writes, commits).await)
         } else {
             let start = || SharedCommits::start(self.store.clone());
             let shared = self.shared_commits.get_or_init(start);

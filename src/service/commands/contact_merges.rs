@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use grapevine_contacts::{
     Contact, ContactVersion, WriteStamp, cards::stop_awaiting, edits, has_merged, history,
-    merge_into, read_contact, release_merged, unmerge,
+    merge_into, read_contact, release_merged, trash::Deletion, unmerge,
 };
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use grapevine_model::{EntityId, Role, merged};
@@ -222,6 +222,10 @@ pub(super) fn run_unmerge(
         let (cells, reply) = changed(id, edit, cells, false)?;
         Ok((cells, (reply, has_merged(edit.entity, other.key()))))
     })?;
+    // With a layout, an earlier attempt may have ended after its first half.
+    let deletion = Deletion::from_entity(&other_entity).filter(|_| writer.context.others.is_some());
+    let was_merged =
+        was_merged || deletion.is_some_and(|it| it.merged_into.as_deref() == Some(id.key()));
     if !other_entity.is_visible() && (!was_merged || other_entity.is_empty()) {
         return Err(not_merged());
     }

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::{
     Command, KeysCommand, Reply, Write,
+    keys::check_returned,
     replica::{WriteCall, WriteResponse},
     request::{Full, Outcome},
 };
@@ -147,7 +148,10 @@ impl Forwarding<'_> {
         for mut part in mem::take(&mut self.pending) {
             let partition = part.write.id.partition();
             if self.reply_bytes >= MAX_GATHERED_BYTES {
-                self.ended.push((part, Some(Err(Full::Replies.error()))));
+                let detail =
+                    "not tried, because the replies before it are too large; send it again";
+                let error = ServiceError::Overloaded(detail.to_owned());
+                self.ended.push((part, Some(Err(error))));
             } else if let Some((store, _)) = routes.iter().find(|(_, it)| it.contains(partition)) {
                 groups.entry(*store).or_default().push(part);
             } else {
@@ -220,6 +224,12 @@ impl Forwarding<'_> {
         if let Some(tracker) = self.caller.tracker() {
             tracker.add_writes(&response.vectors);
         }
+        // A full disk still accepts deletions. A write must not pass them on another replica.
+        let has_run = |(_, result): &(&Part, &Option<(Outcome, _)>)| {
+            !matches!(result, None | Some((Err(ServiceError::NoSpace(_)), _)))
+        };
+        let begun = parts.iter().zip(&response.results).filter(has_run);
+        let begun: PartitionSet = begun.map(|(part, _)| part.write.id.partition()).collect();
         let mut results = response.results.into_iter();
         let mut has_progressed = false;
         for mut part in parts {
@@ -236,6 +246,11 @@ impl Forwarding<'_> {
             };
             has_progressed = true;
             match outcome {
+                Err(error @ ServiceError::NoSpace(_))
+                    if begun.contains(part.write.id.partition()) =>
+                {
+                    self.ended.push((part, Some(Err(error))));
+                }
                 // The replica wrote nothing, and another one may accept the write.
                 Err(error @ (ServiceError::NotReplica(_) | ServiceError::NoSpace(_))) => {
                     self.attempts
@@ -318,5 +333,7 @@ fn join_keys(parts: Vec<(Vec<usize>, Outcome)>) -> Outcome {
         replies.extend(positions.into_iter().zip(more));
         receipts.extend(written);
     }
-    Ok((Reply::Keys(replies.into_values().collect()), receipts))
+    let reply = Reply::Keys(replies.into_values().collect());
+    check_returned(reply.bytes())?;
+    Ok((reply, receipts))
 }

@@ -299,7 +299,7 @@ fn collect(
 }
 
 /// Refuses a command whose values have too many `bytes` together.
-fn check_returned(bytes: usize) -> Result<(), ServiceError> {
+pub(super) fn check_returned(bytes: usize) -> Result<(), ServiceError> {
     if bytes > MAX_RETURNED_BYTES {
         let detail = format!(
             "the values have more than {MAX_RETURNED_BYTES} bytes together; ask for fewer keys at a time"

@@ -34,7 +34,7 @@ use crate::{
 const MAX_COMMITS: usize = 32;
 /// A response to reads ends after the reply with which it reaches this size, with the entities that
 /// were read.
-const MAX_READ_BYTES: usize = 4 * 1_024 * 1_024;
+const MAX_READ_BYTES: usize = 1_024 * 1_024;
 
 /// The client of a forwarded request, and the settings of its coordinator.
 #[derive(Clone, Debug, Serialize, Deserialize)]

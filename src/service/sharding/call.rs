@@ -93,8 +93,10 @@ impl Service {
                 CallError::NoResponse(why) => CallFailure::NoResponse(format!("{name}: {why}")),
             })?
         };
-        let (time, response): (_, Result<_, ServiceError>) = decode(&response)?;
-        self.observe_time(time)?;
+        let decoded = decode(&response).map_err(|error| CallFailure::NoResponse(error.to_string()));
+        let (time, response): (_, Result<_, ServiceError>) = decoded?;
+        // The call has run, so its result counts also if the clock of the replica is wrong.
+        let _too_far_ahead = self.observe_time(time);
         Ok(response?)
     }
 
