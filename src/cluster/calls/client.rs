@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use tokio::{
     sync::{oneshot, watch},
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use uuid::Uuid;
 
@@ -33,6 +33,12 @@ const IDLE_AFTER: Duration = Duration::from_secs(20);
 /// The same times on a metered link, which is often slow too.
 const METERED_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 const METERED_IDLE_AFTER: Duration = Duration::from_secs(2);
+/// A call to a replica probes it after each such time without any bytes from it.
+const PROBE_AFTER: Duration = Duration::from_millis(500);
+/// The connection ends when so many probes in a row have no response.
+const MAX_PROBES: usize = 2;
+/// A call that may take this long waits for an event, and sends no probes.
+pub const LONG_POLL: Duration = Duration::from_secs(60);
 
 /// The reason why a call has no response.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -108,7 +114,15 @@ impl CallClient {
         let late = || format!("no answer within {within:?}");
         let connection = timeout_at(deadline, self.connection(node)).await;
         let connection = connection.map_err(|_| CallError::NotRun(late()))??;
-        let response = timeout_at(deadline, connection.call(request)).await;
+        let is_probed = self.0.channel == Channel::Replicas && within < LONG_POLL;
+        let response = timeout_at(deadline, async {
+            tokio::select! {
+                biased;
+                response = connection.call(request) => response,
+                silent = connection.probe(), if is_probed => Err(silent),
+            }
+        });
+        let response = response.await;
         response.map_err(|_| CallError::NoResponse(late()))?
     }
 
@@ -234,6 +248,24 @@ fn has_ended(dialed: &DialState) -> bool {
 }
 
 impl PeerConnection {
+    /// Returns only when the other node has become silent, and ends the connection then.
+    async fn probe(&self) -> CallError {
+        let mut probes = 0;
+        loop {
+            let received = self.sender.received_bytes();
+            sleep(PROBE_AFTER).await;
+            if self.sender.received_bytes() != received {
+                probes = 0;
+            } else if probes < MAX_PROBES {
+                probes += 1;
+                let _ended = Envelope::Probe.send(&self.sender);
+            } else {
+                self.sender.abort();
+                return CallError::NoResponse("the node is silent".to_owned());
+            }
+        }
+    }
+
     async fn call(&self, request: Bytes) -> Result<Bytes, CallError> {
         let ended = || "the connection has ended".to_owned();
         let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -280,7 +312,7 @@ async fn read_responses(connection: Arc<PeerConnection>, mut receiver: LinkRecei
         let (number, response) = match Envelope::from_message(&received.message) {
             Some(Envelope::Response(number, response)) => (number, Some(response)),
             Some(Envelope::Busy(number)) => (number, None),
-            Some(Envelope::Request(..) | Envelope::Cancel(_)) | None => break,
+            Some(Envelope::Request(..) | Envelope::Cancel(_) | Envelope::Probe) | None => break,
         };
         let waiting = lock(&connection.waiting)
             .as_mut()

@@ -18,6 +18,8 @@ pub(super) enum Envelope {
     Busy(u64),
     /// Nobody waits for the response to this request any more.
     Cancel(u64),
+    /// Asks for a keep-alive, which shows that the other node can still be reached.
+    Probe,
 }
 
 impl Envelope {

@@ -7,6 +7,6 @@ mod client;
 mod envelope;
 mod server;
 
-pub use client::{CallClient, CallError, Callee};
+pub use client::{CallClient, CallError, Callee, LONG_POLL};
 pub use grapevine_sync::{Channel, engine::MAX_CLOCK_AHEAD_MS};
 pub use server::{CallHandler, MAX_CALLS, MAX_CALLS_BYTES, MAX_CONNECTIONS, serve};

@@ -19,7 +19,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{client::lock, envelope::Envelope};
-use crate::transport::{Link, LinkSender};
+use crate::transport::{Frame, Link, LinkSender};
 
 /// Maximum number of nodes that are connected on one channel.
 pub const MAX_CONNECTIONS: usize = 1_024;
@@ -85,6 +85,9 @@ async fn serve_link(mut link: Link, handler: &Arc<dyn CallHandler>, stopping: &C
                 if let Some(cancelled) = lock(&running).remove(&number) {
                     cancelled.abort();
                 }
+            }
+            Some(Envelope::Probe) => {
+                link.sender.send_control(Frame::keep_alive());
             }
             Some(Envelope::Request(number, request)) => {
                 let bytes = u32::try_from(request.len().min(MAX_CALLS_BYTES)).unwrap_or(u32::MAX);

@@ -5,6 +5,9 @@
 //! send keep-alives often, and end the connection after a short silence. So their users soon notice a
 //! network partition, and can wait for a reply for any time.
 //!
+//! Those between replicas are many, and must cost little while they are idle. Their keep-alives are
+//! rare, and a caller that waits probes the other side instead.
+//!
 //! Invariants: at most [`MAX_CALL_LINKS_WAITING`] of them wait to be taken. They end with the
 //! driver, and when the secret that seals them is no longer accepted.
 
@@ -19,14 +22,21 @@ use super::{
     session::{Handshake, Purpose, establish},
     shared::Shared,
 };
-use crate::transport::{Frame, Link, LinkSender, Role};
+use crate::transport::{Link, LinkSender, Role};
 
 /// Maximum number of accepted connections of one channel that wait to be taken.
 pub(super) const MAX_CALL_LINKS_WAITING: usize = 64;
 
-const KEEP_ALIVE_PERIOD: Duration = Duration::from_millis(500);
-/// A node that sent nothing for this long is disconnected.
-pub(super) const SILENT_AFTER: Duration = Duration::from_millis(1_500);
+/// The time between two checks that the secret of a connection is still accepted.
+const SECRET_CHECK_PERIOD: Duration = Duration::from_millis(500);
+
+/// Returns the time between two keep-alives, and the silence after which the connection ends.
+pub(super) const fn timing(channel: Channel) -> (Duration, Duration) {
+    match channel {
+        Channel::Leases => (Duration::from_millis(500), Duration::from_millis(1_500)),
+        Channel::Replicas => (Duration::from_secs(15), Duration::from_secs(45)),
+    }
+}
 
 impl Driver {
     /// Opens a connection for calls to the node that listens at `address`.
@@ -46,16 +56,16 @@ impl Driver {
             let connection = connected.map_err(|error| error.to_string())?;
             let role = Role::Dialled { attempt };
             match establish(shared, connection, role, Purpose::Calls(channel)).await {
-                Ok(handshake) => return Ok(self.guarded(handshake)),
+                Ok(handshake) => return Ok(self.guarded(handshake, channel)),
                 Err(error) => refused = error.to_string(),
             }
         }
         Err(refused)
     }
 
-    fn guarded(&self, handshake: Handshake) -> (PeerInfo, Link) {
+    fn guarded(&self, handshake: Handshake, channel: Channel) -> (PeerInfo, Link) {
         let (shared, sealed_with) = (Arc::clone(&self.shared), handshake.sealed_with);
-        let (info, link) = handshake.into_link();
+        let (info, link) = handshake.into_link(channel);
         let sender = link.sender.clone();
         self.tasks
             .spawn(async move { guard(&shared, sealed_with, &sender).await });
@@ -66,7 +76,7 @@ impl Driver {
 /// Hands an accepted connection to the layer above, and returns when it has ended.
 pub(super) async fn hand_over(shared: &Shared, handshake: Handshake, channel: Channel) {
     let sealed_with = handshake.sealed_with;
-    let (_, link) = handshake.into_link();
+    let (_, link) = handshake.into_link(channel);
     let sender = link.sender.clone();
     if shared.call_links[channel as usize].try_send(link).is_err() {
         tracing::debug!("closed a connection for calls: too many wait, or nobody takes them");
@@ -76,15 +86,14 @@ pub(super) async fn hand_over(shared: &Shared, handshake: Handshake, channel: Ch
     guard(shared, sealed_with, &sender).await;
 }
 
-/// Keeps a connection alive until it ends. Ends it when it must not go on.
+/// Returns when a connection has ended. Ends it when it must not go on.
 async fn guard(shared: &Shared, sealed_with: Option<Fingerprint>, sender: &LinkSender) {
     while shared.config.keyring.accepts(sealed_with) {
         tokio::select! {
             () = sender.ended() => return,
             () = shared.stopping.cancelled() => break,
-            () = sleep(KEEP_ALIVE_PERIOD) => {}
+            () = sleep(SECRET_CHECK_PERIOD) => {}
         }
-        sender.send_control(Frame::keep_alive());
     }
     sender.abort();
 }

@@ -203,9 +203,11 @@ pub(super) struct Handshake {
 
 impl Handshake {
     /// Returns the link for calls, with the introduction of the peer.
-    pub(super) fn into_link(mut self) -> (PeerInfo, Link) {
+    pub(super) fn into_link(mut self, channel: Channel) -> (PeerInfo, Link) {
         self.receiver.trust();
-        self.receiver.end_after(call_links::SILENT_AFTER);
+        let (keep_alive_period, silent_after) = call_links::timing(channel);
+        self.sender.set_keep_alive_period(keep_alive_period);
+        self.receiver.end_after(silent_after);
         let link = Link {
             sender: self.sender,
             receiver: self.receiver,

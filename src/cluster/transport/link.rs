@@ -158,6 +158,11 @@ impl LinkSender {
         self.0.outbox.bytes()
     }
 
+    /// Returns the number of bytes that have arrived on the link, keep-alives included.
+    pub fn received_bytes(&self) -> u64 {
+        self.0.traffic.totals().bytes_in
+    }
+
     /// Sends a keep-alive after `period` without anything to send.
     pub fn set_keep_alive_period(&self, period: Duration) {
         self.0.outbox.set_keep_alive_period(period);
