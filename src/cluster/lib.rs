@@ -26,6 +26,7 @@ mod copy;
 mod datagram;
 pub mod driver;
 mod gossip;
+mod losses;
 mod member_list;
 mod sealed_datagram;
 mod sealer;
@@ -41,6 +42,7 @@ pub use bundle_link::BundleLink;
 pub use copy::{cluster_of_copy, make_copy};
 pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
 pub use gossip::{Gossip, GossipConfig, GossipPeer, GossipTotals};
+pub use losses::loss_count;
 pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };

@@ -29,7 +29,7 @@ use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{copy::COPY_KEY, driver::LocalPeer};
+use super::{copy::COPY_KEY, driver::LocalPeer, losses};
 
 /// Maximum number of members that are read. If there are more, those with the lowest replica ids
 /// are read.
@@ -240,8 +240,23 @@ impl MemberList {
         .await
     }
 
-    /// Deletes the entry of another node, if there is one, and records the eviction.
+    /// Raises the [loss count](crate::loss_count), so that every client reads everything again.
+    pub async fn record_loss(&self) -> Result<(), MemberListError> {
+        Ok(losses::record(&self.store).await?)
+    }
+
+    /// Deletes the entry of another node, if there is one, and records the eviction. With a layout,
+    /// that is a loss: the node may have writes that no other replica has.
     pub async fn evict(&self, replica: ReplicaId) -> Result<(), MemberListError> {
+        let is_sharded = self
+            .store
+            .snapshot()
+            .entity(&Layout::entity_id())?
+            .is_some();
+        // The loss comes first, so that a crash between the two writes does not hide it.
+        if is_sharded && self.read()?.incarnations().contains(&replica) {
+            self.record_loss().await?;
+        }
         let by = self.store.identity().store_id;
         self.change(replica, move |edit| {
             let Some(bytes) = bytes_of(edit.entity) else {
@@ -325,7 +340,7 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     listed.vector.clone_from(&member_list.vector);
     let is_whole = |dot| member_list.vector.covers(dot);
     snapshot.list(&listing, &mut |id, entity| {
-        if [COPY_KEY, Layout::KEY].contains(&id.key()) {
+        if [COPY_KEY, Layout::KEY, losses::LOSSES_KEY].contains(&id.key()) {
             return ControlFlow::Continue(());
         }
         let Ok(incarnation) = Uuid::parse_str(id.key()) else {

@@ -8,6 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::driver::{Driver, PeerReport};
+use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use tokio::{
     sync::watch,
@@ -29,6 +30,7 @@ pub(super) type CatchUpStatus = watch::Receiver<Option<String>>;
 /// Checks whether this node has caught up.
 pub(super) struct CatchUp {
     pub(super) store: Store,
+    pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) driver: Driver,
     pub(super) known: watch::Receiver<Arc<KnownMembers>>,
     /// True if the settings name seeds.
@@ -62,6 +64,11 @@ impl CatchUp {
         let up = || reports.iter().filter(|report| report.status.up);
         if let Some(behind) = up().find_map(behind) {
             return Some(behind);
+        }
+        if let unheard @ 1.. = self.checkpoints.unheard_partitions() {
+            return Some(format!(
+                "no replica of {unheard} partitions has responded yet"
+            ));
         }
         if uptime >= AWAITED_FOR {
             return None;

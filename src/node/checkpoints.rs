@@ -19,8 +19,6 @@ use tokio::time::{sleep, timeout};
 
 use super::worker::{Worker, alive, is_chosen};
 
-/// The least time between two checkpoints.
-const LEAST_REST: Duration = Duration::from_millis(100);
 /// Old checkpoints are cleaned up once in this many rounds.
 const ROUNDS_PER_PRUNE: u64 = 6;
 
@@ -37,22 +35,33 @@ pub(super) struct CheckpointWorker {
 impl CheckpointWorker {
     pub(super) fn new(
         config: &NodeConfig,
-        clock: &Arc<dyn WallClock>,
+        checkpoints: &Arc<Checkpoints>,
         store: &Store,
         cluster: &Arc<dyn ClusterView>,
         driver: &Driver,
     ) -> Self {
-        let tombstone_retention = tombstone_retention(config);
-        let checkpoints = Checkpoints::new(store.clone(), Arc::clone(clock), tombstone_retention);
         Self {
             store: store.clone(),
             cluster: Arc::clone(cluster),
             driver: driver.clone(),
-            period: Duration::from_millis(tombstone_retention.keeping.period_ms),
-            checkpoints: Arc::new(checkpoints),
+            period: Duration::from_millis(tombstone_retention(config).keeping.period_ms),
+            checkpoints: Arc::clone(checkpoints),
             rounds: AtomicU64::new(0),
         }
     }
+}
+
+/// Returns the checkpoints of a node.
+pub(super) fn open(
+    config: &NodeConfig,
+    clock: &Arc<dyn WallClock>,
+    store: &Store,
+    driver: &Driver,
+) -> Arc<Checkpoints> {
+    let retention = tombstone_retention(config);
+    let checkpoints = Checkpoints::new(store.clone(), Arc::clone(clock), retention);
+    checkpoints.set_driver(driver);
+    Arc::new(checkpoints)
 }
 
 /// Returns how long deletions are remembered, and how much space they may take. While clients get new
@@ -74,7 +83,7 @@ impl Worker for CheckpointWorker {
     }
 
     async fn wait_for_work(&self) {
-        sleep(LEAST_REST.min(self.period)).await;
+        sleep(self.checkpoints.min_pause().min(self.period)).await;
         let _due = timeout(self.period, self.checkpoints.requested()).await;
     }
 
@@ -84,8 +93,11 @@ impl Worker for CheckpointWorker {
 
     async fn round(&self) -> Result<(), StoreError> {
         // A checkpoint of a node that is still catching up would keep deletions from being
-        // garbage-collected.
-        if self.cluster.catching_up().is_none() {
+        // garbage-collected. But with a layout, one unreachable partition keeps it catching up, and
+        // its clients need checkpoints.
+        let is_awaited =
+            self.checkpoints.unheard_partitions() > 0 && self.checkpoints.is_awaited().await;
+        if self.cluster.catching_up().is_none() || is_awaited {
             self.checkpoints.publish_if_due().await?;
         }
         let round = self.rounds.fetch_add(1, Ordering::Relaxed);

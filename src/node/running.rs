@@ -35,7 +35,7 @@ use super::{
     advertiser::{AdvertisedAddresses, Advertiser},
     catching_up::CatchUp,
     census::{Census, LastCount},
-    checkpoints::CheckpointWorker,
+    checkpoints::{self, CheckpointWorker},
     expiry::Expiry,
     group_names::GroupNameWorker,
     leases,
@@ -218,7 +218,9 @@ impl NodeCore {
             warnings: Warnings::default(),
         };
         let membership = tokio::spawn(membership.run(membership_stopping.clone()));
+        let checkpoints = checkpoints::open(config, &clock, &store, &driver);
         let catch_up = CatchUp {
+            checkpoints: Arc::clone(&checkpoints),
             store: store.clone(),
             driver: driver.clone(),
             known,
@@ -234,8 +236,7 @@ impl NodeCore {
         );
         let (count, metrics) = (Arc::clone(&view.count), Arc::clone(&view.expiry));
         let cluster: Arc<dyn ClusterView> = Arc::new(view);
-        let keeping = CheckpointWorker::new(config, &clock, &store, &cluster, &driver);
-        let checkpoints = Arc::clone(&keeping.checkpoints);
+        let keeping = CheckpointWorker::new(config, &checkpoints, &store, &cluster, &driver);
         let expiry = Expiry::new(config, &clock, &store, &cluster, driver.stable(), metrics);
         let loops = start_loops(config, &store, &cluster, &clock, count, keeping, expiry);
         let name = config.name.clone();

@@ -2,7 +2,8 @@
 //!
 //! A new holder must observe what the last one wrote. That is what the last release has recorded,
 //! and what the neighbours of this node have: the members from which writes arrive directly. The
-//! node asks them for the version vectors that differ from its own.
+//! node asks them for the version vectors that differ from its own. With a layout, it asks the
+//! replicas: see `sharding::handover`.
 //!
 //! Invariant: nothing waits for writes that only a member has which is not alive. So a lost member
 //! blocks no lease, and its last writes may be lost to the next holder.
@@ -141,6 +142,15 @@ impl Service {
         Session(session): Session,
         released: Option<String>,
     ) -> Result<String, ServiceError> {
+        if self.router.is_sharded() {
+            let mut token = Box::pin(self.gather_for_new_holder(caller, released)).await;
+            token.join(&session.unwrap_or_default());
+            return self
+                .covering(token)
+                .await
+                .to_short_text()
+                .ok_or_else(far_behind);
+        }
         let all = PartitionId::user_partitions().collect();
         let earlier = self
             .earlier_writes(leasing, &all, Box::pin(async { released }))
@@ -163,11 +173,10 @@ impl Service {
                 token.join(theirs.as_ref().unwrap_or(writes));
             }
         }
-        self.covering(token).await.to_short_text().ok_or_else(|| {
-            let detail =
-                "this node is far behind the other members; try again, or ask another node";
-            behind(detail.to_owned())
-        })
+        self.covering(token)
+            .await
+            .to_short_text()
+            .ok_or_else(far_behind)
     }
 
     /// Returns the session token that a release records: `session`, and all that this node holds.
@@ -217,6 +226,12 @@ impl Service {
             return Ok(());
         };
         let released = Box::pin(leasing.last_release(lease));
+        if self.router.is_sharded() {
+            let partitions = partitions.into_iter().collect();
+            let earlier =
+                Box::pin(self.writes_of_earlier_holders(caller, released, partitions)).await;
+            return self.wait_until(caller, |it| earlier.lacking(it)).await;
+        }
         let earlier = self
             .earlier_writes(leasing, &partitions, released)
             .await
@@ -280,6 +295,10 @@ impl Service {
         }
         token
     }
+}
+
+fn far_behind() -> ServiceError {
+    behind("this node is far behind the other members; try again, or ask another node".to_owned())
 }
 
 async fn ask<T: serde::de::DeserializeOwned>(

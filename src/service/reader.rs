@@ -184,15 +184,29 @@ impl Service {
             let detail = "too many requests wait for counters of this node; try again";
             return Err(ServiceError::Overloaded(detail.to_owned()));
         };
+        let (known, partitions) = (&self.router.known, PartitionSet::from(id.partition()));
+        let (mut shards, mut advances) = (self.router.changes(), known.advances(partitions));
+        let mut following = None;
         loop {
-            commits.borrow_and_update();
-            let counter = self.reader(caller).counter(id)?;
+            commits.mark_unchanged();
+            advances.mark_unchanged();
+            if following.is_none() && shards.borrow_and_update().is_some() {
+                following = Some(known.follow(partitions));
+            }
+            let counter = self
+                .read_entity(caller, &Session::default(), id)
+                .await?
+                .counter(id)?;
             if counter.value >= least {
                 return Ok(counter);
             }
             let changed = timeout_at(deadline, async {
                 permit.pause().await;
-                commits.changed().await
+                tokio::select! {
+                    changed = commits.changed(), if following.is_none() => changed,
+                    Ok(()) = shards.changed(), if following.is_none() => Ok(()),
+                    changed = advances.changed() => changed,
+                }
             });
             let changed = self.unless_closing(changed).await?;
             if !matches!(changed, Ok(Ok(()))) {

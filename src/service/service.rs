@@ -182,7 +182,10 @@ impl Service {
         };
         options.hints.resume_clock(&store);
         Self {
-            router: Router::new(cluster.driver()),
+            router: Router::new(
+                cluster.driver(),
+                Arc::clone(checkpoints.positions().known()),
+            ),
             confirmations: Confirmations::new(options.write_concern, options.write_concern_timeout),
             hints: options.hints,
             checkpoints,

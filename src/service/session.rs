@@ -8,6 +8,8 @@
 //! A token has at most 500 characters. If a write would make it longer, the token names one
 //! *moment* instead: a commit of this node, which stands for everything that the node has at that
 //! time. Other nodes learn from this node's next checkpoint what the moment includes.
+//!
+//! With a layout, the replicas wait instead of this node: see `sharding::needs`.
 
 use std::{
     collections::BTreeSet,
@@ -20,13 +22,16 @@ use grapevine_model::{Moment, PartitionId, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::sleep_until;
 
-use super::{Caller, Service, ServiceError, Writes, fair_semaphore::FairSemaphore};
+use super::{
+    Caller, Service, ServiceError, Writes,
+    fair_semaphore::{FairPermit, FairSemaphore},
+};
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";
 /// The maximum number of characters that a token may use for writes that this node lacks. The rest
 /// is space for the moment that stands for everything else.
-const MAX_CHARS_LACKING: usize = 440;
+pub(crate) const MAX_CHARS_LACKING: usize = 440;
 /// The maximum number of requests that may wait at once for writes of their sessions.
 const MAX_WAITING_REQUESTS: usize = 512;
 /// The time between two questions to the peers while requests wait.
@@ -49,6 +54,11 @@ impl Default for SessionWaiters {
 }
 
 impl SessionWaiters {
+    /// Returns a permit to wait, unless too many requests do.
+    pub(crate) fn try_acquire(&self, caller: &Caller) -> Option<FairPermit> {
+        self.permits.try_acquire(caller)
+    }
+
     /// Asks the peers for new writes, once for all waiting requests.
     pub(super) fn request_sync(&self, cluster: &dyn ClusterView) {
         let mut last_request = self
@@ -81,6 +91,13 @@ pub(super) fn behind(detail: String) -> ServiceError {
     ServiceError::Behind { field, detail }
 }
 
+/// Returns the detail of the error for a session with `missing` writes.
+pub(super) fn missing_writes(missing: u64) -> String {
+    format!(
+        "{missing} writes of this session have not reached this node yet; try again, or ask another node"
+    )
+}
+
 impl Service {
     /// Waits until no write is missing, for a limited time. `lacking` counts the missing writes in
     /// a snapshot.
@@ -92,7 +109,7 @@ impl Service {
         if lacking(&self.store.snapshot()) == 0 {
             return Ok(());
         }
-        let Some(permit) = self.waiting.permits.try_acquire(caller) else {
+        let Some(permit) = self.waiting.try_acquire(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
             return Err(behind(detail.to_owned()));
         };
@@ -106,9 +123,7 @@ impl Service {
             }
             let now = tokio::time::Instant::now();
             if now >= deadline {
-                return Err(behind(format!(
-                    "{missing} writes of this session have not reached this node yet; try again, or ask another node"
-                )));
+                return Err(behind(missing_writes(missing)));
             }
             self.waiting.request_sync(&*self.cluster);
             tokio::select! {
@@ -202,7 +217,7 @@ impl Service {
     /// yet. The first such moment ends the search, because a forged token can have many.
     fn lacking_moments(&self, token: &SessionToken, snapshot: &Snapshot) -> u64 {
         let positions = self.checkpoints.positions();
-        let lacks = |moment: Moment| !positions.holds(snapshot, moment).unwrap_or(false);
+        let lacks = |moment: Moment| !positions.is_stored(snapshot, moment).unwrap_or(false);
         u64::from(token.moments().any(lacks))
     }
 

@@ -1,7 +1,7 @@
 //! A client that mirrors `/v1/changes` or `CardDAV` with small pages, any node for each page, and
 //! pauses of any length, ends with the data of the nodes or is told to begin again.
 
-mod client;
+pub(crate) mod client;
 
 use std::{convert::Infallible, time::Duration};
 
@@ -12,14 +12,11 @@ use grapevine_util::clock::WallClock;
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 use serde_json::json;
 
-use self::client::{Mirror, PageOutcome, Protocol};
-use crate::support::{
-    manual_cluster::{ManualCluster, ManualNode},
-    responses::send,
-};
+use self::client::{Endpoint, Mirror, PageOutcome, Protocol};
+use crate::support::{manual_cluster::ManualCluster, responses::send};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-const PROTOCOLS: [Protocol; 2] = [Protocol::Changes, Protocol::CardDav];
+pub(crate) const PROTOCOLS: [Protocol; 2] = [Protocol::Changes, Protocol::CardDav];
 const ADA: &str = r#"{"name": "Ada"}"#;
 
 fn id(collection: Collection, key: &str) -> EntityId {
@@ -27,7 +24,7 @@ fn id(collection: Collection, key: &str) -> EntityId {
 }
 
 /// Returns the paths of contacts that are all in one partition.
-fn contacts_in<const N: usize>(partition: usize) -> [String; N] {
+pub(crate) fn contacts_in<const N: usize>(partition: usize) -> [String; N] {
     let keys = (0..100_000).map(|number| format!("c{number}"));
     let mut keys =
         keys.filter(|key| id(Collection::Contacts, key).partition().index() == partition);
@@ -49,7 +46,12 @@ async fn expire(cluster: &ManualCluster, key: &str) {
     removal.await.expect("the store writes");
 }
 
-async fn write_randomly(node: &ManualNode, contacts: &[String], rng: &mut Xoshiro256PlusPlus) {
+pub(crate) async fn write_randomly(
+    node: &impl Endpoint,
+    contacts: &[String],
+    rng: &mut Xoshiro256PlusPlus,
+    may_be_refused: bool,
+) {
     let contact = contacts[rng.random_range(0..contacts.len())].clone();
     let (key, text) = (rng.random_range(0..4), rng.random::<u32>().to_string());
     let members = json!({ "members": [key.to_string()] });
@@ -70,7 +72,7 @@ async fn write_randomly(node: &ManualNode, contacts: &[String], rng: &mut Xoshir
             json!({ "by": 1 }),
         ),
     };
-    let request = node.http.request(method, &path);
+    let request = node.request(method, &path);
     let request = if method == "DELETE" {
         request
     } else {
@@ -78,7 +80,7 @@ async fn write_randomly(node: &ManualNode, contacts: &[String], rng: &mut Xoshir
     };
     let status = send(request).await.status();
     assert!(
-        status.is_success() || status == 404,
+        status.is_success() || status == 404 || (may_be_refused && status == 503),
         "{method} {path}: {status}"
     );
 }
@@ -94,7 +96,7 @@ async fn run_history(seed: u64) {
         let index = rng.random_range(0..3);
         let node = &cluster.nodes[index];
         match rng.random_range(0..50) {
-            0..18 => write_randomly(node, &contacts, &mut rng).await,
+            0..18 => write_randomly(node, &contacts, &mut rng, false).await,
             18..30 => {
                 let other = &cluster.nodes[(index + rng.random_range(1..3)) % 3];
                 let late = PartitionId::new([0, 0, 10, 200][rng.random_range(0..4)]);
@@ -313,4 +315,42 @@ async fn a_client_begins_again_if_the_node_of_a_later_page_is_lost_with_its_writ
     cluster.view.members.lock().expect("no holder panics").pop();
     mirror.assert_converges(&cluster).await;
     assert_eq!(mirror.restarts, 1);
+}
+
+#[tokio::test]
+async fn an_entity_is_sent_although_only_the_node_of_the_first_page_has_collected_its_garbage() {
+    let cluster = ManualCluster::start(2).await;
+    let (ann, bob) = (&cluster.nodes[0], &cluster.nodes[1]);
+    // The hash tag puts both entities into one partition.
+    for (method, path) in [
+        ("PUT", "/v1/maps/{t}m/fields/old"),
+        ("DELETE", "/v1/maps/{t}m/fields/old"),
+        ("PUT", "/v1/kv/{t}k"),
+        ("PUT", "/v1/maps/{t}m/fields/new"),
+    ] {
+        ann.write(method, path, if method == "PUT" { "1" } else { "" })
+            .await;
+    }
+    ann.checkpoint().await;
+    cluster.sync().await;
+    let (map, snapshot) = (id(Collection::Maps, "{t}m"), ann.store.snapshot());
+    let partition = map.partition();
+    let claim = Claim::Collect {
+        stable: snapshot.state().partition(partition).vector.clone(),
+        ids: vec![map],
+    };
+    let entities = Vec::new();
+    ann.apply(
+        Op {
+            partition,
+            entities,
+            claim,
+        },
+        snapshot.state().clock(),
+    )
+    .await;
+    let mut mirror = Mirror::new(Protocol::Changes);
+    assert_eq!(mirror.read_page(ann, 1).await, PageOutcome::More);
+    assert_eq!(mirror.read_page(bob, 10).await, PageOutcome::End);
+    assert_eq!(mirror.copy.len(), 2);
 }

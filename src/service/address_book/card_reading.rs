@@ -8,15 +8,17 @@ use grapevine_contacts::{
     membership::touched_groups,
 };
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, Position, Since};
-use grapevine_store::{DeltaBudget, Listing, Snapshot, Store};
+use grapevine_model::{Collection, EntityId, PartitionSet, Position, Since};
+use grapevine_store::{DeltaBudget, Listing};
+use tokio::runtime::Handle;
 
 use crate::{
-    Caller, Positions, ServedCard, Service, ServiceError, Session,
+    Caller, ChangesRead, Filter, Positions, ServedCard, Service, ServiceError, Session,
     address_book::{cards::card_id, group_cards::contact_id},
     long_read,
+    reader::begin_remote_read,
     search::next_group,
-    sharding::{DataView, ViewSource},
+    sharding::{DataView, Selection, ViewSource},
 };
 
 /// A chunk ends after the card with which it reaches this size.
@@ -65,6 +67,9 @@ pub enum CardsRequest {
 /// The changes since a position.
 struct Changes {
     positions: Arc<Positions>,
+    runtime: Handle,
+    selection: Selection,
+    /// The position that a node without a layout gives.
     position: Position,
     since: Option<Since>,
     /// True if the program has no cards yet.
@@ -73,6 +78,31 @@ struct Changes {
     remaining: usize,
     /// The ids of the groups that may have changed, also because contacts in them have.
     groups: BTreeSet<String>,
+}
+
+impl Changes {
+    /// Reads the next page of changed contacts. Blocks while it reads.
+    fn read_page(&self, caller: &Caller) -> Result<ChangesRead, ServiceError> {
+        let budget = DeltaBudget {
+            entities: self.remaining.min(MAX_READ_AT_ONCE),
+            bytes: MAX_BYTES_AT_ONCE,
+        };
+        let (view, since) = (self.positions.view(), self.since);
+        if !view.is_sharded() {
+            let includes = |id: &EntityId| self.selection.matches(id) && caller.may_see(id);
+            return Ok((self.positions).read(&view, self.position, since, budget, &includes)?);
+        }
+        let service = self.positions.known().service();
+        let service = service.ok_or_else(ServiceError::closing)?;
+        begin_remote_read(&self.runtime)?;
+        self.runtime.block_on(async {
+            let (view, position) = service.checkpoints.now().await?;
+            let selected = (&self.selection, caller);
+            service
+                .read_sharded((&view, position), since, budget, selected)
+                .await
+        })
+    }
 }
 
 enum Source {
@@ -88,7 +118,6 @@ enum Source {
 
 /// The cards of a response, as an iterator over its chunks. Making one may block.
 pub struct Cards {
-    store: Store,
     views: ViewSource,
     caller: Caller,
     source: Source,
@@ -165,7 +194,7 @@ impl Cards {
             Source::Groups(after) => output.add_next_group(&data, after)?,
             Source::ByName(names) => output.add_by_name(&data, &self.caller, names)?,
             Source::Changed(changes) => {
-                output.add_changed((&self.store.snapshot(), &data), &self.caller, changes)?;
+                output.add_changed(&data, &self.caller, changes)?;
             }
         }
         data.check()?;
@@ -281,20 +310,11 @@ impl Output {
 
     fn add_changed(
         &mut self,
-        (snapshot, data): (&Snapshot, &DataView),
+        data: &DataView,
         caller: &Caller,
         changes: &mut Changes,
     ) -> Result<(), ServiceError> {
-        let budget = DeltaBudget {
-            entities: changes.remaining.min(MAX_READ_AT_ONCE),
-            bytes: MAX_BYTES_AT_ONCE,
-        };
-        let includes =
-            |id: &EntityId| id.collection() == Collection::Contacts && caller.may_see(id);
-        let (position, since) = (changes.position, changes.since);
-        let page = changes
-            .positions
-            .read(snapshot, position, since, budget, &includes)?;
+        let page = changes.read_page(caller)?;
         changes.remaining -= page.entities.len().min(changes.remaining);
         self.read_ahead(data, &page.entities)?;
         // A page is limited already, so all of it goes into one chunk.
@@ -364,12 +384,18 @@ impl Service {
             },
             CardsRequest::ByName(names) => Source::ByName(names.into_iter()),
             CardsRequest::Changed { since, limit } => {
-                if let Some(since) = &since {
-                    self.wait_for_position(caller, since).await?;
-                }
-                let (_snapshot, position) = self.checkpoints.now().await?;
+                let contacts = Filter {
+                    collection: Some(Collection::Contacts),
+                    prefix: String::new(),
+                };
+                let selection = contacts.selection(caller, false);
+                self.prepare_changes(caller, since.as_ref(), (PartitionSet::USER, &selection))
+                    .await?;
+                let (_, position) = self.checkpoints.now().await?;
                 Source::Changed(Changes {
                     positions: Arc::clone(self.checkpoints.positions()),
+                    runtime: Handle::current(),
+                    selection,
                     position,
                     since,
                     remaining: limit.unwrap_or(usize::MAX),
@@ -379,7 +405,6 @@ impl Service {
             }
         };
         let mut cards = Cards {
-            store: self.store.clone(),
             views: self.view_source(None),
             caller: caller.clone(),
             source,

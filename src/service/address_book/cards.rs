@@ -52,11 +52,14 @@ impl Service {
     pub async fn card_book(&self, caller: &Caller) -> Result<AddressBook, ServiceError> {
         caller.require(Role::Read)?;
         caller.narrow(Collection::Contacts, "")?;
-        let (snapshot, position) = self.checkpoints.now().await?;
-        let digests =
-            PartitionId::user_partitions().map(|id| snapshot.state().partition(id).digest);
+        // With a layout, the vectors and the name arrive in one round of calls.
+        let id = book_id();
+        let current = self.require_current(PartitionSet::USER);
+        let ((), (_, book)) = tokio::try_join!(current, self.view_entity(&id))?;
+        let (view, position) = self.checkpoints.now().await?;
+        let digests = PartitionId::user_partitions().map(|id| view.state.partition(id).digest);
         let state = digests.fold(0, u128::wrapping_add);
-        let name = book_name(&self.view_entity(&book_id()).await?.1);
+        let name = book_name(&book);
         let (holder, may_write) = match caller.principal() {
             Principal::Open | Principal::Owner => (String::new(), true),
             Principal::By(grant) => (grant.name().to_owned(), grant.role() >= Role::Write),

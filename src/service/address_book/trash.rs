@@ -34,8 +34,8 @@ impl Service {
     /// Returns how long deletions are remembered now, in seconds.
     #[must_use]
     pub fn trash_retention_s(&self) -> u64 {
-        let snapshot = self.store.snapshot();
-        self.checkpoints.keeping(snapshot.state()).good_for_ms / 1_000
+        let view = self.checkpoints.positions().view();
+        self.checkpoints.keeping(&view.state).good_for_ms / 1_000
     }
 
     /// Lists what was deleted at `since` or later and matches `search`, the latest deletion first.

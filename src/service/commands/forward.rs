@@ -262,6 +262,9 @@ impl Forwarding<'_> {
                     if let Ok((reply, receipts)) = &outcome {
                         self.reply_bytes += reply.bytes();
                         part.write.note_forwarded(receipts);
+                        for receipt in receipts {
+                            self.service.note_write(store, receipt);
+                        }
                     }
                     let index = part.index;
                     self.follow_ups

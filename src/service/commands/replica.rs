@@ -137,7 +137,7 @@ impl Call for WriteCall {
         }
         let mut response = service.commit_forwarded(writes, context).await?;
         if self.is_tracked {
-            response.vectors = Needs::from_vectors(&service.store.snapshot(), partitions);
+            response.vectors = Needs::from_snapshot(&service.store.snapshot(), partitions);
         }
         Ok(response)
     }

@@ -37,7 +37,7 @@ impl Call for Confirm {
             snapshot.require(partitions)?;
             if self.needs.lacking(&snapshot) == 0 {
                 check_not_evicted(service)?;
-                return Ok(Needs::from_vectors(&snapshot, self.read));
+                return Ok(Needs::from_snapshot(&snapshot, self.read));
             }
             drop(snapshot);
             tokio::select! {

@@ -218,7 +218,7 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let snapshot = self.store.snapshot();
         let local = writes.unread.intersection(snapshot.state().present());
-        writes.needs.join(&Needs::from_vectors(&snapshot, local));
+        writes.needs.join(&Needs::from_snapshot(&snapshot, local));
         drop(snapshot);
         if self.router.is_sharded() || local != writes.unread {
             let routes = self.router.route(writes.unread, &[])?;

@@ -2,25 +2,30 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use grapevine_api::{Change, ChangesPage};
 use grapevine_contacts::read_contact;
 use grapevine_crdt::Entity;
 use grapevine_model::{
-    Collection, EntityId, EntityVersion, MessageDraft, Origin, Retention, Since, TopicEntity,
-    counter, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
+    Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
+    Role, Since, TopicEntity, counter, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
 };
 use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
 
 use crate::{
-    Caller, Filter, PositionError, Positions, Service, ServiceError, Session, long_read,
+    Caller, ChangesRead, CutView, Filter, PositionError, Positions, Service, ServiceError, Session,
+    live::positions::loss_count_of,
+    long_read,
     maps::map_entry,
+    session::{behind, missing_writes},
+    sharding::Selection,
 };
 
 /// A page ends after the entity with which it reaches this size.
 const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
 /// A member that was silent for this long may be lost, with its last writes.
-const LOST_AFTER: Duration = Duration::from_secs(5 * 60);
+pub(super) const LOST_AFTER: Duration = Duration::from_secs(5 * 60);
 
 impl Service {
     /// Returns a page of at most `limit` changes that pass `filter`, since a position. Messages are
@@ -33,48 +38,103 @@ impl Service {
         since: Option<Since>,
         limit: usize,
     ) -> Result<ChangesPage, ServiceError> {
-        self.read(caller, session).await?;
+        caller.require(Role::Read)?;
         filter.check(caller)?;
-        if let Some(since) = &since {
-            self.wait_for_position(caller, since).await?;
+        let selection = filter.selection(caller, false);
+        let needs = self
+            .begin_reading(caller, session, PartitionSet::USER)
+            .await?;
+        self.prepare_changes(caller, since.as_ref(), (PartitionSet::USER, &selection))
+            .await?;
+        if let Some(needs) = needs {
+            let lacking = |view: &CutView| needs.lacking_in(&view.state);
+            let waited = self.wait_for_cut(caller, PartitionSet::USER, lacking).await;
+            waited.map_err(|missing| behind(missing_writes(missing)))?;
         }
         let budget = DeltaBudget {
             entities: limit,
             bytes: PAGE_BYTES,
         };
-        let (snapshot, position) = self.checkpoints.now().await?;
-        let positions = Arc::clone(self.checkpoints.positions());
-        let (caller, now_ms) = (caller.clone(), self.clock.unix_ms());
-        long_read(move || {
-            let matches_filter = filter.predicate(&caller);
-            let includes = |id: &EntityId| is_listed(id.collection()) && matches_filter(id);
-            let page = positions.read(&snapshot, position, since, budget, &includes)?;
+        let (now, now_ms) = (self.checkpoints.now().await?, self.clock.unix_ms());
+        self.read_page(now, since, budget, (selection, caller), move |page| {
             let items = page.entities.iter();
             let items =
                 items.filter_map(|(id, entity)| change(id, entity, now_ms, MAX_VALUE_BYTES));
             let token = page.since.to_text();
-            Ok(ChangesPage {
+            ChangesPage {
                 items: items.collect(),
                 next: page.has_more().then(|| token.clone()),
                 token,
-            })
+            }
         })
         .await
     }
 
-    /// Waits until this node holds what the client has already seen. Otherwise the client would get
-    /// older data, and would never learn that something it saw was lost.
-    pub(crate) async fn wait_for_position(
+    /// Reads the page after `since` with the entities of `selection` that `caller` may see.
+    /// `position` is that of `view`. `render` may block.
+    pub(super) async fn read_page<T: Send + 'static>(
         &self,
-        caller: &Caller,
-        since: &Since,
-    ) -> Result<(), ServiceError> {
+        (view, position): (CutView, Position),
+        since: Option<Since>,
+        budget: DeltaBudget,
+        (selection, caller): (Selection, &Caller),
+        render: impl FnOnce(ChangesRead) -> T + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        if view.is_sharded() {
+            let page = self.read_sharded((&view, position), since, budget, (&selection, caller));
+            let page = page.await?;
+            return long_read(move || Ok(render(page))).await;
+        }
+        let (positions, caller) = (Arc::clone(self.checkpoints.positions()), caller.clone());
+        long_read(move || {
+            let includes = |id: &EntityId| selection.matches(id) && caller.may_see(id);
+            Ok(render(
+                positions.read(&view, position, since, budget, &includes)?,
+            ))
+        })
+        .await
+    }
+
+    /// Makes the cut of this node current in `partitions`, and waits until it includes what the
+    /// client has already seen.
+    pub(crate) fn prepare_changes<'a>(
+        &'a self,
+        caller: &'a Caller,
+        since: Option<&'a Since>,
+        (partitions, selection): (PartitionSet, &'a Selection),
+    ) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(async move {
+            if let Some(since) = since.filter(|_| !self.router.is_sharded()) {
+                self.wait_for_position(caller, since).await?;
+            }
+            if !self.router.is_sharded() {
+                return Ok(());
+            }
+            self.require_current(partitions).await?;
+            match since {
+                Some(since) => {
+                    self.wait_for_base(caller, since, (partitions, selection))
+                        .await
+                }
+                None => Ok(()),
+            }
+        })
+    }
+
+    /// Waits until this node holds what the client has already seen, or has a layout. Otherwise the
+    /// client would get older data, and would never learn that something it saw was lost.
+    async fn wait_for_position(&self, caller: &Caller, since: &Since) -> Result<(), ServiceError> {
+        if loss_count_of(since.newest()).is_some() {
+            let has_no_layout = |_: &Snapshot| u64::from(!self.router.is_sharded());
+            return self.wait_until(caller, has_no_layout).await;
+        }
         let newest = *since.newest();
         let ours = self.store.replica().map(Origin::from);
         let lacking = |snapshot: &Snapshot| {
             let is_known =
                 Positions::knows(since, snapshot, snapshot.state(), ours).unwrap_or(false);
-            Positions::lacking(&newest, snapshot.state()) + u64::from(!is_known)
+            let missing = Positions::lacking(&newest, snapshot.state()) + u64::from(!is_known);
+            if self.router.is_sharded() { 0 } else { missing }
         };
         let Err(behind) = self.wait_until(caller, lacking).await else {
             return Ok(());
@@ -99,22 +159,6 @@ impl Service {
             },
             other => other,
         })
-    }
-}
-
-/// Returns true if a page of changes lists the collection.
-const fn is_listed(collection: Collection) -> bool {
-    match collection {
-        Collection::Contacts
-        | Collection::Counters
-        | Collection::Kv
-        | Collection::Maps
-        | Collection::Sets => true,
-        Collection::Topics
-        | Collection::Members
-        | Collection::Tokens
-        | Collection::Checkpoints
-        | Collection::Fences => false,
     }
 }
 

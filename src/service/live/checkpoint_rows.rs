@@ -8,7 +8,7 @@ use std::{
 
 use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Collection, Cut, EntityId, Horizon, Moment,
-    Origin, PartitionId, StoredWrites,
+    Origin, PartitionId, PartitionState, StoredWrites,
 };
 use grapevine_store::{Range, Rows, State, StoreError, list_range, read_entity};
 
@@ -40,10 +40,40 @@ pub fn cut_at<R: Rows + ?Sized>(
 /// collected only within the horizon, and the GC frontier then covers it. An empty vector is no
 /// exception: pages can have writes that are later than their position.
 pub(super) fn retains_deletions(state: &State, horizon: &Horizon, cut: &Cut) -> bool {
-    state.partitions().all(|(id, partition)| {
-        let collected = partition.frontier.vector.meet(horizon.cut.vector(id));
-        cut.vector(id).includes(&collected)
-    })
+    let mut partitions = state.partitions();
+    partitions.all(|(id, partition)| retains_deletions_in(id, partition, horizon, cut))
+}
+
+/// Like [`retains_deletions`], for one partition.
+pub(crate) fn retains_deletions_in(
+    id: PartitionId,
+    partition: &PartitionState,
+    horizon: &Horizon,
+    cut: &Cut,
+) -> bool {
+    let collected = partition.frontier.vector.meet(horizon.cut.vector(id));
+    cut.vector(id).includes(&collected)
+}
+
+/// Returns a cut that includes a moment: that of a checkpoint at or after it. `None` if there is
+/// none yet, or if `state` does not explain all its hashes.
+pub(super) fn cut_after<R: Rows + ?Sized>(
+    rows: &R,
+    state: &State,
+    moment: Moment,
+) -> Result<Option<Cut>, StoreError> {
+    let [from, to] = Checkpoint::keys_from(moment);
+    let ids = stored_ids(rows, &from, &to)?;
+    let ours = StoredWrites::from_cut(&state.cut());
+    for id in ids.first().into_iter().chain(ids.last()) {
+        if let Some(checkpoint) = read_entity(rows, id)?.as_ref().and_then(Checkpoint::read) {
+            let cut = checkpoint.cut(&ours);
+            if checkpoint.is_covered_by(&StoredWrites::from_cut(&cut)) {
+                return Ok(Some(cut));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Returns `moment` if this node is sure to have all its writes, or else the checkpoint before it

@@ -14,17 +14,25 @@
 //! Old checkpoints are thinned out and finally deleted. The *horizon* then rises: it is what every
 //! valid position covers. Deletions within the horizon may be garbage-collected.
 //!
+//! With a layout, a checkpoint records the known cut.
+//!
 //! Invariant: only a change to user data causes a checkpoint. A checkpoint never causes another
 //! one, so a cluster without client writes comes to rest.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+mod pruning;
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
-use grapevine_cluster::MemberList;
+use grapevine_cluster::{MemberList, driver::Driver};
 use grapevine_crdt::{FieldCell, ReplicaId};
 use grapevine_model::{
-    Checkpoint, CheckpointKey, CheckpointRetention, Collection, EntityId, Horizon, Moment, Origin,
-    PartitionId, Position, SessionToken, remove_checkpoint,
+    Checkpoint, CheckpointKey, Collection, EntityId, Moment, Origin, PartitionId, PartitionSet,
+    Position, SessionToken,
 };
 use grapevine_store::{Edit, Snapshot, State, Store, StoreError, WriteError};
 use grapevine_util::clock::WallClock;
@@ -33,12 +41,11 @@ use tokio::{
     time::timeout,
 };
 
+pub use self::pruning::TombstoneRetention;
 use crate::{
     activity::Activity,
-    live::{
-        checkpoint_rows::{PrunePlan, horizons},
-        positions::Positions,
-    },
+    live::{positions::Positions, view::CutView},
+    sharding::Stale,
 };
 
 /// A checkpoint lists an incarnation in full if its writes arrived within this time, because more
@@ -48,33 +55,15 @@ const ACTIVE_FOR_MS: u64 = 10 * 60 * 1_000;
 /// the time for which positions are valid. Deletions are remembered that much longer.
 const REGULAR_AFTER_WRITES: u64 = 1_000;
 const REGULAR_AFTER_DIVISOR: u64 = 10;
+/// With a layout, the known cut is refreshed at least this often, so that the horizon rises.
+const MAX_REFRESH_PERIOD_MS: u64 = 60 * 60 * 1_000;
+/// Maximum time for which a checkpoint waits for that. It is valid with older vectors too.
+const MAX_REFRESH_WAIT: Duration = Duration::from_secs(1);
+/// The range of [`Checkpoints::min_pause`].
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long a read waits for the checkpoint of its position. The position is valid without it.
 const MAX_CHECKPOINT_WAIT: Duration = Duration::from_millis(100);
-/// The maximum number of checkpoints that one commit deletes.
-const MAX_REMOVALS: usize = 256;
-
-/// How long deletions are remembered, and how much space they may take.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TombstoneRetention {
-    /// How long positions are valid and checkpoints are kept.
-    pub keeping: CheckpointRetention,
-    /// The maximum size in bytes of remembered deletions. Above this limit, the oldest are
-    /// forgotten sooner.
-    pub max_bytes: u64,
-}
-
-impl Default for TombstoneRetention {
-    /// 30 days, 1 GiB.
-    fn default() -> Self {
-        Self {
-            keeping: CheckpointRetention {
-                good_for_ms: 30 * 24 * 60 * 60 * 1_000,
-                period_ms: 10_000,
-            },
-            max_bytes: 1_024 * 1_024 * 1_024,
-        }
-    }
-}
 
 /// The last checkpoint that this node wrote.
 #[derive(Debug, Default)]
@@ -90,6 +79,22 @@ struct LastCheckpoint {
     /// incarnation has ended.
     id: Option<EntityId>,
     activity: Activity,
+    /// The time of the last refresh of the known cut for a checkpoint.
+    refreshed_ms: u64,
+    /// The step count of the member list before the last refresh that reached every partition.
+    refreshed_steps: Option<u64>,
+}
+
+impl LastCheckpoint {
+    /// Returns true if the cut has the last writes of the incarnations that `snapshot` does not list
+    /// as members. A hash of fewer writes would match on no node.
+    fn knows_ended_incarnations(&self, snapshot: &Snapshot, is_sharded: bool) -> bool {
+        !is_sharded || self.refreshed_steps == Some(member_list_steps(snapshot))
+    }
+}
+
+fn member_list_steps(snapshot: &Snapshot) -> u64 {
+    snapshot.state().partition(PartitionId::member_list()).steps
 }
 
 /// Writes checkpoints and deletes old ones.
@@ -99,6 +104,8 @@ pub struct Checkpoints {
     clock: Arc<dyn WallClock>,
     tombstone_retention: TombstoneRetention,
     published: Mutex<LastCheckpoint>,
+    /// The newest moment that a session token names, with its state.
+    in_token: std::sync::Mutex<Option<(Moment, State)>>,
     requested: Notify,
 }
 
@@ -116,8 +123,38 @@ impl Checkpoints {
             clock,
             tombstone_retention,
             published: Mutex::default(),
+            in_token: std::sync::Mutex::default(),
             requested: Notify::new(),
         }
+    }
+
+    /// Makes the checkpoints record the known cut once `driver` announces a layout.
+    pub fn set_driver(&self, driver: &Driver) {
+        self.positions.known().set_driver(driver);
+    }
+
+    /// With a layout, returns the number of partitions that this node has not heard of yet.
+    #[must_use]
+    pub fn unheard_partitions(&self) -> usize {
+        if self.store.snapshot().state().layout().is_some() {
+            self.positions.known().unheard().len()
+        } else {
+            0
+        }
+    }
+
+    /// Returns the least time between two checkpoints. Each goes to every member and lists every
+    /// member, so with a layout the time grows with the square of their number.
+    #[must_use]
+    pub fn min_pause(&self) -> Duration {
+        let pause = Duration::from_millis(self.positions.known().members().pow(2));
+        pause.clamp(MIN_PAUSE, MAX_PAUSE)
+    }
+
+    /// Returns true if a client has a moment that no checkpoint covers yet.
+    pub async fn is_awaited(&self) -> bool {
+        let last = self.published.lock().await;
+        self.positions.last_given() > Some(last.changed)
     }
 
     /// Writes the first checkpoint of this incarnation, if there is none.
@@ -138,10 +175,22 @@ impl Checkpoints {
     /// Like [`Self::publish`], but only if a client needs the checkpoint or a regular one is due.
     /// Call it once in each period, and after [`Self::requested`].
     pub async fn publish_if_due(&self) -> Result<(), StoreError> {
-        let regular_ms = self.good_for_ms() / REGULAR_AFTER_DIVISOR;
-        self.publish_if(|last, snapshot| {
+        let (view, known) = (self.positions.view(), self.positions.known());
+        let mut regular_ms = self.good_for_ms() / REGULAR_AFTER_DIVISOR;
+        if view.is_sharded() {
+            // This node may not count the writes of the others, so only time makes it look.
+            regular_ms = self.keeping(&view.state).good_for_ms / REGULAR_AFTER_DIVISOR;
+            let mut last = self.published.lock().await;
+            let age_ms = self.clock.unix_ms().abs_diff(last.refreshed_ms);
+            if age_ms >= regular_ms.min(MAX_REFRESH_PERIOD_MS) {
+                self.refresh_known_cut(&mut last).await;
+            }
+        }
+        // Every member sends its checkpoints to every other. With a layout, a write costs far less.
+        let regular_writes = REGULAR_AFTER_WRITES * known.members().pow(2);
+        self.publish_if(|last, view| {
             self.positions.last_given() > Some(last.changed)
-                || user_writes(snapshot.state()) >= last.writes + REGULAR_AFTER_WRITES
+                || user_writes(&view.state) >= last.writes + regular_writes
                 || self.clock.unix_ms().abs_diff(last.attempted_ms) >= regular_ms
         })
         .await
@@ -149,44 +198,83 @@ impl Checkpoints {
 
     async fn publish_if(
         &self,
-        is_due: impl FnOnce(&LastCheckpoint, &Snapshot) -> bool,
+        is_due: impl FnOnce(&LastCheckpoint, &CutView) -> bool,
     ) -> Result<(), StoreError> {
         let mut published = self.published.lock().await;
-        let snapshot = self.store.snapshot();
+        let mut view = self.positions.view();
         let is_ours = published.incarnation.is_some()
             && published.incarnation == self.store.replica()
             && self.positions.incarnation() == published.incarnation;
         let stored = published
             .id
             .as_ref()
-            .map(|id| snapshot.entity(id))
+            .map(|id| view.snapshot.entity(id))
             .transpose()?;
         let is_stored = stored
             .flatten()
             .is_some_and(|stored| Checkpoint::read(&stored).is_some());
-        let has_changed = published.changed != snapshot.changed();
-        if is_ours && is_stored && !(has_changed && is_due(&published, &snapshot)) {
+        let has_changed = published.changed != view.number;
+        if is_ours && is_stored && !(has_changed && is_due(&published, &view)) {
             return Ok(());
         }
-        self.write_checkpoint(&mut published, &snapshot).await
+        if !published.knows_ended_incarnations(&view.snapshot, view.is_sharded()) {
+            self.refresh_known_cut(&mut published).await;
+            view = self.positions.view();
+        }
+        self.write_checkpoint(&mut published, &view).await
     }
 
-    /// Writes the checkpoint of `snapshot`, whose position a client gets, unless there is a recent
+    async fn refresh_known_cut(&self, last: &mut LastCheckpoint) {
+        let Some(service) = self.positions.known().service() else {
+            return;
+        };
+        let steps = member_list_steps(&self.store.snapshot());
+        last.refreshed_ms = self.clock.unix_ms();
+        let stale = timeout(MAX_REFRESH_WAIT, service.refresh(PartitionSet::USER)).await;
+        if stale.is_ok_and(Stale::is_empty) {
+            last.refreshed_steps = Some(steps);
+        }
+    }
+
+    /// Lowers the known vectors of `partitions` to those of their replicas, in a new incarnation
+    /// (invariant 23). Does nothing if the store cannot begin one yet.
+    pub(crate) async fn lower_known_cut(&self, partitions: PartitionSet) -> Result<(), StoreError> {
+        // Without a checkpoint, the new incarnation gives no moment.
+        let mut last = self.published.lock().await;
+        if let Some(ending) = self.positions.incarnation() {
+            if self.replica().await? == ending {
+                self.store.begin_new_incarnation();
+            }
+            if self.replica().await? == ending {
+                return Ok(());
+            }
+        }
+        tracing::warn!(
+            ?partitions,
+            "no reachable replica has all writes that this node has seen; clients continue without them"
+        );
+        self.positions.end();
+        self.positions.known().lower(partitions);
+        self.write_checkpoint(&mut last, &self.positions.view())
+            .await
+    }
+
+    /// Writes the checkpoint of `view`, whose position a client gets, unless there is a recent
     /// one. Otherwise another node would repeat all changes since an old checkpoint.
     ///
     /// The position does not count this write. So it stays valid if the checkpoint never arrives.
-    async fn publish_for_position(&self, snapshot: &Snapshot) {
+    async fn publish_for_position(&self, view: &CutView) {
         let Ok(mut last) = self.published.try_lock() else {
             return;
         };
         let period_ms = self.tombstone_retention.keeping.period_ms;
         if last.incarnation != self.store.replica()
-            || snapshot.changed() <= last.changed
+            || view.number <= last.changed
             || self.clock.unix_ms().abs_diff(last.attempted_ms) < period_ms
         {
             return;
         }
-        let written = self.write_checkpoint(&mut last, snapshot);
+        let written = self.write_checkpoint(&mut last, view);
         if let Ok(Err(error)) = timeout(MAX_CHECKPOINT_WAIT, written).await {
             tracing::debug!(%error, "cannot write the checkpoint of a position");
         }
@@ -195,23 +283,25 @@ impl Checkpoints {
     fn write_checkpoint<'a>(
         &'a self,
         published: &'a mut LastCheckpoint,
-        snapshot: &'a Snapshot,
+        view: &'a CutView,
     ) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
             let now_ms = self.clock.unix_ms();
             published.attempted_ms = now_ms;
-            published
-                .activity
-                .note(snapshot.state(), now_ms, ACTIVE_FOR_MS);
+            published.activity.note(&view.state, now_ms, ACTIVE_FOR_MS);
             let members = MemberList::new(self.store.clone()).read()?.incarnations();
-            let is_active =
-                |replica| members.contains(&replica) || published.activity.includes(replica);
-            let checkpoint = Checkpoint::new(&snapshot.state().cut(), is_active);
+            let can_hash =
+                published.knows_ended_incarnations(&self.store.snapshot(), view.is_sharded());
+            let is_active = |replica| {
+                !can_hash || members.contains(&replica) || published.activity.includes(replica)
+            };
+            let checkpoint = Checkpoint::new(&view.state.cut(), is_active);
             let stamp = CheckpointKey {
-                group: snapshot.changed(),
+                group: view.number,
                 unix_ms: now_ms,
             };
             let replica = self.replica().await?;
+            self.cover_earlier_token(published, replica).await?;
             let put = move |edit: Edit<'_>| {
                 // If the incarnation has ended meanwhile, the checkpoint would belong to the wrong one.
                 let is_same = edit.dot.replica == replica;
@@ -223,40 +313,70 @@ impl Checkpoints {
                 published.id = Some(id);
                 published.incarnation = Some(replica);
                 published.changed = stamp.group;
-                published.writes = user_writes(snapshot.state());
-                self.positions.begin(replica, stamp.group);
+                published.writes = user_writes(&view.state);
+                self.positions.begin(replica, view);
             }
             Ok(())
         })
     }
 
-    /// Returns the current snapshot and its position. Writes a checkpoint first if this incarnation
-    /// has none, or no recent one.
-    pub async fn now(&self) -> Result<(Arc<Snapshot>, Position), StoreError> {
+    /// Writes the checkpoint that a session token still needs from the incarnation before `ours`.
+    /// Without it, no node could serve that session again.
+    async fn cover_earlier_token(
+        &self,
+        last: &LastCheckpoint,
+        ours: ReplicaId,
+    ) -> Result<(), StoreError> {
+        let Some((moment, state)) = self.in_token().clone() else {
+            return Ok(());
+        };
+        let is_last = last.incarnation.map(Origin::from) == Some(moment.origin);
+        if moment.origin == ours.into() || !is_last || moment.group <= last.changed {
+            return Ok(());
+        }
+        let stamp = CheckpointKey {
+            group: moment.group,
+            unix_ms: self.clock.unix_ms(),
+        };
+        let checkpoint = Checkpoint::new(&state.cut(), |_| true);
+        let put = move |edit: Edit<'_>| Ok((vec![checkpoint.put(edit.dot, edit.time)], ()));
+        self.write(Checkpoint::id(moment.origin, stamp), put).await
+    }
+
+    fn in_token(&self) -> std::sync::MutexGuard<'_, Option<(Moment, State)>> {
+        self.in_token.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the current cut and its position. Writes a checkpoint first if this incarnation has
+    /// none, or no recent one.
+    pub async fn now(&self) -> Result<(CutView, Position), StoreError> {
         loop {
-            let snapshot = self.store.snapshot();
-            if let Some(position) = self.positions.at(&snapshot) {
-                self.publish_for_position(&snapshot).await;
-                return Ok((snapshot, position));
+            let view = self.positions.view();
+            if let Some(position) = self.positions.at(&view) {
+                self.publish_for_position(&view).await;
+                return Ok((view, position));
             }
             self.publish().await?;
         }
     }
 
-    /// Replaces all writes in `token` that this node holds by one moment of this incarnation. A
-    /// checkpoint follows soon, which tells other nodes what that moment covers.
+    /// Replaces all writes in `token` that the current cut covers by one moment of this
+    /// incarnation. A checkpoint follows soon, which tells other nodes what that moment covers.
     pub(crate) fn shorten(&self, token: &mut SessionToken) {
-        let snapshot = self.store.snapshot();
-        let Some(position) = self.positions.at(&snapshot) else {
+        let mut in_token = self.in_token();
+        let view = self.positions.view();
+        let Some(position) = self.positions.at(&view) else {
             return;
         };
+        *in_token = Some((position.moment, view.state.clone()));
+        drop(in_token);
         let moments: Vec<Moment> = token.moments().collect();
         for moment in moments {
-            if self.positions.holds(&snapshot, moment).unwrap_or(false) {
+            if self.positions.holds(&view, moment).unwrap_or(false) {
                 token.forget_moment(moment.origin);
             }
         }
-        token.forget(|partition| &snapshot.state().partition(partition).vector);
+        token.forget(|partition| &view.state.partition(partition).vector);
         token.insert_moment(position.moment);
         self.requested.notify_one();
     }
@@ -270,87 +390,6 @@ impl Checkpoints {
     #[must_use]
     pub(crate) const fn positions(&self) -> &Arc<Positions> {
         &self.positions
-    }
-
-    /// Deletes the checkpoints that are no longer needed, and raises the horizon. The checkpoints
-    /// of an incarnation, and the horizon, are handled only by the node for which `is_chosen` returns
-    /// true.
-    pub async fn tidy(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
-        let snapshot = self.store.snapshot();
-        let members = MemberList::new(self.store.clone()).read()?.incarnations();
-        let members = members.into_iter().map(Origin::from).collect();
-        let (state, now_ms) = (snapshot.state(), self.clock.unix_ms());
-        let keeping = self.keeping(state);
-        if keeping != self.tombstone_retention.keeping {
-            tracing::warn!(
-                max_bytes = self.tombstone_retention.max_bytes,
-                "deletions take more space than remember_deletions_mib allows; the oldest are forgotten, and older positions become invalid"
-            );
-        }
-        let due = PrunePlan::due(&*snapshot, state, keeping, &members, now_ms)?;
-        let is_ours = |id: &EntityId| {
-            Checkpoint::read_key(id.key()).is_some_and(|(origin, _)| is_chosen(origin))
-        };
-        let obsolete: Vec<EntityId> = due.obsolete.into_iter().filter(is_ours).collect();
-        for ids in obsolete.chunks(MAX_REMOVALS) {
-            self.remove(ids.to_vec()).await?;
-        }
-        if let Some(horizon) = due.horizon
-            && is_chosen(Horizon::KEYS[0])
-        {
-            self.raise(&snapshot, horizon).await?;
-        }
-        Ok(())
-    }
-
-    /// How long a position is valid, and how long a repeated offline edit is recognized, in
-    /// milliseconds.
-    #[must_use]
-    pub(crate) const fn good_for_ms(&self) -> u64 {
-        self.tombstone_retention.keeping.good_for_ms
-    }
-
-    /// Returns what every valid position covers.
-    pub fn horizon(&self) -> Result<Arc<Horizon>, StoreError> {
-        self.positions.horizon(&self.store.snapshot())
-    }
-
-    /// Returns how long to keep deletions: as long as the settings say, or shorter if they take too
-    /// much space.
-    pub(crate) fn keeping(&self, state: &State) -> CheckpointRetention {
-        let TombstoneRetention { keeping, max_bytes } = self.tombstone_retention;
-        let bytes = state
-            .partitions()
-            .map(|(_, partition)| partition.remembered_bytes);
-        let bytes = bytes.fold(0, u64::saturating_add);
-        if bytes <= max_bytes {
-            return keeping;
-        }
-        let share = u128::from(keeping.good_for_ms) * u128::from(max_bytes) / u128::from(bytes);
-        CheckpointRetention {
-            good_for_ms: u64::try_from(share).unwrap_or(0),
-            ..keeping
-        }
-    }
-
-    async fn raise(&self, snapshot: &Snapshot, horizon: Horizon) -> Result<(), StoreError> {
-        let id = Horizon::id(Origin::from(self.replica().await?));
-        let put = move |edit: Edit<'_>| Ok((vec![horizon.put(edit.dot, edit.time)], ()));
-        self.write(id.clone(), put).await?;
-        // The new horizon includes the others. One incarnation writes both, so a node that learns
-        // of the deletions has the new horizon already.
-        let stored = horizons(snapshot)?.into_iter().map(|(other, _)| other);
-        self.remove(stored.filter(|other| *other != id).collect())
-            .await
-    }
-
-    /// Deletes checkpoints or horizons, in one commit.
-    async fn remove(&self, ids: Vec<EntityId>) -> Result<(), StoreError> {
-        let remove = |edit: Edit<'_>| Ok((remove_checkpoint(edit.entity, edit.dot, edit.time), ()));
-        let removed = self
-            .store
-            .write_batch(move |batch| ids.iter().try_for_each(|id| batch.write(id, remove)));
-        removed.await?.map_err(store_error)
     }
 
     /// Returns the replica id of this incarnation, and starts the incarnation if it has not written

@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use grapevine_crdt::Dot;
 use grapevine_model::EntityId;
 
 /// The maximum size in bytes of all waiting events.
@@ -56,6 +57,32 @@ pub struct ChangeItem {
     pub json: Bytes,
     /// The commit after which the entity was read.
     pub(super) group: u64,
+    /// With a layout, the writes for which the change is sent. A listener that has them skips it.
+    pub(crate) dots: Box<[Dot]>,
+}
+
+impl ChangeItem {
+    /// Returns a change that was read from this node's store after the commit `group`.
+    pub(super) fn local(id: EntityId, json: Bytes, group: u64) -> Self {
+        let dots = Box::default();
+        Self {
+            id,
+            json,
+            group,
+            dots,
+        }
+    }
+
+    /// Returns a change that a replica has sent.
+    pub(crate) const fn remote(id: EntityId, json: Bytes, dots: Box<[Dot]>) -> Self {
+        let group = u64::MAX;
+        Self {
+            id,
+            json,
+            group,
+            dots,
+        }
+    }
 }
 
 impl Changes {
@@ -175,7 +202,7 @@ mod tests {
         let id = EntityId::new(Collection::Kv, "key").expect("a valid key");
         let event = |size: usize| {
             let (id, json) = (id.clone(), vec![b'1'; size].into());
-            let changes = Changes::new(vec![ChangeItem { id, json, group: 0 }], None);
+            let changes = Changes::new(vec![ChangeItem::local(id, json, 0)], None);
             Event::Changes(Arc::new(changes))
         };
         let first = waiting.keep(1, event(1_000));

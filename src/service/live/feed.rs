@@ -6,9 +6,14 @@
 //! number of events. A listener that reads too slowly is told so and disconnected; nobody waits for
 //! it.
 //!
+//! With a layout, the commits of this node are only a part. A `follower` for each subject then
+//! reads the changes from the replicas, and the task sends only heartbeats.
+//!
 //! Invariant: a listener that subscribes first and takes a snapshot afterwards misses nothing,
 //! because every later change comes through the channel. If the task cannot keep up with the store,
 //! all listeners are disconnected.
+
+mod task;
 
 use std::{
     collections::BTreeMap,
@@ -20,21 +25,20 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_model::{Collection, EntityId, Since, Topic, TopicEntity, read_topic_key};
-use grapevine_store::{Commit, Snapshot};
-use grapevine_util::clock::WallClock;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, broadcast, mpsc},
-    time::{Instant, MissedTickBehavior, interval, sleep_until},
-};
+use grapevine_crdt::Entity;
+use grapevine_model::{EntityId, Topic};
+use grapevine_store::Snapshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio_util::sync::CancellationToken;
 
+use self::task::Task;
 use crate::{
-    Caller, Positions, Service, ServiceError,
-    fair_semaphore::{FairSemaphore, pause_for},
+    Caller, CutView, Service, ServiceError,
+    fair_semaphore::FairSemaphore,
     live::{
         changes::change,
         events::{ChangeItem, Changes, Event, WaitingEvent, WaitingEvents},
+        follower::{Follower, FollowerStart, Source},
     },
     topics::listed_message,
 };
@@ -46,9 +50,7 @@ const WATCH_EVENTS: usize = 1_024;
 /// The maximum number of events that wait for a listener of a topic.
 const TOPIC_EVENTS: usize = 256;
 /// How often watching clients get a new position, while data changes.
-const POSITION_PERIOD: Duration = Duration::from_secs(1);
-/// Changes that wait for the end of a pause are sent once they have this size.
-const MAX_UNSENT_BYTES: usize = 1_048_576;
+pub(super) const POSITION_PERIOD: Duration = Duration::from_secs(1);
 /// The largest key-value that is sent with its bytes.
 const MAX_INLINE_BYTES: usize = 65_536;
 /// A larger change is sent without its value.
@@ -61,14 +63,19 @@ const RESERVED_PERMIT_RATIO: usize = 10;
 /// The receiver of the events for one listener.
 pub(crate) type Events = broadcast::Receiver<Arc<WaitingEvent>>;
 
+/// The sender of the events for the listeners of one subject.
+pub(super) type Sender = broadcast::Sender<Arc<WaitingEvent>>;
+
 /// The permit of one listener.
 pub(crate) type ListenerPermit = OwnedSemaphorePermit;
 
 /// The channels of the running task.
 #[derive(Debug)]
 struct Channels {
-    watchers: broadcast::Sender<Arc<WaitingEvent>>,
-    topics: BTreeMap<Topic, broadcast::Sender<Arc<WaitingEvent>>>,
+    watchers: Sender,
+    topics: BTreeMap<Topic, Sender>,
+    /// With a layout, these channels replace the others. Each has a follower.
+    followers: Option<BTreeMap<Source, Sender>>,
 }
 
 /// Locks the channels. A panic of the task leaves them valid.
@@ -80,6 +87,8 @@ fn lock(channels: &Mutex<Option<Channels>>) -> MutexGuard<'_, Option<Channels>> 
 #[derive(Debug)]
 pub struct Feed {
     channels: Arc<Mutex<Option<Channels>>>,
+    /// The waiting events of all followers.
+    followed: Mutex<WaitingEvents>,
     permits: Arc<Semaphore>,
     /// The permits for large pages of missed changes.
     pub(crate) catching_up: FairSemaphore,
@@ -96,6 +105,7 @@ impl Feed {
     pub fn new(max_listeners: usize, heartbeat: Duration) -> Self {
         Self {
             channels: Arc::default(),
+            followed: Mutex::default(),
             permits: Arc::new(Semaphore::new(max_listeners)),
             catching_up: FairSemaphore::new(MAX_CATCHING_UP),
             max_listeners,
@@ -120,7 +130,10 @@ impl Feed {
     #[must_use]
     pub fn listeners_of(&self, topic: &Topic) -> usize {
         let channels = lock(&self.channels);
-        let channel = channels.as_ref().and_then(|open| open.topics.get(topic));
+        let channel = channels.as_ref().and_then(|open| match &open.followers {
+            Some(followers) => followers.get(&Source::Messages(topic.clone())),
+            None => open.topics.get(topic),
+        });
         channel.map_or(0, broadcast::Sender::receiver_count)
     }
 
@@ -138,37 +151,77 @@ impl Feed {
         })
     }
 
-    /// Subscribes to all changes of `service` from now on.
-    pub(crate) fn watch(&self, service: &Service) -> Events {
-        self.with_channels(service, |channels| channels.watchers.subscribe())
-    }
-
-    /// Subscribes to the messages of a topic from now on.
-    pub(crate) fn listen(&self, service: &Service, topic: &Topic) -> Events {
+    /// Subscribes to the changes of `source` from now on. The events may have other collections too.
+    pub(super) fn subscribe(&self, service: &Arc<Service>, source: Source) -> Events {
         self.with_channels(service, |channels| {
-            let channel = channels.topics.entry(topic.clone());
-            let channel = channel.or_insert_with(|| broadcast::Sender::new(TOPIC_EVENTS));
-            channel.subscribe()
+            match (&mut channels.followers, source) {
+                (None, Source::Changes(_)) => channels.watchers.subscribe(),
+                (None, Source::Messages(topic)) => {
+                    let channel = channels.topics.entry(topic);
+                    channel
+                        .or_insert_with(|| Sender::new(TOPIC_EVENTS))
+                        .subscribe()
+                }
+                (Some(followers), source) => {
+                    if let Some(channel) = followers.get(&source) {
+                        return channel.subscribe();
+                    }
+                    let (sender, events) = broadcast::channel(match source {
+                        Source::Changes(_) => WATCH_EVENTS,
+                        Source::Messages(_) => TOPIC_EVENTS,
+                    });
+                    let CutView {
+                        state,
+                        number,
+                        losses,
+                        ..
+                    } = service.checkpoints.positions().view();
+                    let losses = losses.unwrap_or(0);
+                    let start = FollowerStart {
+                        state,
+                        number,
+                        losses,
+                    };
+                    followers.insert(source.clone(), sender.clone());
+                    Follower::spawn(Arc::clone(service), source, sender, &start);
+                    events
+                }
+            }
         })
     }
 
+    /// Sends the changes of a follower. Listeners that began at `group` or later skip them.
+    pub(super) fn send(&self, listeners: &Sender, group: u64, changes: Changes) {
+        let mut waiting = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let event = waiting.keep(group, Event::Changes(Arc::new(changes)));
+        drop(waiting);
+        let _no_listener = listeners.send(event);
+    }
+
+    /// Removes the channel of a follower. Returns false if it stays, because `if_unused` is true and
+    /// it has listeners.
+    pub(super) fn remove_follower(&self, source: &Source, if_unused: bool) -> bool {
+        let mut channels = lock(&self.channels);
+        let Some(followers) = channels.as_mut().and_then(|it| it.followers.as_mut()) else {
+            return true;
+        };
+        let stays = if_unused
+            && followers
+                .get(source)
+                .is_some_and(|it| it.receiver_count() > 0);
+        if !stays {
+            followers.remove(source);
+        }
+        !stays
+    }
+
     /// Starts the task if it does not run.
-    fn with_channels<T>(&self, service: &Service, take: impl FnOnce(&mut Channels) -> T) -> T {
+    fn with_channels<T>(&self, service: &Arc<Service>, take: impl FnOnce(&mut Channels) -> T) -> T {
         let mut channels = lock(&self.channels);
         let channels = channels.get_or_insert_with(|| {
-            let task = Task {
-                channels: self.channels.clone(),
-                waiting: WaitingEvents::default(),
-                clock: service.clock.clone(),
-                positions: Arc::clone(service.checkpoints.positions()),
-                unsent: Vec::new(),
-                unsent_bytes: 0,
-                paused_until: Instant::now(),
-                unsent_position: None,
-                is_full: self.is_full.clone(),
-                extra_beats: 0,
-            };
             let commits = service.store.watch(MAX_WAITING_COMMITS);
+            let task = Task::new(self, service);
+            let followers = service.router.is_sharded().then(BTreeMap::new);
             let running = tokio::spawn(task.run(commits, self.heartbeat, self.closing.clone()));
             let channels = self.channels.clone();
             tokio::spawn(async move {
@@ -180,6 +233,7 @@ impl Feed {
             Channels {
                 watchers: broadcast::Sender::new(WATCH_EVENTS),
                 topics: BTreeMap::new(),
+                followers,
             }
         });
         take(channels)
@@ -192,178 +246,30 @@ impl Drop for Feed {
     }
 }
 
-/// The task that receives commits and sends events.
-struct Task {
-    channels: Arc<Mutex<Option<Channels>>>,
-    waiting: WaitingEvents,
-    clock: Arc<dyn WallClock>,
-    positions: Arc<Positions>,
-    /// The changes that the watching clients get when the pause ends, and their size.
-    unsent: Vec<ChangeItem>,
-    unsent_bytes: usize,
-    paused_until: Instant,
-    /// The last commit whose position was not sent to the watching clients yet.
-    unsent_position: Option<Arc<Snapshot>>,
-    is_full: Arc<AtomicBool>,
-    /// How many extra heartbeats are left to send, to find dead connections.
-    extra_beats: u8,
-}
-
-impl Task {
-    async fn run(
-        mut self,
-        mut commits: mpsc::Receiver<Commit>,
-        heartbeat: Duration,
-        closing: CancellationToken,
-    ) {
-        let mut beats = interval(heartbeat);
-        let mut positions = interval(POSITION_PERIOD);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        positions.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                () = closing.cancelled() => break,
-                commit = commits.recv() => match commit {
-                    Some(commit) => self.take(&commit),
-                    None => break,
-                },
-                () = sleep_until(self.paused_until), if !self.unsent.is_empty() => {}
-                _ = positions.tick() => {
-                    self.send_changes();
-                    self.send_position();
-                    self.find_dead_connections();
-                }
-                _ = beats.tick() => self.beat(),
-            }
-            if self.paused_until <= Instant::now() || self.unsent_bytes >= MAX_UNSENT_BYTES {
-                self.send_changes();
-            }
-        }
-    }
-
-    fn take(&mut self, commit: &Commit) {
-        let mut channels = lock(&self.channels);
-        let Some(channels) = channels.as_mut() else {
-            return;
-        };
-        let snapshot = &commit.snapshot;
-        let is_watched = channels.watchers.receiver_count() > 0;
-        let now_ms = self.clock.unix_ms();
-        let mut topics: BTreeMap<Topic, Vec<ChangeItem>> = BTreeMap::new();
-        for id in commit.ids.iter() {
-            if id.collection() == Collection::Topics
-                && let Some((topic, TopicEntity::Message(_))) = read_topic_key(id.key())
-                && channels.topics.contains_key(&topic)
-                && let Some(message) = message_item(snapshot, id)
-            {
-                topics.entry(topic).or_default().push(message);
-            }
-            if is_watched && let Some(change) = change_item(snapshot, id, now_ms) {
-                self.unsent_bytes += change.json.len();
-                self.unsent.push(change);
-            }
-        }
-        let mut keep = |items, position| {
-            let changes = Event::Changes(Arc::new(Changes::new(items, position)));
-            self.waiting.keep(snapshot.group(), changes)
-        };
-        for (topic, messages) in topics {
-            if let Some(channel) = channels.topics.get(&topic) {
-                let position = position_at(&self.positions, snapshot);
-                let _no_listener = channel.send(keep(messages, position));
-            }
-        }
-        if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
-            self.unsent_position = Some(snapshot.clone());
-        }
-    }
-
-    /// Sends the changes to the watching clients. If they are many, a pause begins, in which
-    /// further changes gather.
-    fn send_changes(&mut self) {
-        let Some(group) = self.unsent.last().map(|last| last.group) else {
-            return;
-        };
-        let changes = Changes::new(std::mem::take(&mut self.unsent), None);
-        self.unsent_bytes = 0;
-        let event = self.waiting.keep(group, Event::Changes(Arc::new(changes)));
-        if let Some(channels) = &*lock(&self.channels) {
-            let watchers = channels.watchers.send(event).unwrap_or(0);
-            self.paused_until = Instant::now() + pause_for(watchers);
-        }
-    }
-
-    fn send_position(&mut self) {
-        let Some(snapshot) = self.unsent_position.take() else {
-            return;
-        };
-        let channels = lock(&self.channels);
-        if let Some(channels) = channels.as_ref()
-            && channels.watchers.receiver_count() > 0
-            && let Some(position) = position_at(&self.positions, &snapshot)
-        {
-            let position = Event::Changes(Arc::new(Changes::new(Vec::new(), Some(position))));
-            let event = self.waiting.keep(snapshot.group(), position);
-            let _no_listener = channels.watchers.send(event);
-        }
-    }
-
-    /// Sends extra heartbeats to find dead connections. The other side answers the first one with a
-    /// reset, and the second one fails.
-    fn find_dead_connections(&mut self) {
-        if self.is_full.swap(false, Ordering::Relaxed) {
-            self.extra_beats = 2;
-        }
-        if self.extra_beats > 0 {
-            self.extra_beats -= 1;
-            self.beat();
-        }
-    }
-
-    fn beat(&mut self) {
-        let mut channels = lock(&self.channels);
-        let Some(channels) = channels.as_mut() else {
-            return;
-        };
-        let beat = self.waiting.keep(u64::MAX, Event::Heartbeat);
-        channels
-            .topics
-            .retain(|_, channel| channel.send(beat.clone()).is_ok());
-        let _no_listener = channels.watchers.send(beat);
-    }
-}
-
-/// Returns the position of a client that has received everything in `snapshot`.
-fn position_at(positions: &Positions, snapshot: &Snapshot) -> Option<String> {
-    let position = positions.at(snapshot);
-    position.map(|position| Since::Position(position).to_text())
-}
-
 /// Returns a message as the listeners of its topic get it. Returns `None` if there is none, or if
 /// it cannot be read.
 pub(crate) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()??;
     let message = listed_message(snapshot, id, &entity).ok()??;
-    Some(ChangeItem {
-        id: id.clone(),
-        group: snapshot.group(),
-        json: Bytes::from(serde_json::to_vec(&message).ok()?),
-    })
+    let json = serde_json::to_vec(&message).ok()?;
+    Some(ChangeItem::local(id.clone(), json.into(), snapshot.group()))
 }
 
 /// Returns a change as watching clients get it, with the entity as it is in `snapshot`. Returns
 /// `None` if the entity is not for users, or if it cannot be read.
-pub(crate) fn change_item(snapshot: &Snapshot, id: &EntityId, now_ms: u64) -> Option<ChangeItem> {
+fn change_item(snapshot: &Snapshot, id: &EntityId, now_ms: u64) -> Option<ChangeItem> {
     let entity = snapshot.entity(id).ok()?.unwrap_or_default();
-    let mut change = change(id, &entity, now_ms, MAX_INLINE_BYTES)?;
+    let json = render_change(id, &entity, now_ms)?;
+    Some(ChangeItem::local(id.clone(), json, snapshot.group()))
+}
+
+/// Returns the JSON of a change as watching clients get it; `None` if the entity is not for users.
+pub(super) fn render_change(id: &EntityId, entity: &Entity, now_ms: u64) -> Option<Bytes> {
+    let mut change = change(id, entity, now_ms, MAX_INLINE_BYTES)?;
     let mut json = serde_json::to_vec(&change).ok()?;
     if json.len() > MAX_CHANGE_BYTES {
         change.value = None;
         json = serde_json::to_vec(&change).ok()?;
     }
-    Some(ChangeItem {
-        id: id.clone(),
-        group: snapshot.group(),
-        json: json.into(),
-    })
+    Some(json.into())
 }

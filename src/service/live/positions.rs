@@ -4,26 +4,37 @@
 //! that stays with this node gets every change once. Any other position is found by its checkpoint,
 //! which may be a little older.
 //!
+//! With a layout, a moment stands for the known cut, and a position carries the loss count.
+//!
 //! Invariant: a client continues at its position or earlier, never later. If deletions since its
 //! position may have been garbage-collected, the client must start again.
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, Once},
 };
 
 use grapevine_crdt::ReplicaId;
-use grapevine_model::{Cut, EntityId, Horizon, Moment, Origin, PartitionId, Position, Since};
+use grapevine_model::{
+    Cut, EntityId, Horizon, Moment, Origin, PartitionId, PartitionSet, Position, Since,
+};
 use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError};
 
 use crate::live::{
-    checkpoint_rows::{covered_moment, cut_at, holds, horizon, knows, retains_deletions},
+    checkpoint_rows::{
+        covered_moment, cut_after, cut_at, holds, horizon, knows, retains_deletions,
+    },
     reading::{ChangesRead, PositionError, read_since},
+    view::CutView,
 };
+use crate::sharding::{KnownCut, Needs};
 
 /// The maximum number of moments that are remembered in memory. Above this limit, every other
 /// moment of the older half is forgotten.
 const MAX_MOMENTS: usize = 2_048;
+/// This bit of `Position::own_writes` says that the other bits are a loss count. So a position
+/// from before the first layout stays valid.
+const LOSS_COUNT_FLAG: u64 = 1 << 47;
 const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// The moments for which this incarnation gave positions.
@@ -32,6 +43,8 @@ struct Moments {
     /// The incarnation and the commit of its first checkpoint, once there is one.
     incarnation: Option<(ReplicaId, u64)>,
     states: BTreeMap<u64, State>,
+    /// The state of the last checkpoint.
+    checkpointed: State,
 }
 
 /// Gives positions, and finds what they stand for.
@@ -41,6 +54,8 @@ pub struct Positions {
     moments: Mutex<Moments>,
     /// The horizon, with the step count of its partition when it was read.
     horizon: Mutex<Option<(u64, Arc<Horizon>)>>,
+    known: Arc<KnownCut>,
+    seeded: Once,
 }
 
 impl Positions {
@@ -51,7 +66,33 @@ impl Positions {
             store,
             moments: Mutex::default(),
             horizon: Mutex::default(),
+            known: Arc::default(),
+            seeded: Once::new(),
         }
+    }
+
+    pub(crate) const fn known(&self) -> &Arc<KnownCut> {
+        &self.known
+    }
+
+    /// Returns the current cut: that of the store, or with a layout the known cut.
+    pub(crate) fn view(&self) -> CutView {
+        let snapshot = self.store.snapshot();
+        if !self.known.is_used() && snapshot.state().present() == PartitionSet::ALL {
+            return CutView::local(snapshot);
+        }
+        // The known cut must include all moments from before the layout (invariant 23).
+        self.seeded.call_once(|| {
+            let (snapshot, moments) = (self.store.snapshot(), self.moments());
+            let given = moments.states.values().next_back();
+            for state in [snapshot.state(), &moments.checkpointed]
+                .into_iter()
+                .chain(given)
+            {
+                self.known.seed(state, snapshot.group());
+            }
+        });
+        CutView::known(snapshot, self.known.state())
     }
 
     /// Returns the incarnation for which positions are given, if it has a checkpoint.
@@ -64,33 +105,39 @@ impl Positions {
         self.moments().states.keys().next_back().copied()
     }
 
-    /// Starts to give positions for `replica`, which has a checkpoint of the commit `group`.
-    pub(crate) fn begin(&self, replica: ReplicaId, group: u64) {
+    /// Starts to give positions for `replica`, which has a checkpoint of `view`.
+    pub(crate) fn begin(&self, replica: ReplicaId, view: &CutView) {
         let mut moments = self.moments();
         if moments
             .incarnation
             .is_none_or(|(before, _)| before != replica)
         {
-            *moments = Moments {
-                incarnation: Some((replica, group)),
-                states: BTreeMap::new(),
-            };
+            moments.incarnation = Some((replica, view.number));
+            moments.states.clear();
         }
+        moments.checkpointed = view.state.clone();
     }
 
-    /// Returns the position of a client that has read everything in `snapshot`. `None` while this
+    /// Forgets the moments of this incarnation, and gives none until [`Self::begin`].
+    pub(crate) fn end(&self) {
+        *self.moments() = Moments::default();
+    }
+
+    /// Returns the position of a client that has read everything in `view`. `None` while this
     /// incarnation has no checkpoint.
-    #[must_use]
-    pub fn at(&self, snapshot: &Snapshot) -> Option<Position> {
+    pub(crate) fn at(&self, view: &CutView) -> Option<Position> {
         let mut moments = self.moments();
         let (replica, first) = moments.incarnation?;
-        let group = snapshot.changed();
+        let group = view.number;
         if self.store.replica() != Some(replica) || group < first {
             return None;
         }
         let state = moments.states.entry(group);
-        let state = state.or_insert_with(|| snapshot.state().clone());
-        let own_writes = writes_of(state, replica);
+        let state = state.or_insert_with(|| view.state.clone());
+        let own_writes = match view.losses {
+            Some(losses) => LOSS_COUNT_FLAG | losses,
+            None => writes_of(state, replica),
+        };
         let own_checkpoints = own_checkpoints(state, replica);
         if moments.states.len() > MAX_MOMENTS {
             let older = moments.states.keys().copied().take(MAX_MOMENTS / 2);
@@ -149,7 +196,7 @@ impl Positions {
     }
 
     /// Counts the writes that are missing in `state`, of those that the incarnation of `position`
-    /// had made by then.
+    /// had made by then. With a layout, only its checkpoints count.
     #[must_use]
     pub fn lacking(position: &Position, state: &State) -> u64 {
         let partition = state.partition(PartitionId::checkpoints());
@@ -157,6 +204,10 @@ impl Positions {
         // An incarnation writes a checkpoint before it gives a position. If none is here, all its
         // writes count as missing.
         let replica = replicas.find(|replica| Origin::from(*replica) == position.moment.origin);
+        if loss_count_of(position).is_some() {
+            let stored = replica.map_or(0, |replica| own_checkpoints(state, replica));
+            return position.own_checkpoints.max(1).saturating_sub(stored);
+        }
         let Some(replica) = replica else {
             return position.own_writes;
         };
@@ -168,8 +219,9 @@ impl Positions {
     }
 
     /// Returns what was held at a moment, or a little earlier. Blocks while it reads.
-    pub fn cut(&self, snapshot: &Snapshot, moment: Moment) -> Result<Cut, PositionError> {
-        let (state, horizon) = (snapshot.state(), self.horizon(snapshot)?);
+    pub(crate) fn cut(&self, view: &CutView, moment: Moment) -> Result<Cut, PositionError> {
+        let (snapshot, state) = (&*view.snapshot, &view.state);
+        let horizon = self.horizon(snapshot)?;
         let cut = match self.remembered(moment) {
             Some(then) => Some(then.cut()).filter(|cut| retains_deletions(state, &horizon, cut)),
             None => cut_at(snapshot, state, moment, &horizon)?,
@@ -177,10 +229,44 @@ impl Positions {
         cut.ok_or(PositionError::Gone)
     }
 
-    /// Returns true if this node holds everything that an incarnation held at a moment. Blocks
-    /// while it reads.
-    pub fn holds(&self, snapshot: &Snapshot, moment: Moment) -> Result<bool, StoreError> {
+    /// Returns true if `snapshot`, which has no layout, has all writes of a moment. Blocks while it
+    /// reads.
+    pub(crate) fn is_stored(
+        &self,
+        snapshot: &Snapshot,
+        moment: Moment,
+    ) -> Result<bool, StoreError> {
         Ok(self.is_ours(moment) || holds(snapshot, snapshot.state(), moment)?)
+    }
+
+    /// Returns true if `view` has all writes of a moment. Blocks while it reads.
+    pub(crate) fn holds(&self, view: &CutView, moment: Moment) -> Result<bool, StoreError> {
+        Ok(self.is_ours(moment) || holds(&*view.snapshot, &view.state, moment)?)
+    }
+
+    /// Returns writes to `partitions` that include those of a moment. `None` if this node cannot
+    /// tell yet. Blocks while it reads.
+    pub(crate) fn writes_at(
+        &self,
+        view: &CutView,
+        moment: Moment,
+        partitions: PartitionSet,
+    ) -> Result<Option<Needs>, StoreError> {
+        let partitions = partitions.intersection(PartitionSet::USER);
+        if self.is_ours(moment) {
+            let then = self.remembered(moment);
+            let state = then.as_ref().unwrap_or(&view.state);
+            return Ok(Some(Needs::from_vectors(partitions, |id| {
+                &state.partition(id).vector
+            })));
+        }
+        let cut = cut_after(&*view.snapshot, &view.state, moment)?;
+        Ok(cut.map(|cut| Needs::from_vectors(partitions, |id| cut.vector(id))))
+    }
+
+    /// Returns true if the cut of a moment is in memory.
+    pub(crate) fn remembers(&self, moment: Moment) -> bool {
+        self.remembered(moment).is_some()
     }
 
     /// Returns what every valid position covers. Deletions beyond it are still remembered.
@@ -198,18 +284,18 @@ impl Positions {
     }
 
     /// Returns the next page of changes after `begins`, with the entities that `includes` accepts.
-    /// `position` is the position of `snapshot`. Blocks while it reads.
-    pub fn read(
+    /// `position` is the position of `view`, which has no layout. Blocks while it reads.
+    pub(crate) fn read(
         &self,
-        snapshot: &Snapshot,
+        view: &CutView,
         position: Position,
         begins: Option<Since>,
         budget: DeltaBudget,
         includes: &dyn Fn(&EntityId) -> bool,
     ) -> Result<ChangesRead, PositionError> {
-        let cut = |moment| self.cut(snapshot, moment);
-        let here = (snapshot.state(), position);
-        read_since(snapshot, here, begins, budget, includes, &cut)
+        let cut = |moment| self.cut(view, moment);
+        let here = (&view.state, position);
+        read_since(&*view.snapshot, here, begins, budget, includes, &cut)
     }
 
     fn remembered(&self, moment: Moment) -> Option<State> {
@@ -230,6 +316,11 @@ impl Positions {
     fn moments(&self) -> MutexGuard<'_, Moments> {
         self.moments.lock().expect(NOT_POISONED)
     }
+}
+
+/// Returns the loss count of a position; `None` if a node without a layout gave it.
+pub(super) fn loss_count_of(position: &Position) -> Option<u64> {
+    position.own_writes.checked_sub(LOSS_COUNT_FLAG)
 }
 
 fn writes_of(state: &State, replica: ReplicaId) -> u64 {

@@ -59,7 +59,39 @@ pub fn read_since<R: Rows + ?Sized>(
     includes: &dyn Fn(&EntityId) -> bool,
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
-    let reading = match begins {
+    let reading = begin_page(rows, (state, position), begins)?;
+    let base = reading.since.map(cut).transpose()?;
+    let base = base.as_ref();
+    let replicas = state.partition(reading.partition).vector.iter();
+    let replicas = replicas.map(|(replica, _)| replica);
+    // Nodes collect garbage at different times, so an entity may have had other dots elsewhere.
+    let is_same_node = begins.is_some_and(|it| it.newest().moment.origin == position.moment.origin);
+    let cursor = ChangesCursor {
+        partition: reading.partition,
+        after: reading.after.and_then(|after| after.dot(replicas)),
+        has_same_base: is_same_node
+            && reading.base_hash == Some(base_hash(base, reading.partition)),
+    };
+    let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, includes)?;
+    let since = match next {
+        None => last_position(&reading),
+        Some(next) => Since::Page(PageCursor {
+            partition: next.partition,
+            after: next.after.map(LogCursor::behind),
+            base_hash: next.has_same_base.then(|| base_hash(base, next.partition)),
+            ..reading
+        }),
+    };
+    Ok(ChangesRead { entities, since })
+}
+
+/// Returns the cursor of the page after `begins`. Its `upto` is a moment whose writes `state` has.
+pub(super) fn begin_page<R: Rows + ?Sized>(
+    rows: &R,
+    (state, position): (&State, Position),
+    begins: Option<Since>,
+) -> Result<PageCursor, PositionError> {
+    Ok(match begins {
         Some(Since::Page(reading)) => PageCursor {
             upto: covered_moment(rows, state, Some(position.moment.origin), reading.upto)?
                 .ok_or(PositionError::Gone)?,
@@ -74,36 +106,22 @@ pub fn read_since<R: Rows + ?Sized>(
             after: None,
             base_hash: None,
         },
-    };
-    let base = reading.since.map(cut).transpose()?;
-    let base = base.as_ref();
-    let replicas = state.partition(reading.partition).vector.iter();
-    let replicas = replicas.map(|(replica, _)| replica);
-    let cursor = ChangesCursor {
-        partition: reading.partition,
-        after: reading.after.and_then(|after| after.dot(replicas)),
-        has_same_base: reading.base_hash == Some(base_hash(base, reading.partition)),
-    };
-    let ChangesPage { entities, next } = read_changes(rows, state, base, cursor, budget, includes)?;
-    let since = match next {
-        None if reading.upto == position.moment => Since::Position(position),
-        None => Since::Completed {
-            upto: reading.upto,
-            newest: position,
-        },
-        Some(next) => Since::Page(PageCursor {
-            partition: next.partition,
-            after: next.after.map(LogCursor::behind),
-            base_hash: next.has_same_base.then(|| base_hash(base, next.partition)),
-            ..reading
-        }),
-    };
-    Ok(ChangesRead { entities, since })
+    })
+}
+
+/// Returns the position after the last page of `reading`.
+pub(super) fn last_position(reading: &PageCursor) -> Since {
+    let PageCursor { upto, newest, .. } = *reading;
+    if upto == newest.moment {
+        Since::Position(newest)
+    } else {
+        Since::Completed { upto, newest }
+    }
 }
 
 /// Hashes the vector of one partition. One moment can resolve to different vectors: from memory,
 /// from a checkpoint, or from an earlier checkpoint after that one is deleted.
-fn base_hash(base: Option<&Cut>, partition: PartitionId) -> [u8; 8] {
+pub(crate) fn base_hash(base: Option<&Cut>, partition: PartitionId) -> [u8; 8] {
     let entries = base
         .into_iter()
         .flat_map(|base| base.vector(partition).iter());

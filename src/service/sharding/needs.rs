@@ -1,19 +1,45 @@
-//! The writes that a replica must have before it runs a call.
+//! The writes that a replica must have before it runs a call, and how a coordinator finds those of
+//! a session.
 
 use std::collections::BTreeMap;
 
 use grapevine_crdt::VersionVector;
-use grapevine_model::{PartitionId, PartitionSet, SessionToken};
-use grapevine_store::Snapshot;
+use grapevine_model::{Cut, Moment, PartitionId, PartitionSet, SessionToken};
+use grapevine_store::{Snapshot, State};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use crate::{Caller, Service, ServiceError, Session};
+use crate::{
+    Caller, CutView, Service, ServiceError, Session, WriteReceipt,
+    session::{MAX_CHARS_LACKING, behind, missing_writes},
+};
 
 /// The writes that a replica must have before it runs a call, for each partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Needs(pub(crate) BTreeMap<PartitionId, VersionVector>);
 
 impl Needs {
+    /// Collects the vectors of `partitions`.
+    pub(crate) fn from_vectors<'a>(
+        partitions: PartitionSet,
+        vector: impl Fn(PartitionId) -> &'a VersionVector,
+    ) -> Self {
+        let vectors = partitions.iter().map(|id| (id, vector(id)));
+        let vectors = vectors.filter(|(_, vector)| !vector.is_empty());
+        Self(vectors.map(|(id, vector)| (id, vector.clone())).collect())
+    }
+
+    /// Adds writes to one partition.
+    pub(crate) fn insert(&mut self, partition: PartitionId, vector: &VersionVector) {
+        if !vector.is_empty() {
+            self.0.entry(partition).or_default().join(vector);
+        }
+    }
+
+    pub(crate) fn to_cut(&self) -> Cut {
+        Cut::from_vectors(self.0.iter().map(|(id, vector)| (*id, vector)))
+    }
+
     /// Returns the part that concerns `partitions`.
     pub(crate) fn within(&self, partitions: PartitionSet) -> Self {
         let entries = self.0.iter().filter(|(id, _)| partitions.contains(**id));
@@ -21,7 +47,7 @@ impl Needs {
     }
 
     /// Returns all writes that `snapshot` has in `partitions`. Each partition gets an entry.
-    pub(crate) fn from_vectors(snapshot: &Snapshot, partitions: PartitionSet) -> Self {
+    pub(crate) fn from_snapshot(snapshot: &Snapshot, partitions: PartitionSet) -> Self {
         let vector = |id| (id, snapshot.state().partition(id).vector.clone());
         Self(partitions.iter().map(vector).collect())
     }
@@ -38,11 +64,27 @@ impl Needs {
         }
     }
 
+    /// Refuses a snapshot that lacks one of `partitions` or one of the writes.
+    pub(super) fn require(
+        &self,
+        snapshot: &Snapshot,
+        partitions: PartitionSet,
+    ) -> Result<(), ServiceError> {
+        snapshot.require(partitions)?;
+        match self.lacking(snapshot) {
+            0 => Ok(()),
+            missing => Err(behind(missing_writes(missing))),
+        }
+    }
+
     /// Counts the writes that are missing in `snapshot`.
     pub(crate) fn lacking(&self, snapshot: &Snapshot) -> u64 {
-        let lag = |(id, vector): (&PartitionId, _)| {
-            snapshot.state().partition(*id).vector.lag_behind(vector)
-        };
+        self.lacking_in(snapshot.state())
+    }
+
+    /// Counts the writes that the vectors of `state` do not cover.
+    pub(crate) fn lacking_in(&self, state: &State) -> u64 {
+        let lag = |(id, vector): (&PartitionId, _)| state.partition(*id).vector.lag_behind(vector);
         self.0.iter().map(lag).fold(0, u64::saturating_add)
     }
 }
@@ -52,13 +94,82 @@ impl Service {
     /// next token of the session is short enough.
     pub(crate) async fn needs(
         &self,
-        _caller: &Caller,
+        caller: &Caller,
         session: &Session,
         partitions: PartitionSet,
     ) -> Result<Needs, ServiceError> {
-        self.checkpoints.begin().await?;
-        let writes = session.0.iter().flat_map(SessionToken::writes);
-        Ok(Needs(writes.map(|(id, it)| (id, it.clone())).collect()).within(partitions))
+        let chars = session.0.as_ref().map_or(0, |token| token.to_text().len());
+        if partitions.len() > 1 || chars > MAX_CHARS_LACKING {
+            // A full disk must not stop the requests that other nodes run.
+            let _stays_long = self.checkpoints.begin().await;
+        }
+        let Session(Some(token)) = session else {
+            return Ok(Needs::default());
+        };
+        if chars > MAX_CHARS_LACKING {
+            let excess = |view: &CutView| self.excess(token, view);
+            let waited = self.wait_for_cut(caller, PartitionSet::USER, excess).await;
+            waited.map_err(|missing| behind(missing_writes(missing)))?;
+        }
+        self.resolve(caller, token, partitions).await
+    }
+
+    /// Returns the writes to `partitions` that the dots and the moments of `token` stand for. Waits
+    /// for the checkpoints of the moments, for a limited time.
+    pub(crate) async fn resolve(
+        &self,
+        caller: &Caller,
+        token: &SessionToken,
+        partitions: PartitionSet,
+    ) -> Result<Needs, ServiceError> {
+        let mut needs = Needs::default();
+        for (id, vector) in token.writes().filter(|(id, _)| partitions.contains(*id)) {
+            needs.insert(id, vector);
+        }
+        let positions = self.checkpoints.positions();
+        for moment in token.moments() {
+            let writes = |view: &CutView| positions.writes_at(view, moment, partitions);
+            let mut resolved = writes(&positions.view())?;
+            if resolved.is_none() {
+                let is_unknown = |view: &CutView| u64::from(!matches!(writes(view), Ok(Some(_))));
+                let _checked_below = self
+                    .wait_for_cut(caller, PartitionSet::USER, is_unknown)
+                    .await;
+                resolved = writes(&positions.view())?;
+            }
+            for (id, vector) in resolved.ok_or_else(|| behind(missing_writes(1)))?.0 {
+                needs.insert(id, &vector);
+            }
+        }
+        Ok(needs)
+    }
+
+    /// Counts the writes of `token` that `view` lacks, if they make the next token too long.
+    fn excess(&self, token: &SessionToken, view: &CutView) -> u64 {
+        let vector = |partition| &view.state.partition(partition).vector;
+        let mut left = token.clone();
+        left.forget(vector);
+        let holds = |it: &Moment| {
+            self.checkpoints
+                .positions()
+                .holds(view, *it)
+                .unwrap_or(false)
+        };
+        for moment in token.moments().filter(holds) {
+            left.forget_moment(moment.origin);
+        }
+        if left.to_text().len() <= MAX_CHARS_LACKING {
+            return 0;
+        }
+        token.lacking(vector).max(1)
+    }
+
+    /// On a coordinator: adds a write that `replica` has run to the known cut. Later requests go to
+    /// that replica until a preferred one has the write too.
+    pub(crate) fn note_write(&self, replica: Uuid, receipt: &WriteReceipt) {
+        for (partition, dot) in receipt.dots() {
+            self.router.known.note(replica, partition, [dot]);
+        }
     }
 
     /// On a replica: refuses a call unless this node has all of `partitions`. Then waits for the

@@ -173,6 +173,11 @@ impl Service {
     async fn store_layout(&self, layout: Layout) -> Result<(), ServiceError> {
         let _writing = self.begin_writing()?;
         let (copies, lost) = (layout.replication_factor, layout.accepted_loss);
+        if !lost.is_empty() {
+            let members = MemberList::new(self.store.clone());
+            let recorded = members.record_loss().await;
+            recorded.map_err(|error| ServiceError::Unavailable(error.to_string()))?;
+        }
         let write = self.store.write(Layout::entity_id(), move |edit| {
             Ok::<_, Infallible>((vec![layout.to_cell(edit.dot, edit.time)], edit.time))
         });

@@ -16,7 +16,7 @@ use grapevine_model::{PartitionId, PartitionSet};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{attempts::Suspects, call_counts::CallCounts};
+use super::{KnownCut, attempts::Suspects, call_counts::CallCounts};
 use crate::{Service, ServiceError};
 
 /// The replicas that serve the partitions of a request, each with its partitions.
@@ -26,6 +26,7 @@ pub(crate) type Routes = BTreeMap<Uuid, PartitionSet>;
 pub(crate) struct Router {
     pub(super) client: Option<CallClient>,
     shards: watch::Receiver<Option<Arc<ShardMap>>>,
+    pub(crate) known: Arc<KnownCut>,
     pub(super) suspects: Suspects,
     pub(crate) counts: CallCounts,
     pub(super) service: OnceLock<Weak<Service>>,
@@ -33,8 +34,12 @@ pub(crate) struct Router {
 
 impl Router {
     /// Without a driver, the node has no peers and no layout.
-    pub(crate) fn new(driver: Option<&Driver>) -> Self {
+    pub(crate) fn new(driver: Option<&Driver>, known: Arc<KnownCut>) -> Self {
+        if let Some(driver) = driver {
+            known.set_driver(driver);
+        }
         Self {
+            known,
             client: driver.map(|driver| CallClient::new(driver.clone(), Channel::Replicas)),
             shards: driver.map_or_else(|| watch::channel(None).1, Driver::shards),
             suspects: Suspects::default(),
@@ -58,10 +63,16 @@ impl Router {
         self.shards.clone()
     }
 
-    /// Returns the replicas of a partition in the order in which a request tries them.
+    /// Returns the replicas of a partition in the order in which a request tries them. The
+    /// source of the known vector comes first, until the preferred replica has caught up with it.
     pub(crate) fn candidates(&self, partition: PartitionId) -> Vec<Uuid> {
         let map = self.map();
-        map.map_or_else(Vec::new, |map| map.replicas(partition))
+        let mut replicas = map.map_or_else(Vec::new, |map| map.replicas(partition));
+        let source = self.known.source(partition);
+        if let Some(index) = replicas.iter().position(|it| Some(*it) == source) {
+            replicas[..=index].rotate_right(1);
+        }
+        replicas
     }
 
     /// Chooses one replica for each of `partitions`, but none of `failed`.
@@ -78,6 +89,17 @@ impl Router {
             routes.entry(replica).or_default().insert(partition);
         }
         Ok(routes)
+    }
+
+    /// Chooses the first replica for each of `partitions` that has one.
+    pub(crate) fn reachable_routes(&self, partitions: PartitionSet) -> Routes {
+        let mut routes = Routes::new();
+        for partition in partitions.iter() {
+            if let Some(replica) = self.candidates(partition).first() {
+                routes.entry(*replica).or_default().insert(partition);
+            }
+        }
+        routes
     }
 
     /// Returns the reason why this node cannot take part in its sharded cluster, if there is one.

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use grapevine_cluster::calls::{CallHandler, Channel, serve};
 use tokio_util::sync::CancellationToken;
 
-use super::{CallKind, capacity::CapacityCall, rows::RowsCall};
+use super::{
+    CallKind, Messages, capacity::CapacityCall, changes::Changes, rows::RowsCall, vectors::Vectors,
+};
 use crate::{Service, commands::WriteCall, concern::Confirm};
 
 /// The time between two checks for connections that nobody uses.
@@ -20,6 +22,10 @@ impl Service {
         stopping: CancellationToken,
     ) -> impl Future<Output = ()> + Send + 'static {
         self.router.service.get_or_init(|| Arc::downgrade(&self));
+        self.router
+            .known
+            .service
+            .get_or_init(|| Arc::downgrade(&self));
         let driver = self.cluster.driver();
         let incoming = driver.and_then(|driver| driver.call_links(Channel::Replicas));
         async move {
@@ -32,8 +38,9 @@ impl Service {
                     client.close_idle();
                 }
             });
+            let known_cut = stopping.run_until_cancelled(Box::pin(self.maintain_known_cut()));
             let calls = serve(incoming, self.clone(), stopping.clone());
-            tokio::join!(calls, close_idle, self.deliver_hints(&stopping));
+            tokio::join!(calls, close_idle, known_cut, self.deliver_hints(&stopping));
         }
     }
 }
@@ -56,6 +63,15 @@ impl CallHandler for Service {
         }
         if is(CallKind::Confirm) {
             return self.respond::<Confirm>(request).await;
+        }
+        if is(CallKind::Vectors) {
+            return self.respond::<Vectors>(request).await;
+        }
+        if is(CallKind::Changes) {
+            return self.respond::<Changes>(request).await;
+        }
+        if is(CallKind::Messages) {
+            return self.respond::<Messages>(request).await;
         }
         // The caller cannot decode an empty response, and reports that.
         Bytes::new()

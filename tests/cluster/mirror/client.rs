@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use reqwest::RequestBuilder;
 use serde_json::Value;
 
 use crate::support::{
@@ -12,30 +13,41 @@ use crate::support::{
 /// No reading in these tests needs more pages.
 const MAX_PAGES: usize = 300;
 
+/// The HTTP API of a node.
+pub(crate) trait Endpoint {
+    fn request(&self, method: &str, path: &str) -> RequestBuilder;
+}
+
+impl Endpoint for ManualNode {
+    fn request(&self, method: &str, path: &str) -> RequestBuilder {
+        self.http.request(method, path)
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Protocol {
+pub(crate) enum Protocol {
     Changes,
     CardDav,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PageOutcome {
+pub(crate) enum PageOutcome {
     More,
     End,
     Behind,
     Gone,
 }
 
-pub(super) struct Mirror {
+pub(crate) struct Mirror {
     protocol: Protocol,
     token: String,
-    pub(super) copy: BTreeMap<String, Value>,
+    pub(crate) copy: BTreeMap<String, Value>,
     /// How often a node told the client to begin again.
-    pub(super) restarts: usize,
+    pub(crate) restarts: usize,
 }
 
 impl Mirror {
-    pub(super) fn new(protocol: Protocol) -> Self {
+    pub(crate) fn new(protocol: Protocol) -> Self {
         Self {
             protocol,
             token: String::new(),
@@ -44,7 +56,7 @@ impl Mirror {
         }
     }
 
-    pub(super) async fn read_page(&mut self, node: &ManualNode, limit: usize) -> PageOutcome {
+    pub(crate) async fn read_page(&mut self, node: &impl Endpoint, limit: usize) -> PageOutcome {
         let outcome = match self.protocol {
             Protocol::Changes => self.read_changes(node, limit).await,
             Protocol::CardDav => self.read_cards(node, limit).await,
@@ -58,7 +70,7 @@ impl Mirror {
     }
 
     /// Reads to the last page. The nodes take turns, as behind a load balancer.
-    pub(super) async fn read_all(&mut self, nodes: &[ManualNode], limit: usize) {
+    pub(crate) async fn read_all(&mut self, nodes: &[ManualNode], limit: usize) {
         for node in nodes.iter().cycle().take(MAX_PAGES) {
             if self.read_page(node, limit).await == PageOutcome::End {
                 return;
@@ -71,7 +83,7 @@ impl Mirror {
     }
 
     /// Checks that the client ends with the data that a new client gets in one page.
-    pub(super) async fn assert_converges(&mut self, cluster: &ManualCluster) {
+    pub(crate) async fn assert_converges(&mut self, cluster: &ManualCluster) {
         cluster.sync().await;
         // The first reading may have begun before the last writes.
         for _ in 0..2 {
@@ -83,10 +95,10 @@ impl Mirror {
         assert_eq!(self.copy, expected.copy, "{:?}", self.protocol);
     }
 
-    async fn read_changes(&mut self, node: &ManualNode, limit: usize) -> PageOutcome {
+    async fn read_changes(&mut self, node: &impl Endpoint, limit: usize) -> PageOutcome {
         let since = if self.token.is_empty() { "" } else { "&since=" };
         let path = format!("/v1/changes?limit={limit}{since}{}", self.token);
-        let response = send(node.http.request("GET", &path)).await;
+        let response = send(node.request("GET", &path)).await;
         let page = match response.status().as_u16() {
             503 => return PageOutcome::Behind,
             410 => return PageOutcome::Gone,
@@ -114,13 +126,13 @@ impl Mirror {
         }
     }
 
-    async fn read_cards(&mut self, node: &ManualNode, limit: usize) -> PageOutcome {
+    async fn read_cards(&mut self, node: &impl Endpoint, limit: usize) -> PageOutcome {
         let body = format!(
             "<sync-collection xmlns=\"DAV:\"><sync-token>{}</sync-token>\
              <limit><nresults>{limit}</nresults></limit><prop><getetag/></prop></sync-collection>",
             self.token
         );
-        let response = send(node.http.request("REPORT", "/dav/contacts/").body(body)).await;
+        let response = send(node.request("REPORT", "/dav/contacts/").body(body)).await;
         let status = response.status().as_u16();
         let xml = response.text().await.expect("the response is text");
         match status {

@@ -1,0 +1,245 @@
+//! The task of the feed: turns the commits of this node into events, and sends heartbeats.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use grapevine_model::{Collection, Since, Topic, TopicEntity, read_topic_key};
+use grapevine_store::{Commit, Snapshot, State};
+use grapevine_util::clock::WallClock;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, MissedTickBehavior, interval, sleep_until},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{Channels, Feed, POSITION_PERIOD, Sender, change_item, lock, message_item};
+use crate::{
+    CutView, Positions, Service,
+    fair_semaphore::pause_for,
+    live::{
+        events::{ChangeItem, Changes, Event, WaitingEvents},
+        follower::{Follower, FollowerStart, Source},
+    },
+};
+
+/// Changes that wait for the end of a pause are sent once they have this size.
+const MAX_UNSENT_BYTES: usize = 1_048_576;
+
+/// The task that receives commits and sends events.
+pub(super) struct Task {
+    channels: Arc<Mutex<Option<Channels>>>,
+    waiting: WaitingEvents,
+    service: Weak<Service>,
+    /// The state after the last commit that was taken.
+    reached: State,
+    clock: Arc<dyn WallClock>,
+    positions: Arc<Positions>,
+    /// The changes that the watching clients get when the pause ends, and their size.
+    unsent: Vec<ChangeItem>,
+    unsent_bytes: usize,
+    paused_until: Instant,
+    /// The last commit whose position was not sent to the watching clients yet.
+    unsent_position: Option<Arc<Snapshot>>,
+    is_full: Arc<AtomicBool>,
+    /// How many extra heartbeats are left to send, to find dead connections.
+    extra_beats: u8,
+}
+
+impl Task {
+    pub(super) fn new(feed: &Feed, service: &Arc<Service>) -> Self {
+        Self {
+            channels: feed.channels.clone(),
+            waiting: WaitingEvents::default(),
+            service: Arc::downgrade(service),
+            reached: service.store.snapshot().state().clone(),
+            clock: service.clock.clone(),
+            positions: Arc::clone(service.checkpoints.positions()),
+            unsent: Vec::new(),
+            unsent_bytes: 0,
+            paused_until: Instant::now(),
+            unsent_position: None,
+            is_full: feed.is_full.clone(),
+            extra_beats: 0,
+        }
+    }
+
+    pub(super) async fn run(
+        mut self,
+        mut commits: mpsc::Receiver<Commit>,
+        heartbeat: Duration,
+        closing: CancellationToken,
+    ) {
+        let Some(mut shards) = self.service.upgrade().map(|it| it.router.changes()) else {
+            return;
+        };
+        let mut is_local = true;
+        let mut beats = interval(heartbeat);
+        let mut positions = interval(POSITION_PERIOD);
+        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        positions.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            if is_local && shards.borrow_and_update().is_some() {
+                is_local = false;
+                commits.close();
+                while commits.try_recv().is_ok() {}
+                self.start_followers();
+            }
+            tokio::select! {
+                () = closing.cancelled() => break,
+                Ok(()) = shards.changed(), if is_local => {}
+                commit = commits.recv(), if is_local => match commit {
+                    // The known cut may not include a commit after the layout.
+                    Some(_) if shards.borrow().is_some() => {}
+                    Some(commit) => self.take(&commit),
+                    None => break,
+                },
+                () = sleep_until(self.paused_until), if !self.unsent.is_empty() => {}
+                _ = positions.tick() => {
+                    self.send_changes();
+                    self.send_position();
+                    self.find_dead_connections();
+                }
+                _ = beats.tick() => self.beat(),
+            }
+            if self.paused_until <= Instant::now() || self.unsent_bytes >= MAX_UNSENT_BYTES {
+                self.send_changes();
+            }
+        }
+    }
+
+    /// Hands the listeners over to followers, which continue after the last commit that was taken.
+    fn start_followers(&mut self) {
+        self.send_changes();
+        self.unsent_position = None;
+        let mut channels = lock(&self.channels);
+        let (Some(channels), Some(service)) = (channels.as_mut(), self.service.upgrade()) else {
+            return;
+        };
+        if channels.followers.is_some() {
+            return;
+        }
+        let watchers = std::mem::replace(&mut channels.watchers, Sender::new(1));
+        let topics = std::mem::take(&mut channels.topics).into_iter();
+        let mut followers: BTreeMap<_, _> = topics
+            .map(|(topic, it)| (Source::Messages(topic), it))
+            .collect();
+        followers.insert(Source::Changes(None), watchers);
+        followers.retain(|_, sender| sender.receiver_count() > 0);
+        let start = FollowerStart {
+            state: std::mem::take(&mut self.reached),
+            number: 0,
+            losses: 0,
+        };
+        for (source, sender) in &followers {
+            Follower::spawn(Arc::clone(&service), source.clone(), sender.clone(), &start);
+        }
+        channels.followers = Some(followers);
+    }
+
+    fn take(&mut self, commit: &Commit) {
+        self.reached = commit.snapshot.state().clone();
+        let mut channels = lock(&self.channels);
+        let Some(channels) = channels.as_mut() else {
+            return;
+        };
+        let snapshot = &commit.snapshot;
+        let is_watched = channels.watchers.receiver_count() > 0;
+        let now_ms = self.clock.unix_ms();
+        let mut topics: BTreeMap<Topic, Vec<ChangeItem>> = BTreeMap::new();
+        for id in commit.ids.iter() {
+            if id.collection() == Collection::Topics
+                && let Some((topic, TopicEntity::Message(_))) = read_topic_key(id.key())
+                && channels.topics.contains_key(&topic)
+                && let Some(message) = message_item(snapshot, id)
+            {
+                topics.entry(topic).or_default().push(message);
+            }
+            if is_watched && let Some(change) = change_item(snapshot, id, now_ms) {
+                self.unsent_bytes += change.json.len();
+                self.unsent.push(change);
+            }
+        }
+        let mut keep = |items, position| {
+            let changes = Event::Changes(Arc::new(Changes::new(items, position)));
+            self.waiting.keep(snapshot.group(), changes)
+        };
+        for (topic, messages) in topics {
+            if let Some(channel) = channels.topics.get(&topic) {
+                let position = position_at(&self.positions, snapshot);
+                let _no_listener = channel.send(keep(messages, position));
+            }
+        }
+        if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
+            self.unsent_position = Some(snapshot.clone());
+        }
+    }
+
+    /// Sends the changes to the watching clients. If they are many, a pause begins, in which
+    /// further changes gather.
+    fn send_changes(&mut self) {
+        let Some(group) = self.unsent.last().map(|last| last.group) else {
+            return;
+        };
+        let changes = Changes::new(std::mem::take(&mut self.unsent), None);
+        self.unsent_bytes = 0;
+        let event = self.waiting.keep(group, Event::Changes(Arc::new(changes)));
+        if let Some(channels) = &*lock(&self.channels) {
+            let watchers = channels.watchers.send(event).unwrap_or(0);
+            self.paused_until = Instant::now() + pause_for(watchers);
+        }
+    }
+
+    fn send_position(&mut self) {
+        let Some(snapshot) = self.unsent_position.take() else {
+            return;
+        };
+        let channels = lock(&self.channels);
+        if let Some(channels) = channels.as_ref()
+            && channels.watchers.receiver_count() > 0
+            && let Some(position) = position_at(&self.positions, &snapshot)
+        {
+            let position = Event::Changes(Arc::new(Changes::new(Vec::new(), Some(position))));
+            let event = self.waiting.keep(snapshot.group(), position);
+            let _no_listener = channels.watchers.send(event);
+        }
+    }
+
+    /// Sends extra heartbeats to find dead connections. The other side answers the first one with a
+    /// reset, and the second one fails.
+    fn find_dead_connections(&mut self) {
+        if self.is_full.swap(false, Ordering::Relaxed) {
+            self.extra_beats = 2;
+        }
+        if self.extra_beats > 0 {
+            self.extra_beats -= 1;
+            self.beat();
+        }
+    }
+
+    fn beat(&mut self) {
+        let mut channels = lock(&self.channels);
+        let Some(channels) = channels.as_mut() else {
+            return;
+        };
+        let beat = self.waiting.keep(u64::MAX, Event::Heartbeat);
+        channels
+            .topics
+            .retain(|_, channel| channel.send(beat.clone()).is_ok());
+        for channel in channels.followers.iter().flat_map(BTreeMap::values) {
+            let _no_listener = channel.send(beat.clone());
+        }
+        let _no_listener = channels.watchers.send(beat);
+    }
+}
+
+/// Returns the position of a client that has received everything in `snapshot`.
+fn position_at(positions: &Positions, snapshot: &Arc<Snapshot>) -> Option<String> {
+    let position = positions.at(&CutView::local(Arc::clone(snapshot)));
+    position.map(|position| Since::Position(position).to_text())
+}

@@ -1,0 +1,314 @@
+//! The feed in a cluster with a layout: a follower reads the changes of one subject from the
+//! replicas, once for all listeners of that subject on this node.
+//!
+//! Invariant: a follower begins at a cut that the start of every listener includes. It sends a
+//! position only after all changes up to that position.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use grapevine_crdt::Dot;
+use grapevine_model::{Collection, Cut, PartitionId, PartitionSet, Since, Topic};
+use grapevine_store::{State, Store};
+use tokio::time::{Instant, sleep, sleep_until};
+use uuid::Uuid;
+
+use crate::{
+    ChangeItem, Changes, CutView, PositionError, Service, ServiceError,
+    fair_semaphore::pause_for,
+    live::{
+        feed::{POSITION_PERIOD, Sender, render_change},
+        listener::PAGE,
+    },
+    sharding::{ChangeRange, Messages, Needs, PageStart, Selection},
+};
+
+/// The pause after a replica has failed.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// The changes that one follower reads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    /// All changes of a collection, or of all collections.
+    Changes(Option<Collection>),
+    Messages(Topic),
+}
+
+/// Reads the changes of one source, and sends them to its listeners.
+pub(super) struct Follower {
+    service: Arc<Service>,
+    source: Source,
+    listeners: Sender,
+    /// The writes that were sent.
+    sent: Needs,
+    /// The loss count at the start.
+    losses: u64,
+    /// The number of the last position that was sent, and the earliest time for the next.
+    position: (u64, Instant),
+}
+
+/// The cut after which a follower begins.
+pub(super) struct FollowerStart {
+    pub(super) state: State,
+    pub(super) number: u64,
+    pub(super) losses: u64,
+}
+
+impl Source {
+    fn partitions(&self) -> PartitionSet {
+        match self {
+            Self::Changes(_) => PartitionSet::USER,
+            Self::Messages(topic) => topic.settings_id().partition().into(),
+        }
+    }
+}
+
+impl Follower {
+    /// Starts a follower that sends the changes after `start`. It runs until it has no listeners.
+    pub(super) fn spawn(
+        service: Arc<Service>,
+        source: Source,
+        listeners: Sender,
+        start: &FollowerStart,
+    ) {
+        let sent = Needs::from_vectors(source.partitions(), |id| &start.state.partition(id).vector);
+        let follower = Self {
+            service,
+            source,
+            listeners,
+            sent,
+            losses: start.losses,
+            position: (start.number, Instant::now()),
+        };
+        tokio::spawn(follower.run());
+    }
+
+    async fn run(mut self) {
+        let (service, listeners) = (Arc::clone(&self.service), self.listeners.clone());
+        let source = self.source.clone();
+        let _following = service.router.known.follow(source.partitions());
+        let unused = async {
+            loop {
+                listeners.closed().await;
+                if service.feed.remove_follower(&source, true) {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            () = unused => {}
+            () = service.closing.cancelled() => {}
+            error = self.follow() => {
+                tracing::debug!(%error, "a live stream ends");
+                // The listeners find the channel closed, and continue from their positions.
+                service.feed.remove_follower(&source, false);
+            }
+        }
+    }
+
+    /// Returns only if the listeners must begin again.
+    async fn follow(&mut self) -> ServiceError {
+        let service = Arc::clone(&self.service);
+        let mut advances = service.router.known.advances(self.source.partitions());
+        let counts_losses =
+            matches!(self.source, Source::Changes(it) if it != Some(Collection::Topics));
+        loop {
+            advances.mark_unchanged();
+            let _no_positions = service.checkpoints.begin().await;
+            let view = service.checkpoints.positions().view();
+            if counts_losses && view.losses != Some(self.losses) {
+                return PositionError::Gone.into();
+            }
+            let has_position = match self.send_changes(&view).await {
+                Ok(()) => self.send_position(&view),
+                Err(error @ ServiceError::Gone(_)) => return error,
+                Err(_) => {
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
+            };
+            let steps = view.state.partition(PartitionId::member_list()).steps;
+            drop(view);
+            let pause = pause_for(self.listeners.receiver_count());
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+            tokio::select! {
+                _ = advances.changed() => {}
+                () = member_list_changed(&service.store, steps), if counts_losses => {}
+                () = sleep_until(self.position.1), if !has_position => {}
+            }
+        }
+    }
+
+    /// Sends all changes up to `view`. After an error, those of the other replicas are sent.
+    async fn send_changes(&mut self, view: &CutView) -> Result<(), ServiceError> {
+        // The known cut may have been lowered. Its lost writes are sent again if they return.
+        for (id, sent) in &mut self.sent.0 {
+            let known = &view.state.partition(*id).vector;
+            if !known.includes(sent) {
+                *sent = sent.meet(known);
+            }
+        }
+        match self.source.clone() {
+            Source::Changes(collection) => self.send_entities(view, collection).await,
+            Source::Messages(topic) => self.send_messages(view, &topic).await,
+        }
+    }
+
+    async fn send_entities(
+        &mut self,
+        view: &CutView,
+        collection: Option<Collection>,
+    ) -> Result<(), ServiceError> {
+        let base = self.sent.to_cut();
+        let selection = Selection {
+            collection,
+            prefix: String::new(),
+            has_messages: true,
+        };
+        let range = ChangeRange {
+            base: Some(&base),
+            known: &view.state,
+            selection: &selection,
+        };
+        let (router, mut changed) = (&self.service.router, range.changed());
+        let sources = router.reachable_routes(changed);
+        let reads = sources
+            .iter()
+            .map(|(from, ids)| self.read_replica(range, &base, *from, *ids));
+        let mut failure = None;
+        for (read, partitions) in join_all(reads).await.into_iter().zip(sources.values()) {
+            match read {
+                Ok(ahead) => {
+                    changed = changed.difference(*partitions);
+                    for id in partitions.iter() {
+                        self.sent.insert(id, &view.state.partition(id).vector);
+                    }
+                    for (id, vector) in &ahead.0 {
+                        router.known.join(*id, vector);
+                        self.sent.insert(*id, vector);
+                    }
+                }
+                Err(error @ ServiceError::Gone(_)) => return Err(error),
+                Err(error) => failure = Some(error),
+            }
+        }
+        let Some(unread) = changed.iter().next() else {
+            return Ok(());
+        };
+        // Another replica may become the source.
+        self.service.refresh(changed).await;
+        Err(failure.unwrap_or_else(|| router.no_replica(unread)))
+    }
+
+    /// Sends the changes of `partitions` that one replica has. Returns the writes beyond the known
+    /// cut that were sent too.
+    async fn read_replica(
+        &self,
+        range: ChangeRange<'_>,
+        base: &Cut,
+        replica: Uuid,
+        mut partitions: PartitionSet,
+    ) -> Result<Needs, ServiceError> {
+        let (mut start, mut sent) = (PageStart::at(PartitionId::new(0)), Needs::default());
+        loop {
+            let call = range.call(partitions, start, PAGE);
+            let page = self.service.read_changes_on(replica, call).await?;
+            // Only a partition that one snapshot has given in full is complete up to its vector.
+            let is_whole = |id: &PartitionId| {
+                (*id != start.partition || start.after.is_none())
+                    && page.next.is_none_or(|next| *id < next.partition)
+            };
+            for (id, vector) in page.ahead.0.iter().filter(|(id, _)| is_whole(id)) {
+                sent.insert(*id, vector);
+            }
+            let now_ms = self.service.now_ms();
+            let items = page.entities.iter().filter_map(|(id, entity)| {
+                let partition = id.partition();
+                // An entity without such a write comes with the next round.
+                let is_due = |dot: &Dot| {
+                    let is_known = range.known.partition(partition).vector.covers(*dot);
+                    let is_ahead = sent.0.get(&partition).is_some_and(|it| it.covers(*dot));
+                    (is_known || is_ahead) && !base.vector(partition).covers(*dot)
+                };
+                let dots: Box<[Dot]> = entity.dots().into_iter().filter(is_due).collect();
+                let json = (!dots.is_empty()).then(|| render_change(id, entity, now_ms))??;
+                Some(ChangeItem::remote(id.clone(), json, dots))
+            });
+            self.send(items.collect(), None);
+            let Some(next) = page.next else {
+                return Ok(sent);
+            };
+            partitions = partitions
+                .iter()
+                .filter(|id| *id >= next.partition)
+                .collect();
+            start = next;
+        }
+    }
+
+    async fn send_messages(&mut self, view: &CutView, topic: &Topic) -> Result<(), ServiceError> {
+        let partition = topic.settings_id().partition();
+        let known = &view.state.partition(partition).vector;
+        let seen = self.sent.0.get(&partition).cloned().unwrap_or_default();
+        let mut next = (seen != *known).then(|| Messages::new(topic, seen, known.clone(), None));
+        while let Some(call) = next {
+            let items;
+            (items, next) = self.service.read_messages(call).await?;
+            let is_last = next.is_none() && !items.is_empty();
+            self.send(items, is_last.then(|| self.position_text(view)).flatten());
+        }
+        self.sent.insert(partition, known);
+        Ok(())
+    }
+
+    /// Sends the position of `view` to watching clients. Returns false if it is too early for that.
+    fn send_position(&mut self, view: &CutView) -> bool {
+        let (number, earliest) = self.position;
+        if view.number == number || matches!(self.source, Source::Messages(_)) {
+            return true;
+        }
+        if Instant::now() < earliest {
+            return false;
+        }
+        self.position.1 = Instant::now() + POSITION_PERIOD;
+        let Some(position) = self.position_text(view) else {
+            return false;
+        };
+        self.position.0 = view.number;
+        let changes = Changes::new(Vec::new(), Some(position));
+        self.service
+            .feed
+            .send(&self.listeners, view.number, changes);
+        true
+    }
+
+    fn position_text(&self, view: &CutView) -> Option<String> {
+        let position = self.service.checkpoints.positions().at(view);
+        position.map(|position| Since::Position(position).to_text())
+    }
+
+    fn send(&self, items: Vec<ChangeItem>, position: Option<String>) {
+        if !items.is_empty() {
+            let changes = Changes::new(items, position);
+            self.service.feed.send(&self.listeners, u64::MAX, changes);
+        }
+    }
+}
+
+/// Returns when the partition of the loss count no longer has the step count `steps`.
+async fn member_list_changed(store: &Store, steps: u64) {
+    let mut commits = store.changes();
+    while store
+        .snapshot()
+        .state()
+        .partition(PartitionId::member_list())
+        .steps
+        == steps
+    {
+        if commits.changed().await.is_err() {
+            pending::<()>().await;
+        }
+    }
+}

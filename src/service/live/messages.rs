@@ -1,0 +1,123 @@
+//! Reads the messages of a topic that a listener has missed, page by page, from one snapshot each.
+
+use std::{collections::VecDeque, ops::ControlFlow};
+
+use grapevine_crdt::{Dot, Entity, VersionVector};
+use grapevine_model::{Collection, EntityId, Topic};
+use grapevine_store::{DeltaBudget, Range, Snapshot, StoreError, list_range};
+
+use crate::live::{events::ChangeItem, feed::message_item, listener::PAGE};
+
+/// The maximum number of missed messages that are looked up one by one. If there are more, the
+/// whole topic is scanned.
+const MAX_MESSAGE_LOOKUPS: usize = 10_000;
+
+/// The messages that a listener needs.
+#[derive(Clone, Copy)]
+pub(crate) struct MessageRange<'a> {
+    pub(crate) topic: &'a Topic,
+    /// The writes that the listener has.
+    pub(crate) seen: &'a VersionVector,
+    /// If it is given, only these writes count.
+    pub(crate) upto: Option<&'a VersionVector>,
+}
+
+/// Some messages, and the key after which the next page begins.
+pub(crate) type MessagePage = (Vec<ChangeItem>, Option<String>);
+
+impl MessageRange<'_> {
+    /// Returns the message that is stored as `entity`, if it is in the range.
+    fn item(&self, snapshot: &Snapshot, id: &EntityId, entity: &Entity) -> Option<ChangeItem> {
+        let is_new =
+            |dot: &Dot| !self.seen.covers(*dot) && self.upto.is_none_or(|upto| upto.covers(*dot));
+        let dots: Box<[Dot]> = entity.dots().into_iter().filter(is_new).collect();
+        if dots.is_empty() {
+            return None;
+        }
+        message_item(snapshot, id).map(|item| ChangeItem { dots, ..item })
+    }
+}
+
+/// Returns the ids of the messages that `range.seen` does not cover, in order. Returns `None` if
+/// they are so many that a scan is faster.
+pub(crate) fn missed_ids(
+    snapshot: &Snapshot,
+    range: MessageRange<'_>,
+) -> Result<Option<VecDeque<EntityId>>, StoreError> {
+    let partition = range.topic.settings_id().partition();
+    let prefix = range.topic.prefix();
+    let budget = DeltaBudget {
+        entities: MAX_MESSAGE_LOOKUPS,
+        bytes: PAGE.bytes,
+    };
+    let page = snapshot.delta(partition, range.seen, None, budget)?;
+    if page.next.is_some() {
+        return Ok(None);
+    }
+    let ids = page.entities.into_iter().map(|cells| cells.id);
+    let ids = ids.filter(|id| id.collection() == Collection::Topics);
+    let mut ids: Vec<EntityId> = ids.filter(|id| id.key().starts_with(&prefix)).collect();
+    ids.sort_unstable();
+    Ok(Some(ids.into()))
+}
+
+/// Returns the key before all messages of a topic.
+pub(crate) fn first_key(topic: &Topic) -> String {
+    format!("{}0", topic.prefix())
+}
+
+/// Returns the first page of `range`. A few messages are all on it, because the delta that finds
+/// them has at most the bytes of a page.
+pub(crate) fn first_page(
+    snapshot: &Snapshot,
+    range: MessageRange<'_>,
+) -> Result<MessagePage, StoreError> {
+    let Some(ids) = missed_ids(snapshot, range)? else {
+        return scan_page(snapshot, range, &first_key(range.topic), false);
+    };
+    let mut items = Vec::new();
+    for id in ids {
+        let entity = snapshot.entity(&id)?.unwrap_or_default();
+        items.extend(range.item(snapshot, &id, &entity));
+    }
+    Ok((items, None))
+}
+
+/// Returns the page of `range` that begins at the key `from`, or after it if `exclusive`.
+pub(crate) fn scan_page(
+    snapshot: &Snapshot,
+    range: MessageRange<'_>,
+    from: &str,
+    exclusive: bool,
+) -> Result<MessagePage, StoreError> {
+    let keys = Range {
+        partition: range.topic.settings_id().partition(),
+        collection: Collection::Topics,
+        from,
+        exclusive,
+        to: &format!("{}g", range.topic.prefix()),
+    };
+    let (mut items, mut bytes, mut scanned) = (Vec::new(), 0, 0);
+    let (mut next, mut failed) = (None, Ok(()));
+    list_range(snapshot, &keys, &mut |id, row| {
+        match row.read() {
+            Ok(entity) => {
+                if let Some(item) = range.item(snapshot, &id, &entity) {
+                    bytes += item.json.len();
+                    items.push(item);
+                }
+            }
+            Err(error) => {
+                failed = Err(error);
+                return ControlFlow::Break(());
+            }
+        }
+        scanned += 1;
+        if scanned < PAGE.entities && bytes < PAGE.bytes {
+            return ControlFlow::Continue(());
+        }
+        next = Some(id.key().to_owned());
+        ControlFlow::Break(())
+    })?;
+    failed.map(|()| (items, next))
+}

@@ -1,0 +1,283 @@
+//! Positions in a cluster with a layout: waits for the known cut, and reads pages from replicas.
+//!
+//! Invariant 24: a page is read only if the known cut includes the base.
+//! Invariant 25: a position with a lower loss count is refused.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use grapevine_crdt::ReplicaId;
+use grapevine_model::{
+    Collection, Cut, EntityId, Moment, Origin, PageCursor, PartitionSet, Position, Since,
+};
+use grapevine_store::DeltaBudget;
+use tokio::time::{Instant, sleep_until};
+
+use crate::{
+    Caller, ChangesRead, CutView, PositionError, Positions, Service, ServiceError,
+    live::{
+        changes::LOST_AFTER,
+        positions::loss_count_of,
+        reading::{begin_page, last_position},
+    },
+    sharding::{ChangeRange, PageStart, Selection},
+};
+
+/// The time between two refreshes while a request waits for the known cut.
+const REFRESH_PERIOD: Duration = Duration::from_millis(50);
+/// Maximum time to find a replica. While a partition moves, the shard map is out of date for a moment.
+const REROUTE_WAIT: Duration = Duration::from_secs(1);
+
+impl Service {
+    /// Refreshes `partitions` until `lacking` counts no missing write, for a limited time. Returns
+    /// the count if the time is not enough.
+    pub(crate) async fn wait_for_cut(
+        &self,
+        caller: &Caller,
+        partitions: PartitionSet,
+        lacking: impl Fn(&CutView) -> u64,
+    ) -> Result<(), u64> {
+        let lacking = || lacking(&self.checkpoints.positions().view());
+        if lacking() == 0 {
+            return Ok(());
+        }
+        let deadline = Instant::now() + self.token_wait;
+        let permit = self.waiting.try_acquire(caller);
+        let mut commits = self.store.changes();
+        loop {
+            self.refresh(partitions).await;
+            let next_refresh = Instant::now() + REFRESH_PERIOD;
+            // A commit may bring a checkpoint.
+            while Instant::now() < next_refresh {
+                let missing = lacking();
+                if missing == 0 {
+                    return Ok(());
+                }
+                let Some(permit) = permit.as_ref().filter(|_| Instant::now() < deadline) else {
+                    return Err(missing);
+                };
+                self.waiting.request_sync(&*self.cluster);
+                tokio::select! {
+                    Ok(()) = commits.changed() => permit.pause().await,
+                    () = self.closing.cancelled() => return Err(missing),
+                    () = sleep_until(next_refresh) => {}
+                }
+            }
+        }
+    }
+
+    /// With a layout, makes the known vectors of `partitions` current. Fails if a partition has no
+    /// reachable replica that includes its known vector, after a limited wait for those that lag.
+    pub(crate) async fn require_current(
+        &self,
+        partitions: PartitionSet,
+    ) -> Result<(), ServiceError> {
+        if !self.router.is_sharded() {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let mut stale = self.refresh(partitions).await;
+        while !stale.is_empty() {
+            if let Some(partition) = stale.unreachable.iter().next()
+                && began.elapsed() >= REROUTE_WAIT
+            {
+                return Err(self.router.no_replica(partition));
+            }
+            if let Some(partition) = stale.lagging.iter().next()
+                && began.elapsed() >= self.token_wait
+            {
+                return Err(ServiceError::Unavailable(format!(
+                    "the replicas of partition {partition} lack writes that this node has seen; \
+                     try again"
+                )));
+            }
+            let pause = sleep_until(Instant::now() + REFRESH_PERIOD);
+            self.unless_closing(pause).await?;
+            stale = self.refresh(stale.lagging.union(stale.unreachable)).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until the known cut includes, in `partitions`, what the client has seen. `selection`
+    /// names what it reads.
+    pub(super) async fn wait_for_base(
+        &self,
+        caller: &Caller,
+        since: &Since,
+        (partitions, selection): (PartitionSet, &Selection),
+    ) -> Result<(), ServiceError> {
+        let positions = self.checkpoints.positions();
+        let base = match selection.collection {
+            Some(Collection::Topics) if partitions.len() == 1 => Some(since.upto()),
+            _ => since.base(),
+        };
+        let lacking = |view: &CutView| match check_losses(view, since, selection) {
+            Ok(()) => self.lacking_for(view, since, base, partitions),
+            Err(ServiceError::Gone(_)) => 0,
+            Err(_) => 1,
+        };
+        // The hashes in a checkpoint cover all partitions.
+        if partitions != PartitionSet::USER && !base.is_some_and(|it| positions.remembers(it)) {
+            self.refresh(PartitionSet::USER).await;
+        }
+        let waited = self.wait_for_cut(caller, PartitionSet::USER, lacking).await;
+        let view = positions.view();
+        check_losses(&view, since, selection)?;
+        let Err(missing) = waited else {
+            return Ok(());
+        };
+        if self.may_arrive(&view, since, base, partitions).await? {
+            return Err(behind(missing));
+        }
+        Err(PositionError::Gone.into())
+    }
+
+    /// Counts the writes and checkpoints that `view` lacks for `since`.
+    fn lacking_for(
+        &self,
+        view: &CutView,
+        since: &Since,
+        base: Option<Moment>,
+        partitions: PartitionSet,
+    ) -> u64 {
+        let positions = self.checkpoints.positions();
+        let ours = positions.incarnation().map(Origin::from);
+        let is_known = Positions::knows(since, &*view.snapshot, &view.state, ours).unwrap_or(false);
+        let base = base.and_then(|base| positions.cut(view, base).ok());
+        let lag = base.map_or(0, |base| lag(view, &base, partitions));
+        let own = Positions::lacking(since.newest(), &view.state);
+        lag.saturating_add(own).saturating_add(u64::from(!is_known))
+    }
+
+    /// Returns true if a member that was heard of lately may have what `view` lacks for `since`.
+    async fn may_arrive(
+        &self,
+        view: &CutView,
+        since: &Since,
+        base: Option<Moment>,
+        partitions: PartitionSet,
+    ) -> Result<bool, ServiceError> {
+        let positions = self.checkpoints.positions();
+        let ours = positions.incarnation().map(Origin::from);
+        let origin = Positions::awaited_origin(since, &*view.snapshot, &view.state, ours)?;
+        let mut writers: BTreeSet<Origin> = origin.into_iter().collect();
+        let mut lacking = PartitionSet::EMPTY;
+        if let Some(base) = base.and_then(|base| positions.cut(view, base).ok()) {
+            for id in partitions.iter() {
+                for (writer, _) in base
+                    .vector(id)
+                    .raised_above(&view.state.partition(id).vector)
+                {
+                    writers.insert(writer.into());
+                    lacking.insert(id);
+                }
+            }
+        }
+        // The writer may have a new incarnation, or another replica may have its writes.
+        let stored = self.writes_of_all_replicas(lacking).await.0;
+        let is_ahead = |(id, vector)| !view.state.partition(id).vector.includes(&vector);
+        let map = self.router.map();
+        let is_owner = |name: &str| {
+            let layout = map.iter().map(|map| &map.layout);
+            let mut owners = layout.flat_map(|it| lacking.iter().flat_map(|id| it.owners(id)));
+            owners.any(|owner| owner.name == name)
+        };
+        let is_writer = |replica: ReplicaId| writers.contains(&replica.into());
+        let is_awaited = self.cluster.members().await.iter().any(|member| {
+            let was_here = member.last_heard.is_some_and(|ago| ago < LOST_AFTER);
+            if member.alive {
+                is_writer(member.replica)
+            } else {
+                was_here && (is_writer(member.replica) || is_owner(&member.name))
+            }
+        });
+        Ok(is_awaited || stored.into_iter().any(is_ahead))
+    }
+
+    /// Reads the next page of changes after `since` from the replicas. `position` is that of `view`.
+    pub(crate) fn read_sharded<'a>(
+        &'a self,
+        (view, position): (&'a CutView, Position),
+        since: Option<Since>,
+        budget: DeltaBudget,
+        (selection, caller): (&'a Selection, &'a Caller),
+    ) -> BoxFuture<'a, Result<ChangesRead, ServiceError>> {
+        Box::pin(async move {
+            if let Some(since) = &since {
+                check_losses(view, since, selection)?;
+            }
+            let (positions, owned) = (Arc::clone(self.checkpoints.positions()), view.clone());
+            let resolve = tokio::task::spawn_blocking(move || {
+                let reading = begin_page(&*owned.snapshot, (&owned.state, position), since)?;
+                let base = reading.since.map(|base| positions.cut(&owned, base));
+                Ok::<_, PositionError>((reading, base.transpose()?))
+            });
+            let (reading, base) = resolve.await.map_err(ServiceError::internal)??;
+            if let Some(base) = &base {
+                require_base(view, base, PartitionSet::USER)?;
+            }
+            let range = ChangeRange {
+                base: base.as_ref(),
+                known: &view.state,
+                selection,
+            };
+            let start = PageStart {
+                partition: reading.partition,
+                after: reading.after,
+                base_hash: reading.base_hash,
+            };
+            let includes = |id: &EntityId| caller.may_see(id);
+            let page = self.gather_changes(range, start, budget, &includes).await?;
+            let next = page.next.map(|next| PageCursor {
+                partition: next.partition,
+                after: next.after,
+                base_hash: next.base_hash,
+                ..reading
+            });
+            Ok(ChangesRead {
+                entities: page.entities,
+                since: next.map_or_else(|| last_position(&reading), Since::Page),
+            })
+        })
+    }
+}
+
+/// Refuses a base with writes to `partitions` that the known cut lacks.
+pub(super) fn require_base(
+    view: &CutView,
+    base: &Cut,
+    partitions: PartitionSet,
+) -> Result<(), ServiceError> {
+    match lag(view, base, partitions) {
+        0 => Ok(()),
+        missing => Err(behind(missing)),
+    }
+}
+
+/// Counts the writes of `base` to `partitions` that `view` lacks.
+fn lag(view: &CutView, base: &Cut, partitions: PartitionSet) -> u64 {
+    let lag = |id| view.state.partition(id).vector.lag_behind(base.vector(id));
+    partitions.iter().map(lag).fold(0, u64::saturating_add)
+}
+
+/// Refuses a position with another loss count than `view`. Streams of messages ignore the count,
+/// because a client cannot take a message back.
+fn check_losses(view: &CutView, since: &Since, selection: &Selection) -> Result<(), ServiceError> {
+    let theirs = loss_count_of(since.newest()).unwrap_or(0);
+    match view.losses.unwrap_or(0) {
+        _ if selection.collection == Some(Collection::Topics) => Ok(()),
+        ours if theirs < ours => Err(PositionError::Gone.into()),
+        ours if theirs > ours => Err(behind(theirs - ours)),
+        _ => Ok(()),
+    }
+}
+
+fn behind(missing: u64) -> ServiceError {
+    ServiceError::Behind {
+        field: "since".to_owned(),
+        detail: format!(
+            "{missing} writes of this position have not reached this node or its replicas yet; \
+             try again"
+        ),
+    }
+}

@@ -1,0 +1,356 @@
+//! The call `Changes`, and the pages that a coordinator makes of its responses.
+//!
+//! Invariant 24: a replica reads a page only from a snapshot that includes the known vector.
+//! Invariant 25: it refuses a base that lacks deletions which it may have collected.
+//! Invariant 26: an entity is skipped as sent only if the same replica read the earlier pages of
+//! its partition from the same base.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
+
+use futures_util::future::join_all;
+use grapevine_crdt::Entity;
+use grapevine_model::{Collection, Cut, EntityId, Horizon, LogCursor, PartitionId, PartitionSet};
+use grapevine_store::{ChangesCursor, DeltaBudget, Snapshot, State, read_changes};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::Semaphore, task::spawn_blocking, time::Instant};
+use uuid::Uuid;
+
+use super::{Attempts, Call, CallFailure, CallKind, Needs};
+use crate::{
+    PositionError, Service, ServiceError,
+    live::{checkpoint_rows::retains_deletions_in, reading::base_hash},
+};
+
+/// Each further round of calls for one page covers this many times more writes.
+const ROUND_GROWTH: u64 = 4;
+/// Maximum number of pages of changes that a replica reads at once.
+const MAX_CHANGE_READS: usize = 4;
+
+/// Changes have permits of their own, so that long lists do not delay live streams.
+static CHANGE_READS: LazyLock<Arc<Semaphore>> =
+    LazyLock::new(|| Arc::new(Semaphore::new(MAX_CHANGE_READS)));
+
+/// The start of a page: the part of a `PageCursor` that concerns the log.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct PageStart {
+    pub(crate) partition: PartitionId,
+    pub(crate) after: Option<LogCursor>,
+    pub(crate) base_hash: Option<[u8; 8]>,
+}
+
+/// The entities that a replica returns. The coordinator checks the rights of its client.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Selection {
+    /// `None` for all collections of users.
+    pub(crate) collection: Option<Collection>,
+    pub(crate) prefix: String,
+    pub(crate) has_messages: bool,
+}
+
+/// Asks for one page of the changes in some partitions.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Changes {
+    partitions: PartitionSet,
+    /// The writes that the client has; `None` in a first reading.
+    base: Option<Needs>,
+    /// The known vectors.
+    needs: Needs,
+    start: PageStart,
+    selection: Selection,
+    max_entities: usize,
+    max_bytes: usize,
+}
+
+/// One page of changes.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ChangesResponse {
+    /// The current entities, in the order of their partitions.
+    pub(crate) entities: Vec<(EntityId, Entity)>,
+    /// `None` after the last page.
+    pub(crate) next: Option<PageStart>,
+    /// The entries in which the vectors of the replica are above `needs`.
+    pub(crate) ahead: Needs,
+}
+
+/// The changes that a reading covers.
+#[derive(Clone, Copy)]
+pub(crate) struct ChangeRange<'a> {
+    /// The writes that the client has; `None` in a first reading.
+    pub(crate) base: Option<&'a Cut>,
+    /// The known cut. It must include `base`.
+    pub(crate) known: &'a State,
+    pub(crate) selection: &'a Selection,
+}
+
+impl Selection {
+    pub(crate) fn matches(&self, id: &EntityId) -> bool {
+        let collection = id.collection();
+        collection.is_of_users()
+            && (self.has_messages || collection != Collection::Topics)
+            && self
+                .collection
+                .is_none_or(|selected| selected == collection)
+            && id.key().starts_with(&self.prefix)
+    }
+}
+
+impl PageStart {
+    pub(crate) const fn at(partition: PartitionId) -> Self {
+        Self {
+            partition,
+            after: None,
+            base_hash: None,
+        }
+    }
+}
+
+impl ChangeRange<'_> {
+    /// Counts the known writes to a partition that the base lacks.
+    pub(crate) fn lag(&self, partition: PartitionId) -> u64 {
+        let known = &self.known.partition(partition).vector;
+        match self.base {
+            Some(base) => base.vector(partition).lag_behind(known),
+            None => known
+                .iter()
+                .fold(0, |sum, (_, it)| sum.saturating_add(it.get())),
+        }
+    }
+
+    /// Returns the partitions whose base lacks known writes.
+    pub(crate) fn changed(&self) -> PartitionSet {
+        let partitions = PartitionId::user_partitions();
+        partitions.filter(|it| self.lag(*it) > 0).collect()
+    }
+
+    pub(crate) fn call(
+        &self,
+        partitions: PartitionSet,
+        start: PageStart,
+        budget: DeltaBudget,
+    ) -> Changes {
+        Changes {
+            partitions,
+            base: (self.base).map(|base| Needs::from_vectors(partitions, |id| base.vector(id))),
+            needs: Needs::from_vectors(partitions, |id| &self.known.partition(id).vector),
+            start,
+            selection: self.selection.clone(),
+            max_entities: budget.entities,
+            max_bytes: budget.bytes,
+        }
+    }
+}
+
+impl Call for Changes {
+    const KIND: CallKind = CallKind::Changes;
+    type Response = ChangesResponse;
+
+    async fn run(self, service: &Service) -> Result<ChangesResponse, ServiceError> {
+        service.wait_for_needs(self.partitions, &self.needs).await?;
+        let snapshot = service.store.snapshot();
+        let positions = Arc::clone(service.checkpoints.positions());
+        let store = service.store.identity().store_id;
+        change_read(move || self.read(&snapshot, &*positions.horizon(&snapshot)?, store)).await
+    }
+}
+
+impl Changes {
+    fn read(
+        &self,
+        snapshot: &Snapshot,
+        horizon: &Horizon,
+        store: Uuid,
+    ) -> Result<ChangesResponse, ServiceError> {
+        self.needs.require(snapshot, self.partitions)?;
+        let base = self.base.as_ref().map(Needs::to_cut);
+        let base = base.as_ref();
+        // `read_changes` skips the other partitions, because they are empty here.
+        let (mut state, mut ahead) = (State::default(), Needs::default());
+        for id in self.partitions.iter() {
+            let stored = snapshot.state().partition(id);
+            if base.is_some_and(|base| !retains_deletions_in(id, stored, horizon, base)) {
+                return Err(PositionError::Gone.into());
+            }
+            let needed = self.needs.0.get(&id).cloned().unwrap_or_default();
+            ahead.insert(id, &stored.vector.raised_above(&needed).collect());
+            state.set(id, (**stored).clone());
+        }
+        // Replicas collect garbage at different times, so an entity may have other dots elsewhere.
+        let hash = |id| {
+            let hash = u64::from_be_bytes(base_hash(base, id)) ^ store.as_u64_pair().1;
+            hash.to_be_bytes()
+        };
+        let start = self.start;
+        let replicas = state.partition(start.partition).vector.iter();
+        let cursor = ChangesCursor {
+            partition: start.partition,
+            after: start
+                .after
+                .and_then(|it| it.dot(replicas.map(|(id, _)| id))),
+            has_same_base: start.base_hash == Some(hash(start.partition)),
+        };
+        let budget = DeltaBudget {
+            entities: self.max_entities,
+            bytes: self.max_bytes,
+        };
+        let includes = |id: &EntityId| self.selection.matches(id);
+        let page = read_changes(snapshot, &state, base, cursor, budget, &includes)?;
+        Ok(ChangesResponse {
+            entities: page.entities,
+            next: page.next.map(|next| PageStart {
+                partition: next.partition,
+                after: next.after.map(LogCursor::behind),
+                base_hash: next.has_same_base.then(|| hash(next.partition)),
+            }),
+            ahead,
+        })
+    }
+}
+
+/// Runs `read`, which may block, on a replica.
+pub(super) async fn change_read<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+) -> Result<T, ServiceError> {
+    let permit = Arc::clone(&CHANGE_READS).acquire_owned().await;
+    let permit = permit.map_err(ServiceError::internal)?;
+    let read = spawn_blocking(move || (read(), permit).0);
+    read.await.map_err(ServiceError::internal)?
+}
+
+/// The entities of one partition, and the start of its next page if they are not all.
+type PartitionPage = (Vec<(EntityId, Entity)>, Option<PageStart>);
+
+impl Service {
+    /// Returns the page of `range` that begins at `start`, with the entities that `includes`
+    /// accepts. Each round calls the replicas of as many partitions as may fill the page.
+    pub(crate) async fn gather_changes(
+        &self,
+        range: ChangeRange<'_>,
+        mut start: PageStart,
+        mut budget: DeltaBudget,
+        includes: &(dyn Fn(&EntityId) -> bool + Sync),
+    ) -> Result<ChangesResponse, ServiceError> {
+        let changed = range.changed().iter();
+        let mut pending: PartitionSet = changed.filter(|id| *id >= start.partition).collect();
+        let mut writes = budget.entities as u64;
+        // An old position must be refused with the first page, whichever partition makes it old.
+        let horizon = self.checkpoints.horizon()?;
+        if range.base.is_some_and(|base| !base.includes(&horizon.cut)) {
+            writes = u64::MAX;
+        }
+        let mut page = ChangesResponse::default();
+        while let Some(first) = pending.iter().next() {
+            if first != start.partition {
+                start = PageStart::at(first);
+            }
+            if budget.entities == 0 || budget.bytes == 0 {
+                page.next = Some(start);
+                break;
+            }
+            let round = first_partitions(range, pending, writes);
+            writes = writes.saturating_mul(ROUND_GROWTH);
+            let mut pages = self.read_round(range, round, start, budget).await?;
+            for partition in round.iter() {
+                let (mut entities, next) = pages.remove(&partition).unwrap_or_default();
+                entities.retain(|(id, _)| includes(id));
+                if entities.len() > budget.entities {
+                    // The next round reads only as many of them as fit.
+                    writes = 1;
+                    break;
+                }
+                budget.entities -= entities.len();
+                budget.bytes = budget.bytes.saturating_sub(value_bytes(&entities));
+                page.entities.extend(entities);
+                if next.is_some() {
+                    return Ok(ChangesResponse { next, ..page });
+                }
+                pending.remove(partition);
+                if budget.bytes == 0 {
+                    break;
+                }
+            }
+        }
+        Ok(page)
+    }
+
+    /// Reads `partitions` in parallel, each from one replica. Another replica takes the partitions
+    /// of one that fails.
+    async fn read_round(
+        &self,
+        range: ChangeRange<'_>,
+        mut partitions: PartitionSet,
+        start: PageStart,
+        budget: DeltaBudget,
+    ) -> Result<BTreeMap<PartitionId, PartitionPage>, ServiceError> {
+        let mut pages = BTreeMap::<_, PartitionPage>::new();
+        let (mut attempts, mut last_error) = (Attempts::new(&self.router), None);
+        while !partitions.is_empty() {
+            let (routes, unreachable) = attempts.plan(partitions).await;
+            if let Some(partition) = unreachable.iter().next() {
+                return Err(last_error.unwrap_or_else(|| attempts.no_replica(partition)));
+            }
+            let read = |(replica, ids): (&Uuid, &PartitionSet)| {
+                let read = self.read_changes_on(*replica, range.call(*ids, start, budget));
+                let began = Instant::now();
+                async move { (read.await, began.elapsed()) }
+            };
+            let responses = join_all(routes.iter().map(read)).await;
+            for ((replica, ids), (response, took)) in routes.into_iter().zip(responses) {
+                match response {
+                    Ok(response) => {
+                        partitions = partitions.difference(ids);
+                        for (id, entity) in response.entities {
+                            pages
+                                .entry(id.partition())
+                                .or_default()
+                                .0
+                                .push((id, entity));
+                        }
+                        if let Some(next) = response.next {
+                            pages.entry(next.partition).or_default().1 = Some(next);
+                        }
+                    }
+                    Err(CallFailure::Failed(error @ ServiceError::Gone(_))) => return Err(error),
+                    Err(CallFailure::Failed(error)) => {
+                        attempts.refused(replica, ids);
+                        last_error = Some(error);
+                    }
+                    Err(CallFailure::NotRun(_) | CallFailure::NoResponse(_)) => {
+                        attempts.failed(replica, ids, took);
+                    }
+                }
+            }
+        }
+        Ok(pages)
+    }
+
+    pub(crate) async fn read_changes_on<C: Call>(
+        &self,
+        replica: Uuid,
+        call: C,
+    ) -> Result<C::Response, CallFailure> {
+        self.call(replica, &call, self.call_timeout()).await
+    }
+}
+
+/// Returns the first of `partitions` that together have at least `writes` new writes, or all.
+fn first_partitions(range: ChangeRange<'_>, partitions: PartitionSet, writes: u64) -> PartitionSet {
+    let mut covered = 0_u64;
+    let is_needed = |partition: &PartitionId| {
+        let before = covered;
+        covered = covered.saturating_add(range.lag(*partition));
+        before <= writes
+    };
+    partitions.iter().take_while(is_needed).collect()
+}
+
+fn value_bytes(entities: &[(EntityId, Entity)]) -> usize {
+    let cells = entities.iter().flat_map(|(_, entity)| entity.cells());
+    let values = cells.filter_map(|(_, cell)| cell.bytes());
+    values.map(<[u8]>::len).sum()
+}
+
+#[cfg(test)]
+mod tests;

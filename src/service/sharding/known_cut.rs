@@ -1,0 +1,371 @@
+//! The known cut: the version vectors of all partitions, as this coordinator has heard them.
+//!
+//! It is in memory only. Replicas report their vectors, and the dots of each forwarded write are
+//! added. For each partition, it also names the *source*: the replica that has the known vector.
+//! Requests try the source first, so clients without a session read their own writes.
+//!
+//! Invariant 23: a known vector falls only in [`KnownCut::lower`], between two incarnations.
+
+use std::{
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    time::Duration,
+};
+
+use grapevine_cluster::{ShardMap, driver::Driver};
+use grapevine_crdt::{Dot, VersionVector};
+use grapevine_model::{PartitionId, PartitionSet, PartitionState};
+use grapevine_store::State;
+use tokio::{sync::watch, time::Instant};
+use uuid::Uuid;
+
+use crate::Service;
+
+/// A known vector is lowered when no reachable replica has included it for this time.
+pub(crate) const LOWER_AFTER: Duration = Duration::from_secs(5);
+
+/// The vectors of all partitions, as this node has heard them.
+pub(crate) struct KnownCut {
+    shards: OnceLock<watch::Receiver<Option<Arc<ShardMap>>>>,
+    /// The service that calls the replicas, once the node serves calls.
+    pub(super) service: OnceLock<Weak<Service>>,
+    inner: Mutex<Inner>,
+    /// Changes with the vectors.
+    advanced: watch::Sender<()>,
+    /// The same for each partition, so that a write wakes only the listeners of its own.
+    advanced_in: Vec<watch::Sender<()>>,
+    /// Changes when a source changes or lags, and with the followed partitions.
+    rerouted: watch::Sender<()>,
+}
+
+struct Inner {
+    /// The vectors, digests and sizes of remembered deletions of the user partitions.
+    state: State,
+    /// Rises with every change of a vector. A moment names a cut by this number.
+    number: u64,
+    entries: Vec<Entry>,
+}
+
+#[derive(Clone, Default)]
+struct Entry {
+    /// The state that a replica reported last.
+    reported: Arc<PartitionState>,
+    /// `None` until this node has heard of the partition.
+    source: Option<Uuid>,
+    /// The time since which no replica has included the known vector.
+    lagging_since: Option<Instant>,
+    /// The number of listeners and waiting requests that need every change at once.
+    followers: usize,
+}
+
+/// Makes the known cut follow some partitions continuously, until it is dropped.
+pub(crate) struct FollowGuard(Arc<KnownCut>, PartitionSet);
+
+impl Default for KnownCut {
+    fn default() -> Self {
+        Self {
+            shards: OnceLock::new(),
+            service: OnceLock::new(),
+            inner: Mutex::new(Inner {
+                state: State::default(),
+                number: 0,
+                entries: vec![Entry::default(); PartitionSet::USER.len()],
+            }),
+            advanced: watch::Sender::new(()),
+            advanced_in: PartitionId::all().map(|_| watch::Sender::new(())).collect(),
+            rerouted: watch::Sender::new(()),
+        }
+    }
+}
+
+impl KnownCut {
+    /// Sets the driver that announces the layout. Later calls change nothing.
+    pub(crate) fn set_driver(&self, driver: &Driver) {
+        self.shards.get_or_init(|| driver.shards());
+    }
+
+    /// Returns true if the cluster has a layout. Otherwise the known cut is not used.
+    pub(crate) fn is_used(&self) -> bool {
+        self.shards.get().is_some_and(|map| map.borrow().is_some())
+    }
+
+    /// Returns the number of members; 1 without a layout.
+    pub(crate) fn members(&self) -> u64 {
+        let map = self.shards.get().and_then(|map| map.borrow().clone());
+        map.map_or(1, |map| map.nodes.len() as u64)
+    }
+
+    /// Returns the service that calls the replicas, unless it is closing.
+    pub(crate) fn service(&self) -> Option<Arc<Service>> {
+        let service = self.service.get()?.upgrade();
+        service.filter(|service| !service.closing.is_cancelled())
+    }
+
+    /// Returns the state of the user partitions, with its number.
+    pub(crate) fn state(&self) -> (State, u64) {
+        let inner = self.inner();
+        (inner.state.clone(), inner.number)
+    }
+
+    /// Adds a state of this node's own store, whose commits have numbers up to `group`. So moments
+    /// from before the layout stay below all later ones.
+    pub(crate) fn seed(&self, state: &State, group: u64) {
+        let mut inner = self.inner();
+        for partition in PartitionId::user_partitions() {
+            inner.join(partition, &state.partition(partition).vector);
+        }
+        inner.number = inner.number.max(group) + 1;
+    }
+
+    /// Adds writes that some replica has.
+    pub(crate) fn join(&self, partition: PartitionId, vector: &VersionVector) {
+        if self.inner().join(partition, vector) {
+            self.announce(partition);
+        }
+    }
+
+    fn announce(&self, partition: PartitionId) {
+        self.advanced.send_replace(());
+        self.advanced_in[partition.index()].send_replace(());
+    }
+
+    /// Adds the dots of a write that `replica` has made. It becomes the source.
+    pub(super) fn note(
+        &self,
+        replica: Uuid,
+        partition: PartitionId,
+        dots: impl IntoIterator<Item = Dot>,
+    ) {
+        let mut inner = self.inner();
+        let Some(entry) = inner.entries.get_mut(partition.index()) else {
+            return;
+        };
+        // The other writes of the partition may be unknown yet.
+        let previous = entry
+            .source
+            .as_mut()
+            .map(|it| std::mem::replace(it, replica));
+        drop(inner);
+        if previous.is_some_and(|previous| previous != replica) {
+            self.rerouted.send_replace(());
+        }
+        let vector = dots.into_iter().map(|dot| (dot.replica, dot.seq)).collect();
+        self.join(partition, &vector);
+    }
+
+    /// Returns the states that replicas reported last, for `partitions` in ascending order.
+    pub(super) fn reported(&self, partitions: PartitionSet) -> Vec<Arc<PartitionState>> {
+        let inner = self.inner();
+        let reported = |id: PartitionId| Arc::clone(&inner.entries[id.index()].reported);
+        partitions.iter().map(reported).collect()
+    }
+
+    /// Takes the state that `replica` has reported. `required` is the known vector at the time of
+    /// the request. Returns false, and keeps the known vector, if the replica lacks writes of it.
+    pub(super) fn observe(
+        &self,
+        replica: Uuid,
+        partition: PartitionId,
+        report: Arc<PartitionState>,
+        required: &VersionVector,
+    ) -> bool {
+        let mut inner = self.inner();
+        let known = Arc::clone(inner.state.partition(partition));
+        let entry = &mut inner.entries[partition.index()];
+        if !report.vector.includes(required) {
+            entry.reported = report;
+            if entry.lagging_since.is_none() {
+                entry.lagging_since = Some(Instant::now());
+                self.rerouted.send_replace(());
+            }
+            return false;
+        }
+        entry.lagging_since = None;
+        // A write may have raised the known vector since the request.
+        let is_complete = entry.source.is_none() || report.vector.includes(&known.vector);
+        if is_complete && entry.source.replace(replica) != Some(replica) {
+            self.rerouted.send_replace(());
+        }
+        let earlier = &entry.reported.vector;
+        if report.vector != *earlier && earlier.includes(&report.vector) && !is_complete {
+            // A later response has overtaken this one.
+            return true;
+        }
+        entry.reported = Arc::clone(&report);
+        if (known.digest, known.remembered_bytes) != (report.digest, report.remembered_bytes) {
+            let state = PartitionState {
+                digest: report.digest,
+                remembered_bytes: report.remembered_bytes,
+                ..PartitionState::clone(&known)
+            };
+            inner.state.set(partition, state);
+        }
+        if inner.join(partition, &report.vector) {
+            self.announce(partition);
+        }
+        true
+    }
+
+    /// Returns the partitions whose replicas have lacked known writes for at least `lasted`.
+    pub(crate) fn lagging(&self, lasted: Duration) -> PartitionSet {
+        self.select(|entry| entry.lagging_since.is_some_and(|it| it.elapsed() >= lasted))
+    }
+
+    /// Stops the wait for the replicas of `partitions`, because none of them can be reached.
+    pub(super) fn reset_lag(&self, partitions: PartitionSet) {
+        let mut inner = self.inner();
+        for partition in partitions.iter() {
+            inner.entries[partition.index()].lagging_since = None;
+        }
+    }
+
+    /// Lowers the vectors of `partitions` to what their replicas reported. No incarnation may give
+    /// moments both before and after this call.
+    pub(crate) fn lower(&self, partitions: PartitionSet) {
+        let mut inner = self.inner();
+        for partition in partitions.iter() {
+            let entry = &mut inner.entries[partition.index()];
+            entry.lagging_since = None;
+            let reported = PartitionState::clone(&entry.reported);
+            inner.state.set(partition, reported);
+            self.announce(partition);
+        }
+        inner.number += 1;
+    }
+
+    /// Returns the replica that has the known vector of a partition, as far as this node knows.
+    pub(super) fn source(&self, partition: PartitionId) -> Option<Uuid> {
+        self.inner().entries.get(partition.index())?.source
+    }
+
+    /// Returns the partitions that no replica has reported since the start.
+    pub(crate) fn unheard(&self) -> PartitionSet {
+        self.select(|entry| entry.source.is_none())
+    }
+
+    /// Follows `partitions` until the guard is dropped.
+    pub(crate) fn follow(self: &Arc<Self>, partitions: PartitionSet) -> FollowGuard {
+        self.count_followers(partitions, 1);
+        FollowGuard(Arc::clone(self), partitions)
+    }
+
+    /// Returns the partitions that are followed continuously.
+    pub(super) fn followed(&self) -> PartitionSet {
+        self.select(|entry| entry.followers > 0)
+    }
+
+    /// Returns a channel that changes with the known vectors of `partitions`, and maybe others.
+    pub(crate) fn advances(&self, partitions: PartitionSet) -> watch::Receiver<()> {
+        match partitions.iter().next().filter(|_| partitions.len() == 1) {
+            Some(partition) => self.advanced_in[partition.index()].subscribe(),
+            None => self.advanced.subscribe(),
+        }
+    }
+
+    /// Returns a channel that changes when a source changes or lags, and with [`Self::followed`].
+    pub(super) fn reroutings(&self) -> watch::Receiver<()> {
+        self.rerouted.subscribe()
+    }
+
+    fn count_followers(&self, partitions: PartitionSet, more: isize) {
+        let (mut inner, mut has_changed) = (self.inner(), false);
+        for partition in partitions.iter() {
+            let followers = &mut inner.entries[partition.index()].followers;
+            has_changed |= *followers == 0;
+            *followers = followers.saturating_add_signed(more);
+            has_changed |= *followers == 0;
+        }
+        if has_changed {
+            self.rerouted.send_replace(());
+        }
+    }
+
+    fn select(&self, includes: impl Fn(&Entry) -> bool) -> PartitionSet {
+        let inner = self.inner();
+        let entries = PartitionId::user_partitions().zip(&inner.entries);
+        let selected = entries.filter(|(_, entry)| includes(entry));
+        selected.map(|(id, _)| id).collect()
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Inner {
+    /// Returns true if the known vector has risen.
+    fn join(&mut self, partition: PartitionId, vector: &VersionVector) -> bool {
+        let known = self.state.partition(partition);
+        if known.vector.includes(vector) {
+            return false;
+        }
+        let mut raised = PartitionState::clone(known);
+        raised.join(vector);
+        self.state.set(partition, raised);
+        self.number += 1;
+        true
+    }
+}
+
+impl Drop for FollowGuard {
+    fn drop(&mut self) {
+        self.0.count_followers(self.1, -1);
+    }
+}
+
+impl fmt::Debug for KnownCut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KnownCut").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::{ReplicaId, Seq};
+
+    use super::*;
+
+    const PARTITION: PartitionId = PartitionId::new(7);
+    const PRIMARY: Uuid = Uuid::from_u128(1);
+    const BACKUP: Uuid = Uuid::from_u128(2);
+
+    fn dot(seq: u64) -> Dot {
+        Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(seq))
+    }
+
+    fn vector(known: &KnownCut) -> VersionVector {
+        known.state().0.partition(PARTITION).vector.clone()
+    }
+
+    fn report(known: &KnownCut, replica: Uuid, seq: u64, required: &VersionVector) -> bool {
+        let mut state = PartitionState::default();
+        state.advance(dot(seq).replica, dot(seq).seq);
+        known.observe(replica, PARTITION, Arc::new(state), required)
+    }
+
+    #[test]
+    fn a_replica_that_lacks_known_writes_lowers_nothing_and_gets_no_requests() {
+        let known = KnownCut::default();
+        assert!(report(&known, BACKUP, 5, &vector(&known)));
+        let before = known.state();
+        assert!(!report(&known, PRIMARY, 4, &vector(&known)));
+        assert_eq!(known.state(), before);
+        assert_eq!(known.source(PARTITION), Some(BACKUP));
+        assert_eq!(known.lagging(Duration::ZERO), PARTITION.into());
+
+        assert!(report(&known, PRIMARY, 5, &vector(&known)));
+        assert_eq!(known.source(PARTITION), Some(PRIMARY));
+        assert!(known.lagging(Duration::ZERO).is_empty());
+    }
+
+    #[test]
+    fn a_write_during_a_call_stays_known_and_keeps_its_replica_the_source() {
+        let known = KnownCut::default();
+        assert!(report(&known, BACKUP, 5, &vector(&known)));
+        let required = vector(&known);
+        known.note(BACKUP, PARTITION, [dot(6)]);
+        assert!(report(&known, PRIMARY, 5, &required));
+        assert!(vector(&known).covers(dot(6)));
+        assert_eq!(known.source(PARTITION), Some(BACKUP));
+    }
+}

@@ -1,0 +1,130 @@
+//! The call `Messages`: the messages of one topic that a listener has not seen.
+
+use bytes::Bytes;
+use grapevine_crdt::{Dot, VersionVector};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Topic};
+use serde::{Deserialize, Serialize};
+
+use super::{Call, CallFailure, CallKind, Needs, changes::change_read};
+use crate::{
+    ChangeItem, PositionError, Service, ServiceError,
+    live::{
+        checkpoint_rows::retains_deletions_in,
+        messages::{MessageRange, first_page, scan_page},
+    },
+};
+
+/// Asks for one page of messages, in the order of their ids.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Messages {
+    /// The name of the topic.
+    topic: String,
+    /// The writes that the listener has.
+    seen: VersionVector,
+    /// The known vector. Later messages are left out, so that the next reading does not repeat any.
+    upto: VersionVector,
+    /// The key at which the page begins, and whether it is left out. `None` for the first page
+    /// after a position.
+    from: Option<(String, bool)>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MessagesResponse {
+    /// The key, the JSON and the dots of each message.
+    messages: Vec<(String, Bytes, Box<[Dot]>)>,
+    /// The key after which the next page begins.
+    next: Option<String>,
+}
+
+impl Messages {
+    pub(crate) fn new(
+        topic: &Topic,
+        seen: VersionVector,
+        upto: VersionVector,
+        from: Option<String>,
+    ) -> Self {
+        Self {
+            topic: topic.name().to_owned(),
+            seen,
+            upto,
+            from: from.map(|key| (key, false)),
+        }
+    }
+
+    fn topic(&self) -> Result<(Topic, PartitionId), ServiceError> {
+        let topic = Topic::new(&*self.topic)?;
+        let partition = topic.settings_id().partition();
+        Ok((topic, partition))
+    }
+}
+
+impl Call for Messages {
+    const KIND: CallKind = CallKind::Messages;
+    type Response = MessagesResponse;
+
+    async fn run(self, service: &Service) -> Result<MessagesResponse, ServiceError> {
+        let (topic, partition) = self.topic()?;
+        let partitions = PartitionSet::from(partition);
+        let needs = Needs::from_vectors(partitions, |_| &self.upto);
+        service.wait_for_needs(partitions, &needs).await?;
+        let snapshot = service.store.snapshot();
+        needs.require(&snapshot, partitions)?;
+        let positions = service.checkpoints.positions().clone();
+        change_read(move || {
+            let range = MessageRange {
+                topic: &topic,
+                seen: &self.seen,
+                upto: Some(&self.upto),
+            };
+            let (items, next) = if let Some((from, exclusive)) = &self.from {
+                scan_page(&snapshot, range, from, *exclusive)?
+            } else {
+                let base = Needs::from_vectors(partitions, |_| &self.seen).to_cut();
+                let stored = snapshot.state().partition(partition);
+                if !retains_deletions_in(partition, stored, &*positions.horizon(&snapshot)?, &base)
+                {
+                    return Err(PositionError::Gone.into());
+                }
+                first_page(&snapshot, range)?
+            };
+            let parts = |item: ChangeItem| (item.id.key().to_owned(), item.json, item.dots);
+            let messages = items.into_iter().map(parts).collect();
+            Ok(MessagesResponse { messages, next })
+        })
+        .await
+    }
+}
+
+impl Service {
+    /// Returns a page of messages from a replica, and the call for the next page.
+    pub(crate) async fn read_messages(
+        &self,
+        call: Messages,
+    ) -> Result<(Vec<ChangeItem>, Option<Messages>), ServiceError> {
+        let (_, partition) = call.topic()?;
+        let mut error = self.router.no_replica(partition);
+        for replica in self.router.candidates(partition) {
+            let response = match self.read_changes_on(replica, call.clone()).await {
+                Ok(response) => response,
+                Err(CallFailure::Failed(gone @ ServiceError::Gone(_))) => return Err(gone),
+                Err(failure) => {
+                    error = failure.into();
+                    continue;
+                }
+            };
+            let items = response
+                .messages
+                .into_iter()
+                .filter_map(|(key, json, dots)| {
+                    let id = EntityId::new(Collection::Topics, key).ok()?;
+                    Some(ChangeItem::remote(id, json, dots))
+                });
+            let next = response.next.map(|key| Messages {
+                from: Some((key, true)),
+                ..call
+            });
+            return Ok((items.collect(), next));
+        }
+        Err(error)
+    }
+}

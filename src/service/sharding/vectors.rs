@@ -1,0 +1,254 @@
+//! The call `Vectors`, with which a coordinator updates its known cut.
+//!
+//! A request has a fingerprint of what the coordinator last heard of each partition. The replica
+//! returns the partitions that differ, so it keeps no state between two calls.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::future::{BoxFuture, join_all};
+use grapevine_cluster::{ShardMap, calls::LONG_POLL};
+use grapevine_crdt::VersionVector;
+use grapevine_model::{PartitionId, PartitionSet, PartitionState};
+use grapevine_store::State;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
+
+use super::{Call, CallFailure, CallKind, Needs, router::Routes};
+use crate::{Service, ServiceError};
+
+/// The time for a response that does not wait.
+const VECTORS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time for which a replica waits for a change.
+const MAX_CHANGE_WAIT: Duration = LONG_POLL.saturating_mul(5);
+
+/// Asks for the partitions that have changed.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Vectors {
+    partitions: PartitionSet,
+    /// One for each partition, in ascending order.
+    fingerprints: Vec<u64>,
+    /// True if the replica waits until a partition differs.
+    waits: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct VectorsResponse {
+    changed: BTreeMap<PartitionId, Report>,
+    /// The partitions of the request that the node does not have.
+    absent: PartitionSet,
+}
+
+/// The part of a [`PartitionState`] that a coordinator needs.
+#[derive(Debug, Serialize, Deserialize)]
+struct Report {
+    vector: VersionVector,
+    vector_hash: u128,
+    digest: u128,
+    remembered_bytes: u64,
+}
+
+/// The partitions that a refresh could not update.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Stale {
+    /// No replica responded.
+    pub(crate) unreachable: PartitionSet,
+    /// All replicas that responded lack known writes.
+    pub(crate) lagging: PartitionSet,
+}
+
+impl Call for Vectors {
+    const KIND: CallKind = CallKind::Vectors;
+    type Response = VectorsResponse;
+
+    async fn run(self, service: &Service) -> Result<VectorsResponse, ServiceError> {
+        let deadline = Instant::now() + MAX_CHANGE_WAIT;
+        let mut commits = service.store.changes();
+        loop {
+            commits.borrow_and_update();
+            let response = self.compare(service.store.snapshot().state());
+            if !self.waits || !response.changed.is_empty() || !response.absent.is_empty() {
+                return Ok(response);
+            }
+            let changed = service.unless_closing(timeout_at(deadline, commits.changed()));
+            if !matches!(changed.await?, Ok(Ok(()))) {
+                return Ok(response);
+            }
+        }
+    }
+}
+
+impl Vectors {
+    fn compare(&self, state: &State) -> VectorsResponse {
+        let absent = self.partitions.difference(state.present());
+        let requested = self.partitions.iter().zip(&self.fingerprints);
+        let changed = requested.filter_map(|(id, theirs)| {
+            let ours = state.partition(id);
+            let differs = !absent.contains(id) && fingerprint(ours) != *theirs;
+            differs.then(|| (id, Report::from(&**ours)))
+        });
+        VectorsResponse {
+            changed: changed.collect(),
+            absent,
+        }
+    }
+}
+
+impl From<&PartitionState> for Report {
+    fn from(state: &PartitionState) -> Self {
+        Self {
+            vector: state.vector.clone(),
+            vector_hash: state.vector_hash,
+            digest: state.digest,
+            remembered_bytes: state.remembered_bytes,
+        }
+    }
+}
+
+impl From<Report> for PartitionState {
+    fn from(report: Report) -> Self {
+        Self {
+            vector: report.vector,
+            vector_hash: report.vector_hash,
+            digest: report.digest,
+            remembered_bytes: report.remembered_bytes,
+            ..Self::default()
+        }
+    }
+}
+
+/// Returns 64 bits that change with every field of a [`Report`].
+fn fingerprint(state: &PartitionState) -> u64 {
+    let hash = (state.vector_hash ^ state.digest) >> 64;
+    u64::try_from(hash).expect("64 bits are left") ^ state.remembered_bytes
+}
+
+impl Stale {
+    pub(crate) fn is_empty(self) -> bool {
+        self.unreachable.is_empty() && self.lagging.is_empty()
+    }
+}
+
+impl Service {
+    /// Updates the known vectors of `partitions`, each from the first replica that includes it.
+    /// That is one round of calls while the sources respond.
+    pub(crate) fn refresh(&self, partitions: PartitionSet) -> BoxFuture<'_, Stale> {
+        let candidates = partitions.iter().map(|id| (id, self.router.candidates(id)));
+        Box::pin(self.refresh_from(candidates.collect()))
+    }
+
+    /// Like [`Self::refresh`], with the replicas of each partition in the given order.
+    pub(super) async fn refresh_from(
+        &self,
+        mut pending: BTreeMap<PartitionId, Vec<Uuid>>,
+    ) -> Stale {
+        let mut responded = PartitionSet::EMPTY;
+        for attempt in 0.. {
+            let mut routes = Routes::new();
+            for (partition, candidates) in &pending {
+                if let Some(replica) = candidates.get(attempt) {
+                    routes.entry(*replica).or_default().insert(*partition);
+                }
+            }
+            if routes.is_empty() {
+                break;
+            }
+            let calls = routes
+                .iter()
+                .map(|(to, ids)| self.update_from(*to, *ids, false));
+            let outcomes = join_all(calls).await;
+            for (partitions, stale) in routes.values().zip(outcomes) {
+                let reported = partitions.difference(stale.unreachable);
+                responded = responded.union(reported);
+                for partition in reported.difference(stale.lagging).iter() {
+                    pending.remove(&partition);
+                }
+            }
+        }
+        let stale: PartitionSet = pending.into_keys().collect();
+        self.router.known.reset_lag(stale.difference(responded));
+        Stale {
+            unreachable: stale.difference(responded),
+            lagging: stale.intersection(responded),
+        }
+    }
+
+    /// Updates the known vectors of `partitions` from one replica. With `waits`, the replica
+    /// responds when one of them has changed.
+    pub(super) async fn update_from(
+        &self,
+        replica: Uuid,
+        partitions: PartitionSet,
+        waits: bool,
+    ) -> Stale {
+        let (required, _) = self.router.known.state();
+        let mut stale = Stale {
+            unreachable: partitions,
+            lagging: PartitionSet::EMPTY,
+        };
+        let reports = self.fetch_reports(replica, partitions, waits).await;
+        for (partition, report) in reports.unwrap_or_default() {
+            if report.vector.is_empty() && self.is_new_here(replica, partition) {
+                continue;
+            }
+            stale.unreachable.remove(partition);
+            let required = &required.partition(partition).vector;
+            if !(self.router.known).observe(replica, partition, report, required) {
+                stale.lagging.insert(partition);
+            }
+        }
+        stale
+    }
+
+    /// Returns true if `replica` is this node, and has joined after the layout. It has every partition
+    /// for a moment, but knows nothing of the data.
+    fn is_new_here(&self, replica: Uuid, partition: PartitionId) -> bool {
+        let is_new =
+            |map: Arc<ShardMap>| map.local == replica && map.layout.member(replica).is_none();
+        self.router.known.source(partition).is_none() && self.router.map().is_some_and(is_new)
+    }
+
+    /// Returns the writes to `partitions` that any reachable replica has.
+    pub(crate) async fn writes_of_all_replicas(&self, partitions: PartitionSet) -> Needs {
+        let map = self.router.map();
+        let nodes = map.iter().flat_map(|map| &map.nodes);
+        let nodes = nodes.filter(|(_, node)| node.is_up && !node.is_evicted);
+        let routes = nodes.map(|(store, node)| (*store, node.present.intersection(partitions)));
+        let routes: Routes = routes.filter(|(_, ids)| !ids.is_empty()).collect();
+        let calls = routes
+            .iter()
+            .map(|(to, ids)| self.fetch_reports(*to, *ids, false));
+        let mut writes = Needs::default();
+        for (partition, report) in join_all(calls).await.into_iter().flatten().flatten() {
+            writes.insert(partition, &report.vector);
+        }
+        writes
+    }
+
+    /// Returns the states of those of `partitions` that `replica` has.
+    async fn fetch_reports(
+        &self,
+        replica: Uuid,
+        partitions: PartitionSet,
+        waits: bool,
+    ) -> Result<Vec<(PartitionId, Arc<PartitionState>)>, CallFailure> {
+        let earlier = self.router.known.reported(partitions);
+        let call = Vectors {
+            partitions,
+            fingerprints: earlier.iter().map(|state| fingerprint(state)).collect(),
+            waits,
+        };
+        let within = VECTORS_TIMEOUT + MAX_CHANGE_WAIT * u32::from(waits);
+        let VectorsResponse {
+            mut changed,
+            absent,
+        } = self.call(replica, &call, within).await?;
+        let present = partitions.iter().zip(earlier);
+        let present = present.filter(|(id, _)| !absent.contains(*id));
+        let reports = present.map(|(id, earlier)| {
+            let report = changed.remove(&id);
+            (id, report.map_or(earlier, |it| Arc::new(it.into())))
+        });
+        Ok(reports.collect())
+    }
+}
