@@ -98,7 +98,12 @@ impl World {
     pub(crate) fn export(&mut self, number: usize, since: &Cut) -> Bundle {
         let (now, evictions) = (self.now(number), self.known_evictions(number));
         let node = &mut self.nodes[number];
-        let view = NodeView(&node.state, node.incarnation, node.is_importing());
+        let view = NodeView(
+            &node.state,
+            node.incarnation,
+            node.is_importing(),
+            node.has_space,
+        );
         let membership = BundleMembership {
             reports: node.engine.export_reports(now, &view),
             cut: node.state.cut(),

@@ -8,7 +8,7 @@ use grapevine_crdt::{
     PnCounter, Rank, RequestKey, Seq, Timestamp, Value,
 };
 use grapevine_model::{
-    Checkpoint, Collection, Direction, EntityId, Horizon, counter, remove_checkpoint,
+    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, counter, remove_checkpoint,
 };
 use grapevine_store::Edit;
 use rand::{Rng, RngExt};
@@ -58,6 +58,7 @@ pub(crate) enum Change {
     /// Writes a checkpoint of what the node holds.
     Checkpoint(Arc<Checkpoint>),
     Horizon(Arc<Horizon>),
+    Layout(Arc<Layout>),
     /// Removes a checkpoint or a horizon.
     Forget,
     Value(ValueChange),
@@ -191,6 +192,7 @@ impl Change {
             | Self::Trim
             | Self::Checkpoint(_)
             | Self::Horizon(_)
+            | Self::Layout(_)
             | Self::Forget
             | Self::Value(_)
             | Self::Under(..) => Vec::new(),
@@ -234,6 +236,7 @@ impl Change {
             }
             Self::Checkpoint(retained) => vec![retained.put(edit.dot, edit.time)],
             Self::Horizon(raised) => vec![raised.put(edit.dot, edit.time)],
+            Self::Layout(layout) => vec![layout.to_cell(edit.dot, edit.time)],
             Self::Forget => remove_checkpoint(edit.entity, edit.dot, edit.time),
             Self::Value(change) => change.decide(edit),
             Self::Under(token, change) => change.decide_under(*token, edit),
@@ -278,6 +281,7 @@ impl Change {
             | Self::Trim
             | Self::Checkpoint(_)
             | Self::Horizon(_)
+            | Self::Layout(_)
             | Self::Forget
             | Self::Value(_)
             | Self::Under(..) => None,

@@ -15,12 +15,13 @@ impl World {
         let writes = self.history.partitions.values();
         let ids = writes.flat_map(|writes| writes.entities.keys());
         for id in ids.filter(|id| id.collection() == Collection::Contacts) {
-            let listed = conflicts(&self.entity(0, id));
-            for number in 1..self.nodes.len() {
+            let first = self.replica(id.partition());
+            let listed = conflicts(&self.entity(first, id));
+            for (number, _) in self.replicas(id.partition()) {
                 let other = conflicts(&self.entity(number, id));
                 if other != listed {
                     return Err(format!(
-                        "node {number} lists {other:?} of {id}, node 0 {listed:?}"
+                        "node {number} lists {other:?} of {id}, node {first} {listed:?}"
                     ));
                 }
             }
@@ -39,7 +40,7 @@ impl World {
     fn compare_edits(&self, id: &EntityId, listed: &[Conflict]) -> Result<(), String> {
         let partition = id.partition();
         let written = &self.history.partitions[&partition].entities[id];
-        let entity = self.entity(0, id);
+        let entity = self.entity(self.replica(partition), id);
         for (dot, cells) in written {
             if self.is_lost(partition, *dot) {
                 continue;

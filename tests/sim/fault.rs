@@ -75,6 +75,24 @@ pub(crate) enum Fault {
     ForgetsTooEarly,
     /// A node treats every position as a current one.
     TakesPositionsForNew,
+    /// A node bootstraps from a node that is still bootstrapping.
+    ServesWhileBootstrapping,
+    /// Nodes with different layouts exchange user data.
+    IgnoresLayouts,
+    /// A node releases a partition as soon as its owners report it.
+    ReleasesUnconfirmed,
+    /// An owner confirms a release whenever the vectors are equal.
+    ConfirmsOnlyVectors,
+    /// The writer releases a partition that has changed since its confirmation.
+    ReleasesWithoutRecheck,
+    /// An incarnation bootstraps a partition that it has released.
+    KeepsIncarnation,
+    /// A node collects although an owner lacks the partition.
+    CollectsDuringMoves,
+    /// An evicted store takes part in moves.
+    TrustsEvictedReplicas,
+    /// A bootstrap ends without the horizon of its source.
+    IgnoresHorizons,
 }
 
 impl Fault {
@@ -102,7 +120,15 @@ impl Fault {
             checks_frontier_of_pushes: fault != Some(Self::PushesBelowTheFrontier),
             rejoins_evicted: fault != Some(Self::ReturnsAsAnybody),
             keeps_evicted_apart: fault != Some(Self::MeetsAmongTheEvicted),
-            ..Rules::default()
+            serves_whole_partitions: fault != Some(Self::ServesWhileBootstrapping),
+            compares_layouts: fault != Some(Self::IgnoresLayouts),
+            waits_for_confirmations: fault != Some(Self::ReleasesUnconfirmed),
+            confirms_unclaimed: fault != Some(Self::ConfirmsOnlyVectors),
+            rechecks_releases: fault != Some(Self::ReleasesWithoutRecheck),
+            renews_incarnation: fault != Some(Self::KeepsIncarnation),
+            waits_for_owners: fault != Some(Self::CollectsDuringMoves),
+            excludes_evicted_replicas: fault != Some(Self::TrustsEvictedReplicas),
+            waits_for_horizon: fault != Some(Self::IgnoresHorizons),
         }
     }
 }

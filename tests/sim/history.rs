@@ -34,6 +34,10 @@ pub(crate) struct History {
     pub(crate) seen: BTreeMap<(PartitionId, Dot), WriterContext>,
     /// For each node the greatest timestamp that it gave to a write, in all its incarnations.
     pub(crate) times: BTreeMap<usize, Timestamp>,
+    /// The writes of which some node has collected a cell.
+    pub(crate) collected: BTreeSet<(PartitionId, Dot)>,
+    /// The GC frontiers of released copies.
+    pub(crate) released_frontiers: BTreeMap<PartitionId, VersionVector>,
     /// Writes that were on no disk any more when a node lost a part of its past.
     pub(crate) lost: BTreeSet<(PartitionId, Dot)>,
 }

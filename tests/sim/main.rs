@@ -34,6 +34,7 @@ mod positions;
 mod random;
 mod rules;
 mod settings;
+mod sharding;
 mod stage;
 mod values;
 mod watch;

@@ -191,7 +191,8 @@ impl World {
             let stores = evicted.entry(store_id(*who)).or_default();
             stores.insert(*by);
         }
-        if !evicted.contains_key(&store_id(store)) {
+        self.nodes[number].is_evicted = evicted.contains_key(&store_id(store));
+        if !self.nodes[number].is_evicted {
             self.nodes[number].returned.clear();
         }
         self.feed(
@@ -235,6 +236,7 @@ impl World {
             .any(|(member, _)| *member == incarnation)
         {
             let (store, by) = (self.nodes[victim].store, self.nodes[number].store);
+            self.has_evicted = true;
             if store != by {
                 let id = eviction_id(store, by, self.now_ms);
                 self.write(number, id, Change::Put(store));

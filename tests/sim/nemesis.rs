@@ -24,6 +24,8 @@ impl World {
         let number = self.rng.random_range(0..self.nodes.len());
         let kinds = if self.settings.disturbs { 14 } else { 7 };
         match self.rng.random_range(0..kinds) {
+            6 if self.is_sharded() && self.settings.disturbs => self.lose_disk(number),
+            6 if self.is_sharded() => self.isolate(number),
             6 => self.send_bundle(),
             7 => {
                 let disk = self.nodes[number].disk.clone();
@@ -119,7 +121,7 @@ impl World {
         }
     }
 
-    fn go_back(&mut self, number: usize, disk: Disk) {
+    pub(crate) fn go_back(&mut self, number: usize, disk: Disk) {
         self.print_trace(|| format!("node {number} goes back"));
         self.disturbed = true;
         let (_, had) = self.nodes[number].disk.replay();
@@ -155,7 +157,9 @@ impl World {
             if number != victim && apart && self.rng.random_bool(0.3) {
                 self.remove(number, victim);
             }
-            if number != victim && apart && self.rng.random_bool(0.2) {
+            if number != victim && apart && self.settings.disturbs && self.rng.random_bool(0.2) {
+                // With a layout, stores that evicted each other return as old data.
+                self.disturbed |= self.is_sharded();
                 self.remove(victim, number);
             }
         }

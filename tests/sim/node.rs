@@ -9,8 +9,8 @@ use std::{
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    Claim, CommitRecord, Cut, EditOutcome, EntityId, Issue, Op, Outcome, PartitionId,
-    PartitionState, PartitionSummary, Rejoin, Root,
+    Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Issue, Op, Outcome, PartitionId,
+    PartitionSet, PartitionState, PartitionSummary, Presence, Rejoin, Root, StoredLayout,
 };
 use grapevine_store::{
     Changes, ClockWatch, CommitGroup, MemoryRows, State, StoreError, Table, WriteBatch, indexed,
@@ -80,6 +80,19 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    /// Returns an empty disk on which only these partitions of user data are present.
+    pub(crate) fn new(partitions: PartitionSet) -> Self {
+        let mut disk = Self::default();
+        for partition in PartitionSet::USER.difference(partitions).iter() {
+            let absent = PartitionState {
+                presence: Presence::Absent,
+                ..PartitionState::default()
+            };
+            disk.state.set(partition, absent);
+        }
+        disk
+    }
+
     /// The number of the last group.
     pub(crate) const fn number(&self) -> u64 {
         self.number
@@ -174,10 +187,20 @@ pub(crate) struct Node {
     pub(crate) gives_up_incarnation: bool,
     /// The state of its last checkpoint.
     pub(crate) checkpointed: CheckpointState,
+    /// Whether its engine has been told that its store is evicted.
+    pub(crate) is_evicted: bool,
+    /// Whether its engine is told that the disk has space.
+    pub(crate) has_space: bool,
 }
 
-/// The latest published state, as the engine sees it, and whether a bundle is being imported.
-pub(crate) struct NodeView<'a>(pub(crate) &'a State, pub(crate) ReplicaId, pub(crate) bool);
+/// The latest published state, as the engine sees it, whether a bundle is being imported, and
+/// whether the disk has space.
+pub(crate) struct NodeView<'a>(
+    pub(crate) &'a State,
+    pub(crate) ReplicaId,
+    pub(crate) bool,
+    pub(crate) bool,
+);
 
 impl View for NodeView<'_> {
     fn root(&self) -> Root {
@@ -199,10 +222,22 @@ impl View for NodeView<'_> {
     fn is_importing(&self) -> bool {
         self.2
     }
+
+    fn layout(&self) -> Option<&std::sync::Arc<StoredLayout>> {
+        self.0.layout()
+    }
+
+    fn inventory(&self) -> Inventory {
+        self.0.inventory()
+    }
+
+    fn has_space(&self) -> bool {
+        self.3
+    }
 }
 
 impl Node {
-    pub(crate) fn new(incarnation: ReplicaId, store: u32, engine: Engine) -> Self {
+    pub(crate) fn new(incarnation: ReplicaId, store: u32, engine: Engine, disk: Disk) -> Self {
         Self {
             incarnation,
             store,
@@ -210,8 +245,8 @@ impl Node {
             up: true,
             engine,
             rows: MemoryRows::default(),
-            state: State::default(),
-            disk: Disk::default(),
+            state: disk.state.clone(),
+            disk,
             machine: None,
             copy: None,
             jobs: VecDeque::new(),
@@ -229,6 +264,8 @@ impl Node {
             returned: BTreeSet::new(),
             gives_up_incarnation: false,
             checkpointed: CheckpointState::default(),
+            is_evicted: false,
+            has_space: true,
         }
     }
 
@@ -247,6 +284,7 @@ impl Node {
         let jobs: Vec<Job> = self.jobs.drain(..size).collect();
         for job in jobs {
             match job {
+                Job::Write(id, _) if write_batch.entity(&id).is_err() => {}
                 Job::Write(id, change) => {
                     let vector = write_batch.state().partition(id.partition()).vector.clone();
                     let mut seen = WriterContext::default();
@@ -304,13 +342,7 @@ impl Node {
                     } else {
                         write_batch.apply_as(op, announced, || self.incarnation)
                     };
-                    completions.push(match outcome {
-                        Err(StoreError::BelowFrontier { .. }) => Completion::Refused(ticket),
-                        outcome => {
-                            let outcome = outcome.expect("rows in memory can be read");
-                            Completion::Applied(ticket, outcome)
-                        }
-                    });
+                    completions.push(applied(ticket, outcome));
                 }
                 Job::Import(op, announced) => {
                     import(&mut write_batch, op, announced, self.incarnation);
@@ -342,7 +374,12 @@ impl Node {
     }
 
     pub(crate) fn view(&self) -> NodeView<'_> {
-        NodeView(&self.state, self.incarnation, self.is_importing())
+        NodeView(
+            &self.state,
+            self.incarnation,
+            self.is_importing(),
+            self.has_space,
+        )
     }
 
     pub(crate) fn is_importing(&self) -> bool {
@@ -405,6 +442,7 @@ impl Node {
         self.jobs.clear();
         self.sees.clear();
         self.returned.clear();
+        self.is_evicted = false;
     }
 
     /// Begins a new incarnation on the old disk.
@@ -424,6 +462,9 @@ impl Node {
     /// Publishes the state on the disk.
     pub(crate) fn read_disk(&mut self, fault: Option<Fault>) {
         self.opened += 1;
+        if self.state.layout().is_some() {
+            self.checkpointed = CheckpointState::default();
+        }
         let (rows, replayed) = self.disk.replay();
         self.rows = rows;
         let mut state = State::default();
@@ -439,6 +480,15 @@ impl Node {
             state.set(partition, restored);
         }
         self.state = state;
+    }
+}
+
+fn applied(ticket: Ticket, outcome: Result<Outcome, StoreError>) -> Completion {
+    match outcome {
+        Err(StoreError::BelowFrontier { .. } | StoreError::NotReplica(_)) => {
+            Completion::Refused(ticket)
+        }
+        outcome => Completion::Applied(ticket, outcome.expect("rows in memory can be read")),
     }
 }
 

@@ -9,7 +9,6 @@ use std::{
 
 use grapevine_crdt::{Dot, Entity, FieldCell, PnCounter, Value};
 use grapevine_model::{Collection, EntityId, PartitionId};
-use grapevine_store::read_entity;
 
 use crate::{
     counts::CounterState,
@@ -120,7 +119,7 @@ impl World {
         if !self.history.lost.contains(&(partition, dot)) {
             return false;
         }
-        let node = &self.nodes[0];
+        let node = &self.nodes[self.replica(partition)];
         let covered = node.state.partition(partition).vector.covers(dot);
         !covered
             && !PartitionContents::from_rows(&node.rows, partition)
@@ -138,7 +137,7 @@ impl World {
         let expected = self.expected(partition);
         let nothing = Writes::default();
         let writes = self.history.partitions.get(&partition).unwrap_or(&nothing);
-        for (number, node) in self.nodes.iter().enumerate() {
+        for (number, node) in self.replicas(partition) {
             let at = |what: &str| format!("node {number}, partition {partition}: {what}");
             let stored = PartitionContents::from_rows(&node.rows, partition);
             let ids: BTreeSet<&EntityId> = expected.keys().chain(stored.entities.keys()).collect();
@@ -184,6 +183,10 @@ impl World {
     }
 
     fn compare_digests(&self) -> Result<(), String> {
+        if self.is_sharded() {
+            let agree = self.shards_converged().then_some(());
+            return agree.ok_or_else(|| "the replicas differ".to_owned());
+        }
         for (number, node) in self.nodes.iter().enumerate() {
             if node.state.root() != self.nodes[0].state.root() {
                 return Err(format!("node {number} has another root digest than node 0"));
@@ -233,8 +236,7 @@ impl World {
             if lost {
                 continue;
             }
-            let stored = read_entity(&self.nodes[0].rows, id).expect("rows in memory can be read");
-            let entity = stored.unwrap_or_default();
+            let entity = self.entity(self.replica(partition), id);
             let is = CounterState {
                 value: PnCounter::new(&entity).value(),
                 visible: entity.is_visible(),

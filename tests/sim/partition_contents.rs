@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, VersionVector};
-use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId, PartitionState};
+use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId, PartitionState, Presence};
 use grapevine_store::{MemoryRows, Rows, Table, entity_hash, read_entity};
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -55,6 +55,9 @@ impl PartitionContents {
 
     /// Checks that `state` matches these rows.
     pub(crate) fn check_state(&self, state: &PartitionState) -> Result<(), String> {
+        if state.presence == Presence::Deleting {
+            return Ok(());
+        }
         if self.log != self.dots() {
             return Err(format!(
                 "the log {:?} differs from the held dots {:?}",

@@ -57,6 +57,9 @@ impl World {
         if !self.nodes[number].up {
             return;
         }
+        if self.is_sharded() {
+            return self.raise_horizon(number);
+        }
         self.publish_checkpoint(number);
         let checkpoints = self.nodes[number]
             .state
@@ -87,6 +90,35 @@ impl World {
         }
         if let Some(raised) = due.horizon {
             self.write(number, ours, Change::Horizon(Arc::new(raised)));
+        }
+    }
+
+    /// With a layout, no client has a position. So a node raises the horizon to what it has. It also
+    /// replaces a checkpoint, so that this partition has garbage too.
+    fn raise_horizon(&mut self, number: usize) {
+        let (mut horizon, unix_ms) = (self.horizon(number), self.true_ms());
+        let node = &mut self.nodes[number];
+        let has_risen = horizon != node.checkpointed.horizon;
+        node.checkpointed.horizon = horizon.clone();
+        let vectors =
+            PartitionId::user_partitions().map(|id| (id, &node.state.partition(id).vector));
+        let (ours, origin) = (Cut::from_vectors(vectors), Origin::from(node.incarnation));
+        if node.layout_id().is_some() && !horizon.cut.includes(&ours) {
+            horizon.cut.join(&ours);
+            let id = Checkpoint::id(origin, CheckpointKey { group: 0, unix_ms });
+            if let Some(last) = node.checkpointed.last.replace(id.clone()) {
+                self.write(number, last, Change::Forget);
+            }
+            let checkpoint = Checkpoint::new(&Cut::default(), |_| false);
+            self.write(number, id, Change::Checkpoint(Arc::new(checkpoint)));
+            self.write(
+                number,
+                Horizon::id(origin),
+                Change::Horizon(Arc::new(horizon)),
+            );
+        }
+        if has_risen {
+            self.feed(number, Event::HorizonAdvanced);
         }
     }
 

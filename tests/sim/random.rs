@@ -26,9 +26,12 @@ const MAX_PRINTED_CHARS: usize = 400;
 /// minute and a half.
 const MAX_HEALING_MS: u64 = 180_000;
 /// The longest time until the nodes also know that they agree.
-const MAX_ASKING_MS: u64 = 2_000;
+pub(crate) const MAX_ASKING_MS: u64 = 2_000;
 /// The longest time after that until all garbage is collected.
 const MAX_COLLECTING_MS: u64 = 60_000;
+
+/// Runs one seed, and returns the time until all nodes agreed.
+type Run = fn(u64) -> Result<u64, String>;
 
 /// Runs one seed to its end. Returns the time until all nodes agreed, in milliseconds.
 fn run(seed: u64) -> Result<u64, String> {
@@ -66,12 +69,7 @@ pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     // Garbage collection goes on in the meantime.
     while !world.converged() && world.step(converged_ms + MAX_ASKING_MS) {}
     world.check(&Observation::Everything);
-    if let Some((invariant, what)) = world.violations.first() {
-        return Err(format!("invariant {invariant:?}: {what}"));
-    }
-    if let Some(error_message) = world.errors.first() {
-        return Err(error_message.clone());
-    }
+    world.first_failure()?;
     if !world.converged() {
         return Err(format!(
             "no agreement after {MAX_HEALING_MS} ms: {}",
@@ -93,7 +91,7 @@ pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
 }
 
 /// Collects all garbage, and checks that the shown data stays the same.
-fn collect_all(world: &mut World) -> Result<(), String> {
+pub(crate) fn collect_all(world: &mut World) -> Result<(), String> {
     let until_ms = world.now_ms + MAX_COLLECTING_MS;
     while world.compare_garbage().is_err() && world.now_ms < until_ms {
         let next_ms = world.now_ms + 500;
@@ -101,12 +99,7 @@ fn collect_all(world: &mut World) -> Result<(), String> {
         world.now_ms = next_ms;
     }
     world.check(&Observation::Everything);
-    if let Some((invariant, what)) = world.violations.first() {
-        return Err(format!("invariant {invariant:?}: {what}"));
-    }
-    if let Some(error_message) = world.errors.first() {
-        return Err(error_message.clone());
-    }
+    world.first_failure()?;
     world.compare_garbage()?;
     world.compare()
 }
@@ -128,7 +121,7 @@ fn number(name: &str) -> Option<u64> {
 
 /// Runs seeds on one thread for each core. Returns the messages of the failed seeds, and the
 /// longest time until all nodes agreed.
-fn run_all(first: u64, count: u64) -> (BTreeMap<u64, String>, u64) {
+fn run_all(run: Run, first: u64, count: u64) -> (BTreeMap<u64, String>, u64) {
     let next = AtomicU64::new(first);
     let slowest_ms = AtomicU64::new(0);
     let failures = Mutex::new(BTreeMap::new());
@@ -176,19 +169,24 @@ fn run_all(first: u64, count: u64) -> (BTreeMap<u64, String>, u64) {
 
 #[test]
 fn all_nodes_end_with_exactly_the_durable_writes() {
+    assert_seeds_pass(run, DEFAULT_SEEDS, "all_nodes_end");
+}
+
+/// Runs the seeds that the environment names. `test` is the filter that repeats a failed one.
+pub(crate) fn assert_seeds_pass(run: Run, default_seeds: u64, test: &str) {
     let (first, count) = match number("SEED") {
         Some(seed) => (seed, 1),
         None => (
             number("FROM").unwrap_or(0),
-            number("SEEDS").unwrap_or(DEFAULT_SEEDS),
+            number("SEEDS").unwrap_or(default_seeds),
         ),
     };
     let begun = Instant::now();
-    let (failures, slowest_ms) = run_all(first, count);
+    let (failures, slowest_ms) = run_all(run, first, count);
     let message: Vec<String> = failures
         .iter()
         .map(|(seed, what)| {
-            format!("{what}\nrepeat it with: SEED={seed} cargo test --test sim random")
+            format!("{what}\nrepeat it with: SEED={seed} cargo test --test sim {test}")
         })
         .collect();
     assert!(failures.is_empty(), "{}", message.join("\n\n"));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use grapevine_model::PartitionSet;
 use grapevine_store::DeltaBudget;
 use grapevine_sync::engine::{EngineConfig, Rules};
 use rand::{Rng, RngExt};
@@ -32,6 +33,8 @@ pub(crate) struct Settings {
     /// The pairs of nodes that never have a connection, the smaller number first. The other links
     /// connect all nodes.
     pub(crate) missing_links: BTreeSet<(usize, usize)>,
+    /// The partitions of user data. With only some of them, the operator applies layouts.
+    pub(crate) partitions: PartitionSet,
     /// The number of offline clients.
     pub(crate) offline_clients: usize,
     /// Whether nodes keep a member list and collect garbage.
@@ -65,6 +68,7 @@ impl Settings {
             reorders: chaos,
             bandwidth: (rng.random_bool(0.3)).then(|| rng.random_range(16_000..=250_000)),
             missing_links,
+            partitions: PartitionSet::USER,
             offline_clients: rng.random_range(0..=3),
             collects: true,
             disturbs: rng.random_bool(0.5),
@@ -107,6 +111,7 @@ impl Settings {
             reorders: false,
             bandwidth: None,
             missing_links: BTreeSet::new(),
+            partitions: PartitionSet::USER,
             offline_clients: 0,
             collects: false,
             disturbs: false,

@@ -160,6 +160,7 @@ impl World {
         node.behind_ms = now_ms - monotonic_ms;
         node.engine = engine;
         node.returned.clear();
+        node.is_evicted = false;
         node.rolled_back = true;
     }
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use grapevine_crdt::{CausalContext, ReplicaId};
-use grapevine_model::{CellName, Claim, Collection, EntityId, Frontier, Op, Rejoin};
+use grapevine_model::{CellName, Claim, Collection, EntityId, Frontier, Op, PartitionSet, Rejoin};
 use grapevine_store::{compare_listing, read_delta, read_entities, read_listing, read_state};
 use grapevine_sync::{
     Message,
@@ -26,7 +26,7 @@ use crate::{
     invariants::{Invariant, Observation},
     member_list::store_id,
     network::{Network, Packet},
-    node::{Completion, Job, Node, NodeView},
+    node::{Completion, Disk, Job, Node, NodeView},
     offline_client::OfflineClient,
     partition_contents::PartitionContents,
     settings::Settings,
@@ -59,12 +59,15 @@ pub(crate) enum SimEvent {
     Imports(usize, Arc<Bundle>),
     Dial,
     Nemesis,
+    /// The operator applies a layout through a node.
+    Rebalance(usize),
     Restart(usize),
     /// A node replaces this incarnation by a new one.
     Renews(usize, ReplicaId),
     Join,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub(crate) struct World {
     pub(crate) settings: Settings,
     pub(crate) fault: Option<Fault>,
@@ -79,6 +82,8 @@ pub(crate) struct World {
     /// garbage without the other. Then, until the last fault is over, a member may have collected
     /// what another still holds, and repair must follow. An eviction alone does not set this.
     pub(crate) disturbed: bool,
+    /// Whether any node has evicted another.
+    pub(crate) has_evicted: bool,
     /// Whether clients write and faults happen.
     pub(crate) chaos: bool,
     pub(crate) checked: Vec<Invariant>,
@@ -116,6 +121,7 @@ impl World {
             owners: BTreeMap::new(),
             history: History::default(),
             disturbed: false,
+            has_evicted: false,
             chaos: true,
             checked: Invariant::ALL.to_vec(),
             violations: Vec::new(),
@@ -133,7 +139,12 @@ impl World {
             let incarnation = world.mint(number);
             let store = u32::try_from(number).expect("few nodes");
             let engine = world.engine(store);
-            world.nodes.push(Node::new(incarnation, store, engine));
+            world.nodes.push(Node::new(
+                incarnation,
+                store,
+                engine,
+                Disk::new(world.settings.partitions),
+            ));
         }
         world
     }
@@ -203,6 +214,14 @@ impl World {
         !self.violations.is_empty() || !self.errors.is_empty()
     }
 
+    /// Returns the first violation or complaint as an error.
+    pub(crate) fn first_failure(&self) -> Result<(), String> {
+        if let Some((invariant, what)) = self.violations.first() {
+            return Err(format!("invariant {invariant:?}: {what}"));
+        }
+        self.errors.first().cloned().map_or(Ok(()), Err)
+    }
+
     /// For directed schedules: runs the first event that `choose` accepts, whatever its time.
     /// Returns false if there is none.
     pub(crate) fn pick(&mut self, choose: impl Fn(&SimEvent) -> bool) -> bool {
@@ -238,6 +257,7 @@ impl World {
             | SimEvent::Imports(..)
             | SimEvent::Dial
             | SimEvent::Nemesis
+            | SimEvent::Rebalance(_)
             | SimEvent::Restart(_)
             | SimEvent::Renews(..)
             | SimEvent::Join => true,
@@ -282,6 +302,7 @@ impl World {
             }
             SimEvent::Dial => self.dial(),
             SimEvent::Nemesis => self.nemesis(),
+            SimEvent::Rebalance(number) => self.rebalance(number, PartitionSet::EMPTY),
             SimEvent::Restart(number) => self.restart(number),
             SimEvent::Renews(number, incarnation) => {
                 if self.incarnations(number, incarnation) {
@@ -326,12 +347,23 @@ impl World {
             eprintln!("{:>6} node {number} <- {event:?}", self.now_ms);
         }
         let mut commands = Vec::new();
-        let view = NodeView(&node.state, node.incarnation, node.is_importing());
+        let view = NodeView(
+            &node.state,
+            node.incarnation,
+            node.is_importing(),
+            node.has_space,
+        );
         node.engine
             .step(now, event, &view, &mut self.rng, &mut commands);
         for command in commands {
             if self.trace {
                 eprintln!("{:>6} node {number} -> {command:?}", self.now_ms);
+            }
+            if self.is_sharded() {
+                self.check(&Observation::Commanded {
+                    node: number,
+                    command: &command,
+                });
             }
             self.execute(number, command);
         }
@@ -343,7 +375,11 @@ impl World {
         }
         let number = self.rng.random_range(0..self.nodes.len());
         let (id, change) = client::draw(&mut self.rng);
-        self.write(number, id, change);
+        if self.is_sharded() {
+            self.write_on_a_replica(number, id, change);
+        } else {
+            self.write(number, id, change);
+        }
         let next = self.rng.random_range(1..=self.settings.write_period_ms);
         self.after(next, SimEvent::Client);
     }
@@ -362,8 +398,9 @@ impl World {
         self.offline_clients_are_done()
             && self.nodes.iter().all(|node| {
                 let idle = node.jobs.is_empty() && node.staged.is_none();
-                node.up && idle && node.state.root() == root
+                node.up && idle && (self.is_sharded() || node.state.root() == root)
             })
+            && (!self.is_sharded() || self.shards_converged())
     }
 
     /// Every node asks all members for a new report.
@@ -382,9 +419,9 @@ impl World {
             let peers = node.engine.peers(&view, self.now(number));
             let up: Vec<_> = peers.iter().filter(|it| it.is_reachable()).collect();
             up.len() + 1 == self.nodes.len()
-                && up
-                    .iter()
-                    .all(|peer| peer.agrees && peer.backlog == Some(Backlog::default()))
+                && up.iter().all(|peer| {
+                    peer.agrees && peer.replicas_agree && peer.backlog == Some(Backlog::default())
+                })
         })
     }
 }

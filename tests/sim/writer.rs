@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Entity, FieldCell, Timestamp};
-use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId};
+use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId, Transition};
 use grapevine_store::{Changes, CommitGroup, MemoryRows, State, Table, WriteBatch, read_entity};
 use grapevine_sync::engine::Event;
 use rand::RngExt;
@@ -196,6 +196,7 @@ impl World {
         let watched = self.watched_at(number);
         self.nodes[number].publish(group.clone(), changes);
         self.print_watched(number, &watched, &group);
+        self.remember_dropped(number, &before, &group);
         self.check(&Observation::Published {
             node: number,
             before: &before,
@@ -288,6 +289,24 @@ impl World {
         }
         if let Some(greatest) = greatest {
             self.history.times.insert(number, greatest);
+        }
+    }
+
+    /// Records what the collections and the releases of a group have dropped.
+    fn remember_dropped(&mut self, number: usize, before: &PriorState, group: &CommitGroup) {
+        for op in &group.ops {
+            if let Claim::Transition(Transition::Release(_)) = op.claim {
+                let released = self.history.released_frontiers.entry(op.partition);
+                let frontier = &before.state.partition(op.partition).frontier;
+                released.or_default().join(&frontier.vector);
+            }
+            if let (Claim::Collect { ids, .. }, 1) = (&op.claim, group.ops.len()) {
+                for id in ids {
+                    let gone = &before.entities[id].dots() - &self.entity(number, id).dots();
+                    (self.history.collected)
+                        .extend(gone.into_iter().map(|dot| (op.partition, dot)));
+                }
+            }
         }
     }
 

@@ -96,6 +96,7 @@ fn read_page(
     damaged: &mut Vec<EntityId>,
 ) -> anyhow::Result<Frame> {
     let snapshot = shared.store.snapshot();
+    snapshot.require(request.partition().into())?;
     let message = read(&snapshot, request, damaged)?;
     Ok(Frame::encode(&message)?)
 }

@@ -19,6 +19,19 @@ pub enum Request {
     Cells(FetchRequest),
 }
 
+impl Request {
+    /// Returns the partition to read.
+    #[must_use]
+    pub const fn partition(&self) -> PartitionId {
+        match self {
+            Self::Page(request) => request.partition,
+            Self::State(request) => request.partition,
+            Self::List(request) => request.partition,
+            Self::Cells(request) => request.partition,
+        }
+    }
+}
+
 /// A request for a page of a delta.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullRequest {

@@ -12,7 +12,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     }
     for (number, partition) in to_check(world, observed) {
         let ours = world.nodes[number].state.partition(partition).summary();
-        for (other, node) in world.nodes.iter().enumerate() {
+        let replicas = world.replicas(partition);
+        for (other, node) in replicas.filter(|_| world.nodes[number].has(partition)) {
             let theirs = node.state.partition(partition).summary();
             let comparable = !ours.open && !theirs.open && ours.vector_hash == theirs.vector_hash;
             if comparable && ours.digest != theirs.digest {

@@ -1,7 +1,7 @@
 //! Invariant 6: a write is durable before clients or peers hear of it, and everything that was
 //! shown survives a crash.
 
-use grapevine_model::PartitionState;
+use grapevine_model::{PartitionState, Presence};
 
 use super::Observation;
 use crate::{partition_contents::PartitionContents, world::World};
@@ -45,6 +45,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
         }
         Observation::DecidedEdit { .. }
         | Observation::Durable { .. }
+        | Observation::Commanded { .. }
         | Observation::Published { .. }
         | Observation::Served { .. }
         | Observation::Everything => {}
@@ -53,9 +54,9 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
 }
 
 /// Checks that everything that was shown before a crash is there after it. One more group may be
-/// there.
+/// there, also a release.
 fn survives(published: &PartitionState, restored: &PartitionState) -> Result<(), String> {
-    if !restored.vector.includes(&published.vector) {
+    if restored.presence == Presence::Present && !restored.vector.includes(&published.vector) {
         return Err(format!(
             "{:?} was shown, {:?} came back",
             published.vector, restored.vector

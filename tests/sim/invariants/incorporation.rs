@@ -81,7 +81,8 @@ fn check_partition(world: &World, number: usize, partition: PartitionId) -> Resu
 
 /// Everything that some node has collected: every member had received it.
 fn collected_anywhere(world: &World, partition: PartitionId) -> VersionVector {
-    let mut frontier = VersionVector::default();
+    let released = world.history.released_frontiers.get(&partition);
+    let mut frontier = released.cloned().unwrap_or_default();
     for node in &world.nodes {
         frontier.join(&node.state.partition(partition).frontier.vector);
     }

@@ -2,7 +2,7 @@
 //! step.
 //!
 //! Each file has one check, and a test that breaks the behaviour on purpose and sees the check
-//! fail.
+//! fail. The checks of the moves of partitions share the file `moves`.
 
 mod atomicity;
 mod digests;
@@ -12,6 +12,7 @@ mod exact_delta;
 mod gc;
 mod incorporation;
 mod join;
+mod moves;
 mod offline_edit;
 mod rejoin;
 mod time;
@@ -19,7 +20,7 @@ mod time;
 use grapevine_crdt::Dot;
 use grapevine_model::{CommitRecord, DeltaPage, PartitionId};
 use grapevine_store::{CommitGroup, State};
-use grapevine_sync::engine::PullRequest;
+use grapevine_sync::engine::{Command, PullRequest};
 
 use crate::{offline_client::DecidedEdit, world::World, writer::PriorState};
 
@@ -54,6 +55,8 @@ pub(crate) enum Observation<'a> {
         node: usize,
         decided: &'a DecidedEdit,
     },
+    /// The engine of a node in a sharded world has given a command.
+    Commanded { node: usize, command: &'a Command },
     /// A full check of all nodes.
     Everything,
 }
@@ -72,10 +75,19 @@ pub(crate) enum Invariant {
     Rejoin = 9,
     Digests = 10,
     OfflineEdit = 11,
+    WholePartitions = 13,
+    SameLayout = 14,
+    Confirmation = 15,
+    UnclaimedCells = 16,
+    Recheck = 17,
+    NewIncarnation = 18,
+    Owners = 19,
+    Evicted = 20,
+    Horizon = 21,
 }
 
 impl Invariant {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Incorporation,
         Self::Dots,
         Self::Together,
@@ -87,6 +99,15 @@ impl Invariant {
         Self::Rejoin,
         Self::Digests,
         Self::OfflineEdit,
+        Self::WholePartitions,
+        Self::SameLayout,
+        Self::Confirmation,
+        Self::UnclaimedCells,
+        Self::Recheck,
+        Self::NewIncarnation,
+        Self::Owners,
+        Self::Evicted,
+        Self::Horizon,
     ];
 
     pub(crate) fn check(self, world: &World, observed: &Observation<'_>) -> Result<(), String> {
@@ -102,6 +123,15 @@ impl Invariant {
             Self::Rejoin => rejoin::check(world, observed),
             Self::Digests => digests::check(world, observed),
             Self::OfflineEdit => offline_edit::check(world, observed),
+            Self::WholePartitions => moves::whole_partitions(world, observed),
+            Self::SameLayout => moves::same_layout(world, observed),
+            Self::Confirmation => moves::confirmation(world, observed),
+            Self::UnclaimedCells => moves::unclaimed_cells(world, observed),
+            Self::Recheck => moves::recheck(world, observed),
+            Self::NewIncarnation => moves::new_incarnation(world, observed),
+            Self::Owners => moves::owners(world, observed),
+            Self::Evicted => moves::evicted(world, observed),
+            Self::Horizon => moves::horizon(world, observed),
         }
     }
 }
@@ -125,6 +155,7 @@ fn to_check(world: &World, observed: &Observation<'_>) -> Vec<(usize, PartitionI
         Observation::Durable { .. }
         | Observation::Acknowledged { .. }
         | Observation::Pushed { .. }
+        | Observation::Commanded { .. }
         | Observation::Served { .. }
         | Observation::Restarted { .. }
         | Observation::DecidedEdit { .. } => Vec::new(),

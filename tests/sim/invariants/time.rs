@@ -14,6 +14,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
         }
         Observation::Acknowledged { .. }
         | Observation::Pushed { .. }
+        | Observation::Commanded { .. }
         | Observation::Served { .. }
         | Observation::Restarted { .. }
         | Observation::DecidedEdit { .. }

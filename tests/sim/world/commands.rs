@@ -148,6 +148,10 @@ impl World {
 
     pub(super) fn serve_request(&mut self, number: usize, peer: ReplicaId, request: Request) {
         let node = &self.nodes[number];
+        // A snapshot refuses a partition that was released since the request.
+        if !node.has(request.partition()) {
+            return;
+        }
         let (rows, clock) = (&node.rows, node.state.clock());
         let budget = self.settings.budget;
         let readable = "rows in memory can be read";
