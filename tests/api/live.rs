@@ -192,7 +192,7 @@ async fn a_stream_continues_after_an_event_that_the_url_names() {
 
 #[tokio::test]
 async fn an_idle_stream_sends_heartbeats() {
-    let set = |options: &mut ServiceOptions| options.heartbeat = Duration::from_millis(50);
+    let set = |options: &mut ServiceOptions| options.heartbeat = Duration::from_millis(100);
     let server = TestServer::start_set(|_| {}, |_| {}, set).await;
     let mut topic = stream(&server, "/v1/topics/quiet/stream", None).await;
     let mut watch = stream(&server, "/v1/watch", None).await;

@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::support::{
     responses::{etag, expect_problem, send},
     server::{TOKEN_WAIT, TestServer},
+    shards::is_sharded_run,
 };
 
 pub(crate) const HEADER: &str = "grapevine-token";
@@ -30,6 +31,25 @@ fn token_of_unknown_writes(incarnations: u8, partitions: usize) -> SessionToken 
         }
     }
     token
+}
+
+/// Returns a token for which every read of [`READS`] must wait. With a layout, a read waits only for
+/// its own partitions.
+fn token_of_a_missing_write() -> String {
+    let mut token = token_of_unknown_writes(1, 1);
+    if is_sharded_run() {
+        let unknown = Dot::new(ReplicaId::from_bytes([0; 16]), Seq::new(1));
+        for key in ["a", "ada", "visits"] {
+            let id = EntityId::new(Collection::Kv, key).expect("a valid key");
+            token.insert(id.partition(), unknown);
+        }
+    }
+    token.to_text()
+}
+
+/// Checks that the node has asked its peers at least so often. Real nodes do not count that.
+fn assert_asked_peers(server: &TestServer, times: usize) {
+    assert!(is_sharded_run() || server.cluster.peer_requests.load(Ordering::SeqCst) >= times);
 }
 
 const READS: [&str; 10] = [
@@ -92,7 +112,7 @@ async fn every_write_returns_a_session_token_that_its_node_accepts_at_once() {
 #[tokio::test]
 async fn a_read_of_a_write_that_never_arrives_is_refused_after_the_wait() {
     let server = TestServer::start().await;
-    let behind = token_of_unknown_writes(1, 1).to_text();
+    let behind = token_of_a_missing_write();
     for path in READS {
         for method in ["GET", "HEAD"] {
             let began = Instant::now();
@@ -103,7 +123,7 @@ async fn a_read_of_a_write_that_never_arrives_is_refused_after_the_wait() {
             assert!(began.elapsed() >= TOKEN_WAIT);
         }
     }
-    assert!(server.cluster.peer_requests.load(Ordering::SeqCst) >= READS.len());
+    assert_asked_peers(&server, READS.len());
     let read = server.request("GET", "/v1/kv/a").header(HEADER, &behind);
     let problem = expect_problem(send(read).await, 503, Some("Grapevine-Token")).await;
     assert_eq!(problem["type"], "urn:problem-type:grapevine:behind");
@@ -141,8 +161,8 @@ async fn a_session_token_grows_with_every_write_and_keeps_the_earlier_ones() {
         .header(HEADER, elsewhere.to_text());
     let put = send(put.body("1")).await;
     let joined = SessionToken::from_text(&token(&put)).expect("a token");
-    let state = server.store.snapshot();
-    let vector = |partition| &state.state().partition(partition).vector;
+    let vectors = server.vectors();
+    let vector = |partition: PartitionId| &vectors[partition.index()];
     assert_eq!(joined.lacking(vector), 6, "the writes of other nodes");
     let mut own = joined;
     own.forget(vector);
@@ -159,7 +179,7 @@ async fn conditional_reads_work_with_a_session_token() {
         send(read.header("if-none-match", tag).header(HEADER, token))
     };
     assert_eq!(read(&tag, &token).await.status().as_u16(), 304);
-    let behind = token_of_unknown_writes(1, 1).to_text();
+    let behind = token_of_a_missing_write();
     assert_eq!(read(&tag, &behind).await.status().as_u16(), 503);
 }
 
@@ -268,7 +288,7 @@ async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing(
         assert_eq!(problem["type"], "urn:problem-type:grapevine:behind");
     }
     assert_eq!(server.vectors(), before);
-    assert!(server.cluster.peer_requests.load(Ordering::SeqCst) > 0);
+    assert_asked_peers(&server, 1);
 }
 
 #[tokio::test]
