@@ -6,7 +6,9 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
+use futures_util::{
+    FutureExt as _, StreamExt as _, future::try_join_all, stream::FuturesUnordered,
+};
 use grapevine_api::WriteConcern;
 use grapevine_crdt::VersionVector;
 use grapevine_model::{PartitionId, PartitionSet};
@@ -204,6 +206,10 @@ impl Service {
                 () = sleep_until(deadline.min(Instant::now() + RETRY_AFTER)) => {}
             }
             if Instant::now() >= deadline {
+                // On a busy node, confirmations may be ready and not counted yet.
+                while let Some(Some((store, confirmed))) = calls.next().now_or_never() {
+                    tally.add(store, confirmed);
+                }
                 return tally.fewest();
             }
         }
