@@ -5,7 +5,7 @@ use grapevine_model::SessionToken;
 use reqwest::Response;
 use serde_json::{Value, json};
 
-use super::failover::{Api, Cluster, MANY, succeed};
+use super::failover::{Api, Cluster, MANY, succeed, unless_unavailable};
 use crate::{
     mirror::client::Endpoint,
     support::responses::{body, expect, send, token},
@@ -48,7 +48,11 @@ async fn a_replica_without_the_writes_of_a_session_refuses_it_and_keeps_their_or
             }
         }
     }
-    expect(send(gateway.request("GET", KEY)).await, 404).await;
+    expect(
+        unless_unavailable(|| gateway.request("GET", KEY)).await,
+        404,
+    )
+    .await;
 
     cluster.restart(0).await;
     let backup = cluster.api(cluster.replica(1));
@@ -152,7 +156,8 @@ async fn no_field_vanishes_when_holders_take_turns_through_different_nodes() {
     let late = late
         .header("grapevine-fencing-token", fence)
         .json(&json!({"count": 0}));
-    expect(send(late).await, 409).await;
+    let late = || late.try_clone().expect("the body is in memory");
+    expect(unless_unavailable(late).await, 409).await;
     cluster.close().await;
 }
 
