@@ -79,10 +79,11 @@ impl Rebalance {
 
 /// Makes the only node of `client` give away its partitions, if the cluster has a layout.
 pub(super) async fn hand_over(client: &Client) -> anyhow::Result<()> {
-    let is_empty = |layout: &ClusterLayout| {
-        let mut local = layout.members.iter().filter(|member| member.local);
-        local.all(|member| member.has.is_empty())
+    let local = |layout: &ClusterLayout, holds: fn(&MemberPartitions) -> bool| {
+        layout.members.iter().any(|it| it.local && holds(it))
     };
+    let is_empty = |layout: &ClusterLayout| local(layout, |it| it.has.is_empty());
+    let is_owner = |layout: &ClusterLayout| local(layout, |it| !it.owns.is_empty());
     let layout = client.cluster().layout().await?;
     if layout.sharding.is_none() || is_empty(&layout) {
         return Ok(());
@@ -92,7 +93,11 @@ pub(super) async fn hand_over(client: &Client) -> anyhow::Result<()> {
         Err(ClientError::Problem(problem)) if problem.kind == Some(ProblemKind::NotConverged) => {}
         result => result?,
     }
-    follow(client, is_empty).await
+    follow(client, |layout| is_empty(layout) || is_owner(layout)).await?;
+    if is_owner(&client.cluster().layout().await?) {
+        bail!("another rebalance gave the node partitions again; let one node leave at a time");
+    }
+    Ok(())
 }
 
 /// Shows a progress bar until the layout `is_done`.

@@ -61,7 +61,7 @@ impl Call for CapacityCall {
         let present = service.store.snapshot().state().present();
         Ok(Capacity {
             present: present.intersection(PartitionSet::USER),
-            layout: service.stored_layout()?.map(|(id, _)| id),
+            layout: service.stored_layout().map(|stored| stored.id),
             row_bytes: service.cluster.partition_bytes(),
             total_bytes: service.store.capacity_bytes(),
             write_fault: service.store.write_fault(),

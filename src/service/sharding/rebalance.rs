@@ -3,13 +3,13 @@
 //! Invariants: a refused rebalance writes nothing. Every member responds before a layout is stored,
 //! so a partition counts as lost only if no member has it.
 
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_api::{MemberMoves, RebalanceBody, RebalancePlan};
 use grapevine_cluster::{Member, MemberList, Route};
 use grapevine_model::{
-    Layout, LayoutId, LayoutMember, PartitionId, PartitionSet, PlacementError, Role,
+    Layout, LayoutMember, PartitionId, PartitionSet, PlacementError, Role, StoredLayout,
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use uuid::Uuid;
@@ -57,8 +57,13 @@ impl Service {
         }
         let mut commits = self.store.changes();
         loop {
-            let present = self.store.snapshot().state().present();
-            let remaining = present.intersection(PartitionSet::USER).len();
+            let snapshot = self.store.snapshot();
+            let present = snapshot.state().present().intersection(PartitionSet::USER);
+            // Another rebalance may have made this node an owner again.
+            let stored = snapshot.state().layout();
+            let owned = stored.map(|it| it.layout.partitions_of(map.local));
+            let remaining = present.union(owned.unwrap_or_default()).len();
+            drop(snapshot);
             if remaining == 0 {
                 return Ok(());
             }
@@ -101,7 +106,7 @@ impl Service {
         {
             member.weight = 0;
         }
-        let previous = self.stored_layout()?.map(|(_, layout)| layout);
+        let previous = self.stored_layout().map(|it| Layout::clone(&it.layout));
         let mut layout = place(&survey, body.replication_factor, previous.clone()).await?;
         layout.accepted_loss = lost;
         let mut plan = plan(&survey, &layout);
@@ -118,9 +123,8 @@ impl Service {
         Ok(plan)
     }
 
-    pub(super) fn stored_layout(&self) -> Result<Option<(LayoutId, Layout)>, ServiceError> {
-        let entity = self.store.snapshot().entity(&Layout::entity_id())?;
-        Ok(entity.as_ref().and_then(Layout::from_entity))
+    pub(super) fn stored_layout(&self) -> Option<Arc<StoredLayout>> {
+        self.store.snapshot().state().layout().cloned()
     }
 
     /// Asks all members until they have the layout of this node. Without it, a new node would
@@ -129,7 +133,7 @@ impl Service {
         let deadline = Instant::now() + LAYOUT_TIMEOUT;
         loop {
             let survey = self.survey().await?;
-            let id = self.stored_layout()?.map(|(id, _)| id);
+            let id = self.stored_layout().map(|stored| stored.id);
             let Some((member, _)) = survey.iter().find(|(_, it)| it.layout != id) else {
                 return Ok(survey);
             };
