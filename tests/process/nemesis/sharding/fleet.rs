@@ -63,7 +63,9 @@ impl Fleet {
     }
 
     pub(super) async fn add(&mut self, node: usize) {
-        let start = self.ports[node].node(&self.directory, 0..1);
+        let mut start = self.ports[node].node(&self.directory, 0..1);
+        // While an owner is down, each write to its partitions waits for this long.
+        start.more = vec!["--write-concern-timeout-ms".into(), "1500".into()];
         self.nodes.insert(node, run_node(start).await);
     }
 
