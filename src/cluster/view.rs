@@ -231,6 +231,9 @@ pub enum LeaveError {
     /// Some live members did not receive all data of this node in time.
     #[error("these members do not have all data of this node yet: {}", .0.join(", "))]
     Behind(Vec<String>),
+    /// Another rebalance has given it partitions.
+    #[error("another rebalance has given partitions to this node; run the command again")]
+    HasPartitions,
     /// It is already leaving, or has left.
     #[error("this node is already leaving, or has left")]
     Leaving,

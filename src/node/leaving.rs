@@ -16,6 +16,7 @@ use std::{
 use grapevine_cluster::{
     ClusterView, Gossip, LeaveError, MemberList, MemberStatus, driver::Driver,
 };
+use grapevine_model::PartitionSet;
 use tokio::time::sleep;
 
 /// How often the members are compared again during the wait.
@@ -92,6 +93,23 @@ impl Departure<'_> {
         Ok(())
     }
 
+    /// Refuses to leave with partitions, of which the other members may have no copy.
+    fn check_partitions(&self) -> Result<(), LeaveError> {
+        let Some(map) = self.driver.shards().borrow().clone() else {
+            return Ok(());
+        };
+        let stored = map.nodes.get(&map.local).map(|node| node.present);
+        let partitions = map
+            .layout
+            .partitions_of(map.local)
+            .union(stored.unwrap_or_default());
+        if partitions.intersection(PartitionSet::USER).is_empty() {
+            Ok(())
+        } else {
+            Err(LeaveError::HasPartitions)
+        }
+    }
+
     /// Waits until every live member holds what this node holds.
     async fn wait_for_handover(&self, deadline: Instant) -> Result<(), LeaveError> {
         loop {
@@ -106,7 +124,7 @@ impl Departure<'_> {
             let behind = others.into_iter().filter(|member| member.lag != Some(0));
             let behind: Vec<String> = behind.map(|member| member.name.clone()).collect();
             if behind.is_empty() {
-                return Ok(());
+                return self.check_partitions();
             }
             if Instant::now() >= deadline {
                 return Err(LeaveError::Behind(behind));

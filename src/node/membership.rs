@@ -126,8 +126,10 @@ impl Membership {
         let root = self.watched_root();
         self.gossip.publish(self.replica).await;
         let peers = self.gossip.peers().await;
+        // After a failed attempt to leave, this node must add itself again.
+        let is_unlisted = may_write && !self.known.borrow().member_list.contains_key(&self.replica);
         let read_again = last_read.as_ref().is_none_or(|last_read| {
-            (last_read.root != root || self.has_earlier_entry())
+            (last_read.root != root || self.has_earlier_entry() || is_unlisted)
                 && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
         });
         let mut known = KnownMembers::clone(&self.known.borrow());

@@ -169,7 +169,7 @@ impl Service {
         self.wait_for_hints(until).await?;
         let left = self.cluster.leave(until - Instant::now()).await;
         left.map_err(|error| match error {
-            LeaveError::Alone | LeaveError::Leaving => {
+            LeaveError::Alone | LeaveError::Leaving | LeaveError::HasPartitions => {
                 ServiceError::conflict(None, error.to_string())
             }
             LeaveError::Behind(_) => ServiceError::NotConverged(error.to_string()),

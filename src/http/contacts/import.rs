@@ -38,7 +38,7 @@ pub(crate) const MAX_IMPORT_BYTES: u64 = 1_024 * 1_024 * 1_024;
 const MAX_CARDS_REPORTED: usize = 20_000;
 /// The maximum number of batches of report lines that wait for the client.
 const MAX_CHUNKS_WAITING: usize = 1;
-const JSON_LINES: &str = "application/x-ndjson";
+pub(crate) const JSON_LINES: &str = "application/x-ndjson";
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

@@ -9,7 +9,7 @@ use grapevine_api::{InvalidWriteConcern, WriteConcern};
 use grapevine_service::{Caller, Service};
 use serde_json::{Value, json};
 
-use crate::{problem::Problem, request::body::SESSION_TOKEN};
+use crate::{contacts::import::JSON_LINES, problem::Problem, request::body::SESSION_TOKEN};
 
 const WRITE_CONCERN: HeaderName = HeaderName::from_static("grapevine-write-concern");
 /// The problem leaves out a larger body of the response that it replaces.
@@ -41,6 +41,11 @@ pub(super) async fn confirmed(
     // A client that repeats a deletion takes 404 as success.
     let status = response.status();
     if !status.is_success() && status != StatusCode::NOT_FOUND {
+        return response;
+    }
+    // A streamed import still writes, and confirms its writes at its end.
+    let content_type = response.headers().get(header::CONTENT_TYPE);
+    if content_type.is_some_and(|it| it == JSON_LINES) {
         return response;
     }
     let Err(error) = service.confirm(caller).await else {

@@ -186,7 +186,6 @@ impl Follower {
                         self.sent.insert(id, &view.state.partition(id).vector);
                     }
                     for (id, vector) in &ahead.0 {
-                        router.known.join(*id, vector);
                         self.sent.insert(*id, vector);
                     }
                 }
@@ -221,6 +220,8 @@ impl Follower {
                     && page.next.is_none_or(|next| *id < next.partition)
             };
             for (id, vector) in page.ahead.0.iter().filter(|(id, _)| is_whole(id)) {
+                // A listener that begins after these changes must have them in its first position.
+                self.service.router.known.join(*id, vector);
                 sent.insert(*id, vector);
             }
             let now_ms = self.service.now_ms();

@@ -157,7 +157,7 @@ pub fn repair_clock(
     state.rewind_clock(sane);
     let replica = ReplicaId::from_bytes(*Uuid::now_v7().as_bytes());
     let mut last = before;
-    for partition in PartitionId::all() {
+    for partition in state.present().iter() {
         let snapshot = view(&files.data, State::default(), mark)?;
         let mut write_batch = WriteBatch::new(&snapshot, state.clone(), schema);
         let mut clock = HybridClock::resume(state.clock());

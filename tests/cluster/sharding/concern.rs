@@ -2,6 +2,7 @@
 
 use grapevine::{ServiceError, WriteConcern};
 use grapevine_client::{ClientOptions, ProblemKind};
+use grapevine_cluster::MemberList;
 use grapevine_config::NodeConfig;
 use grapevine_model::{Collection, EntityId};
 use grapevine_node::Node;
@@ -41,6 +42,11 @@ async fn pair(site: &Site, config_of_ann: NodeConfig) -> (Node, Node) {
     let bob = start(config(site, "bob", &[&ann], LONG_MS)).await;
     for node in [&ann, &bob] {
         sees_alive(node, &["ann", "bob"]).await;
+        eventually("both entries of the member list", async || {
+            let members = MemberList::new(node.store().clone()).members();
+            (members.ok()?.len() == 2).then_some(())
+        })
+        .await;
         eventually("a node that has caught up", async || {
             node.cluster().catching_up().is_none().then_some(())
         })

@@ -15,7 +15,7 @@ use crate::support::{
     nodes::{Site, close, secrets, start, url},
     responses::{expect, send},
     shards::{Shards, apply},
-    wait::{eventually, until},
+    wait::{DEADLINE, eventually, until},
 };
 
 fn config(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
@@ -54,6 +54,7 @@ async fn lonely_gateway() -> (Node, Site) {
 async fn gateway_with_lagging_replica(write: impl AsyncFnOnce(&Client)) -> (Node, Site) {
     let mut shards = Shards::start(2, 2).await;
     shards.replicas.remove(1).shutdown().await;
+    sees_replicas(&shards.replicas[0], 1).await;
     write(&client(&shards.replicas[0])).await;
     close(shards.replicas).await;
     sees_replicas(&shards.gateway, 0).await;
@@ -284,6 +285,10 @@ async fn a_hinted_deletion_also_deletes_a_value_that_reaches_the_replica_later()
         get(&lagging, "{k}marker").await
     })
     .await;
+    for node in [&lagging, &other] {
+        let converged = node.cluster().converged(DEADLINE).await;
+        converged.expect("both replicas have the same writes");
+    }
     assert_eq!(get(&lagging, "{k}").await, None);
     close(vec![gateway, lagging, other]).await;
 }

@@ -187,7 +187,14 @@ impl Engine {
             self.change_scope(*peer, true);
         }
         let is_outside = layout.is_some_and(|it| it.member(self.config.store).is_none());
-        if self.shards.was_unsharded && is_outside {
+        // A new node may have stopped after it stored the layout, and before it dropped anything.
+        let is_blank = |partition| {
+            let state = step.view.partition(partition);
+            state.vector.is_empty() && state.unclaimed == 0
+        };
+        let is_new = self.shards.inventory.present.includes(PartitionSet::USER)
+            && PartitionSet::USER.iter().all(is_blank);
+        if (self.shards.was_unsharded || is_new) && is_outside {
             self.release_empty(step);
         }
         self.announce(step, &peers);
