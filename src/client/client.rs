@@ -150,8 +150,8 @@ impl Client {
     }
 
     /// Returns a client of the same session whose writes have this write concern. If too few
-    /// replicas confirm a write in time, the error is [`ProblemKind::Unconfirmed`], and the write is
-    /// not undone.
+    /// replicas confirm a write in time, the error is [`ProblemKind::Unconfirmed`], and the write
+    /// is not undone.
     ///
     /// [`ProblemKind::Unconfirmed`]: crate::ProblemKind::Unconfirmed
     #[must_use]

@@ -119,8 +119,8 @@ impl Cluster<'_> {
 
     /// Makes the node that answers leave the cluster for good, after the live members have all of
     /// its data. They have at most `wait` (up to 60 s) for it. Use a client with a single node, so
-    /// that it is clear which node leaves. With a layout, its partitions keep moving after the error
-    /// `NotConverged`, so repeat the call.
+    /// that it is clear which node leaves. With a layout, its partitions keep moving after the
+    /// error `NotConverged`, so repeat the call.
     pub async fn leave(&self, wait: Duration) -> Result<(), ClientError> {
         let path = "/v1/cluster/leave".to_owned();
         let mut call =

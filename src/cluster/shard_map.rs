@@ -45,8 +45,8 @@ pub struct ShardMap {
 
 impl ShardMap {
     /// Returns the replicas of a partition that can serve requests, the best first: owners before
-    /// former owners; then this node, its zone, and the order of the layout. A replica that releases
-    /// the partition is left out, unless there is no other.
+    /// former owners; then this node, its zone, and the order of the layout. A replica that
+    /// releases the partition is left out, unless there is no other.
     #[must_use]
     pub fn replicas(&self, partition: PartitionId) -> Vec<Uuid> {
         let zone = |store| self.layout.member(store).map(|member| &member.zone);

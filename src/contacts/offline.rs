@@ -27,7 +27,8 @@ enum Operation {
     Remove,
 }
 
-/// Returns the operation that creates a contact. `request` identifies the request that asked for it.
+/// Returns the operation that creates a contact. `request` identifies the request that asked for
+/// it.
 #[must_use]
 pub fn offline_creation(draft: Box<ContactDraft>, request: [u8; 32]) -> Arc<dyn OfflineOperation> {
     Arc::new(Operation::Create(draft, request))

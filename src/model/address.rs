@@ -29,8 +29,8 @@ fn partition_of(collection: Collection, key: &str) -> PartitionId {
     )
 }
 
-/// Returns the hash tag of a key, or the whole key if it has none. As in Redis Cluster, a hash tag is
-/// the text between the first `{` and the next `}`, unless that is empty.
+/// Returns the hash tag of a key, or the whole key if it has none. As in Redis Cluster, a hash tag
+/// is the text between the first `{` and the next `}`, unless that is empty.
 fn hashed_part(key: &str) -> &str {
     let tag = key
         .split_once('{')

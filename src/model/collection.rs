@@ -224,8 +224,8 @@ impl Deletions {
 }
 
 /// The entity of a lease has the [`Fence`](grapevine_crdt::Fence) of its last known holder, and no
-/// other content. A fenced write checks it in its own commit, so it is in a partition that every node
-/// has.
+/// other content. A fenced write checks it in its own commit, so it is in a partition that every
+/// node has.
 const FENCES: CollectionRules = CollectionRules {
     deletions: Deletions::RetainedForever,
     ..CollectionRules::system("fences", PartitionId::checkpoints())

@@ -47,7 +47,8 @@ pub struct Layout {
     pub members: Vec<LayoutMember>,
     /// For each partition of user data, the indexes of its owners in `members`, the primary first.
     pub owners: Vec<Vec<u16>>,
-    /// The partitions without a replica that the operator gave up. Their primaries begin them empty.
+    /// The partitions without a replica that the operator gave up. Their primaries begin them
+    /// empty.
     pub accepted_loss: PartitionSet,
 }
 

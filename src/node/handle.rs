@@ -63,8 +63,8 @@ impl Handle {
         self.service.cluster_layout(&self.caller).await
     }
 
-    /// Returns a handle whose writes have this write concern. If too few replicas confirm a write in
-    /// time, the error is [`ServiceError::Unconfirmed`], and the write is not undone.
+    /// Returns a handle whose writes have this write concern. If too few replicas confirm a write
+    /// in time, the error is [`ServiceError::Unconfirmed`], and the write is not undone.
     #[must_use]
     pub fn with_write_concern(&self, concern: WriteConcern) -> Self {
         Self {

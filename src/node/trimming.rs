@@ -1,9 +1,9 @@
 //! Trims the conflicts of contacts and maps regularly. [`trim`](grapevine_contacts::trim) explains
 //! which ones are deleted, and why two nodes cannot undo each other's work.
 //!
-//! One live replica is chosen for each contact, so that not every node writes the same. If the nodes
-//! disagree about which members are alive, a contact may be trimmed by more than one node, or by
-//! none until the next round.
+//! One live replica is chosen for each contact, so that not every node writes the same. If the
+//! nodes disagree about which members are alive, a contact may be trimmed by more than one node, or
+//! by none until the next round.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 

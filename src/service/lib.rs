@@ -34,7 +34,6 @@ pub mod search;
 mod service;
 mod session;
 mod sets;
-#[allow(dead_code, unused_imports, reason = "SKELETON")]
 mod sharding;
 mod tokens;
 mod topics;

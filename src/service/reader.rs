@@ -224,7 +224,8 @@ impl Reader {
         Ok(self.view.entity(id)?.unwrap_or_default())
     }
 
-    /// Runs `read` as a long read. It fills a page of at most `limit` items, and has no other effect.
+    /// Runs `read` as a long read. It fills a page of at most `limit` items, and has no other
+    /// effect.
     pub(super) async fn page<T: Send + 'static>(
         self,
         limit: usize,

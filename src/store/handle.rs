@@ -188,8 +188,8 @@ impl Store {
         (length(WAL), length(DATA))
     }
 
-    /// Returns the disk space of `data.redb` plus the free space of its file system, in bytes; `None`
-    /// if they cannot be read.
+    /// Returns the disk space of `data.redb` plus the free space of its file system, in bytes;
+    /// `None` if they cannot be read.
     #[must_use]
     pub fn capacity_bytes(&self) -> Option<u64> {
         const BLOCK_BYTES: u64 = 512;

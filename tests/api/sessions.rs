@@ -33,8 +33,8 @@ fn token_of_unknown_writes(incarnations: u8, partitions: usize) -> SessionToken 
     token
 }
 
-/// Returns a token for which every read of [`READS`] must wait. With a layout, a read waits only for
-/// its own partitions.
+/// Returns a token for which every read of [`READS`] must wait. With a layout, a read waits only
+/// for its own partitions.
 fn token_of_a_missing_write() -> String {
     let mut token = token_of_unknown_writes(1, 1);
     if is_sharded_run() {

@@ -93,8 +93,8 @@ impl World {
         }
     }
 
-    /// With a layout, no client has a position. So a node raises the horizon to what it has. It also
-    /// replaces a checkpoint, so that this partition has garbage too.
+    /// With a layout, no client has a position. So a node raises the horizon to what it has. It
+    /// also replaces a checkpoint, so that this partition has garbage too.
     fn raise_horizon(&mut self, number: usize) {
         let (mut horizon, unix_ms) = (self.horizon(number), self.true_ms());
         let node = &mut self.nodes[number];

@@ -53,8 +53,8 @@ pub(crate) fn is_sharded_run() -> bool {
     std::env::var_os("GRAPEVINE_TEST_SHARDED").is_some()
 }
 
-/// Starts three nodes in `directory` with the settings of `gateway`, and moves each partition to one
-/// of them.
+/// Starts three nodes in `directory` with the settings of `gateway`, and moves each partition to
+/// one of them.
 pub(crate) async fn start_behind(
     gateway: &Node,
     config: &NodeConfig,
@@ -73,8 +73,8 @@ pub(crate) async fn start_behind(
     replicas
 }
 
-/// Applies a layout in which `owners` take turns as primaries, and `others` own nothing. Waits until
-/// all nodes know that the partitions have moved.
+/// Applies a layout in which `owners` take turns as primaries, and `others` own nothing. Waits
+/// until all nodes know that the partitions have moved.
 pub(crate) async fn apply(owners: &[&Node], others: &[&Node], copies: u8) {
     let member = |node: &&Node, weight| LayoutMember {
         store: node.store().identity().store_id,

@@ -28,8 +28,8 @@ pub const MAX_CALLS: usize = 4_096;
 /// Maximum number of bytes of their requests. A larger request runs alone.
 pub const MAX_CALLS_BYTES: usize = 64 * 1_024 * 1_024;
 
-/// No call begins or responds while this many bytes wait to be sent. A connection takes more, so the
-/// responses of calls that end at the same time still fit.
+/// No call begins or responds while this many bytes wait to be sent. A connection takes more, so
+/// the responses of calls that end at the same time still fit.
 const MAX_QUEUED_BYTES: usize = 8 * 1_024 * 1_024;
 const QUEUE_CHECK_PERIOD: Duration = Duration::from_millis(2);
 

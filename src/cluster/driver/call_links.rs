@@ -2,8 +2,8 @@
 //! layer above, which alone knows what is said on them.
 //!
 //! Those for leases do not depend on the clocks of the two nodes, because leases do not. Both sides
-//! send keep-alives often, and end the connection after a short silence. So their users soon notice a
-//! network partition, and can wait for a reply for any time.
+//! send keep-alives often, and end the connection after a short silence. So their users soon notice
+//! a network partition, and can wait for a reply for any time.
 //!
 //! Those between replicas are many, and must cost little while they are idle. Their keep-alives are
 //! rare, and a caller that waits probes the other side instead.

@@ -31,8 +31,8 @@ pub(super) fn read(headers: &HeaderMap) -> Result<Option<WriteConcern>, Problem>
         .map_err(|error: InvalidWriteConcern| malformed(error.to_string()))
 }
 
-/// Returns `response` once the writes of its request meet their concern. Otherwise returns a problem
-/// that contains it.
+/// Returns `response` once the writes of its request meet their concern. Otherwise returns a
+/// problem that contains it.
 pub(super) async fn confirmed(
     service: &Service,
     caller: &Caller,

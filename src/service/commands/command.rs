@@ -88,8 +88,8 @@ impl Write {
         ids.map(EntityId::partition)
     }
 
-    /// Counts the writes that the client had read before this edit and that `snapshot` lacks. Without
-    /// them, the client's own edit may be shown as a conflict.
+    /// Counts the writes that the client had read before this edit and that `snapshot` lacks.
+    /// Without them, the client's own edit may be shown as a conflict.
     pub(super) fn lacking(&self, snapshot: &Snapshot) -> u64 {
         let vector = &snapshot.state().partition(self.id.partition()).vector;
         match &self.command {

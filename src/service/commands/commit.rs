@@ -111,8 +111,8 @@ impl Service {
     }
 
     /// Makes writes that belong to no session, in one durable commit: as many as fit. Returns the
-    /// replies to those, and the other writes. There is always at least one reply. With a layout, all get a reply, and only a transaction is
-    /// limited to one commit.
+    /// replies to those, and the other writes. There is always at least one reply. With a layout,
+    /// all get a reply, and only a transaction is limited to one commit.
     ///
     /// A thread of the first caller's runtime may wait for the disk, so that runtime should not
     /// serve peers.
@@ -151,8 +151,8 @@ impl Service {
         Ok((replies.collect(), result.rest))
     }
 
-    /// Runs commands on keys that only read, from the front of `reads`, until they and their replies
-    /// have about `max_bytes`. Returns their replies, at least one, and that size.
+    /// Runs commands on keys that only read, from the front of `reads`, until they and their
+    /// replies have about `max_bytes`. Returns their replies, at least one, and that size.
     pub async fn read_some(
         &self,
         caller: &Caller,

@@ -1,8 +1,8 @@
 //! The coordinator's half of a write in a cluster with a layout: sends each write to one replica of
 //! its partition.
 //!
-//! Invariant 27: a write that may have reached a replica is sent to no other. Only reads are repeated.
-//! The writes of one partition run in their order.
+//! Invariant 27: a write that may have reached a replica is sent to no other. Only reads are
+//! repeated. The writes of one partition run in their order.
 
 use std::{collections::BTreeMap, mem};
 
@@ -66,8 +66,8 @@ struct Forwarding<'a> {
 }
 
 impl Service {
-    /// Runs authorized writes on their replicas. Returns their outcomes in the same order. Only with
-    /// [`Commits::None`] can an outcome be missing.
+    /// Runs authorized writes on their replicas. Returns their outcomes in the same order. Only
+    /// with [`Commits::None`] can an outcome be missing.
     pub(super) fn forward<'a>(
         &'a self,
         caller: &'a Caller,

@@ -2,8 +2,8 @@
 //!
 //! A change of a contact may read groups and other contacts, which are in other partitions. The
 //! writer thread must not wait for other nodes. So such a write is undone if it misses a row, and
-//! runs again in the next commit, after the row is fetched. Changes to other entities go back to the
-//! coordinator as *follow-ups*.
+//! runs again in the next commit, after the row is fetched. Changes to other entities go back to
+//! the coordinator as *follow-ups*.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

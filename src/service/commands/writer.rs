@@ -130,7 +130,8 @@ impl Writer<'_, '_, '_, '_> {
         }
     }
 
-    /// Like [`Self::entity`], for an entity that may be in another partition than that of the write.
+    /// Like [`Self::entity`], for an entity that may be in another partition than that of the
+    /// write.
     pub(super) fn other_entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
         let Some(others) = &self.context.others else {
             return self.entity(id);

@@ -70,8 +70,8 @@ impl Service {
         self.confirmations.default
     }
 
-    /// Returns the tracker for one request; `None` if the concern is 1, which needs none. Give it to
-    /// the caller, and call [`Self::confirm`] before the response.
+    /// Returns the tracker for one request; `None` if the concern is 1, which needs none. Give it
+    /// to the caller, and call [`Self::confirm`] before the response.
     #[must_use]
     pub fn write_tracker(&self, concern: Option<WriteConcern>) -> Option<WriteTracker> {
         let concern = concern.unwrap_or(self.confirmations.default);
@@ -142,7 +142,8 @@ impl Service {
     }
 
     /// Waits at most `within` until `required` stores have all writes of `tracker`, or all replicas
-    /// have them. Returns the number of stores. Without writes, it counts the replicas that respond.
+    /// have them. Returns the number of stores. Without writes, it counts the replicas that
+    /// respond.
     pub async fn wait_for_stores(
         &self,
         tracker: &WriteTracker,

@@ -54,7 +54,8 @@ enum Change {
 }
 
 impl HintedWrite {
-    /// Returns `None` if the write needs the stored data, or has a condition, a lease or a lifetime.
+    /// Returns `None` if the write needs the stored data, or has a condition, a lease or a
+    /// lifetime.
     pub(crate) fn from_write(write: &Write, origin: &Origin) -> Option<Self> {
         if write.preconditions != Preconditions::default() {
             return None;

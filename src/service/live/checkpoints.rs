@@ -86,8 +86,8 @@ struct LastCheckpoint {
 }
 
 impl LastCheckpoint {
-    /// Returns true if the cut has the last writes of the incarnations that `snapshot` does not list
-    /// as members. A hash of fewer writes would match on no node.
+    /// Returns true if the cut has the last writes of the incarnations that `snapshot` does not
+    /// list as members. A hash of fewer writes would match on no node.
     fn knows_ended_incarnations(&self, snapshot: &Snapshot, is_sharded: bool) -> bool {
         !is_sharded || self.refreshed_steps == Some(member_list_steps(snapshot))
     }

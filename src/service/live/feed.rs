@@ -151,7 +151,8 @@ impl Feed {
         })
     }
 
-    /// Subscribes to the changes of `source` from now on. The events may have other collections too.
+    /// Subscribes to the changes of `source` from now on. The events may have other collections
+    /// too.
     pub(super) fn subscribe(&self, service: &Arc<Service>, source: Source) -> Events {
         self.with_channels(service, |channels| {
             match (&mut channels.followers, source) {
@@ -198,8 +199,8 @@ impl Feed {
         let _no_listener = listeners.send(event);
     }
 
-    /// Removes the channel of a follower. Returns false if it stays, because `if_unused` is true and
-    /// it has listeners.
+    /// Removes the channel of a follower. Returns false if it stays, because `if_unused` is true
+    /// and it has listeners.
     pub(super) fn remove_follower(&self, source: &Source, if_unused: bool) -> bool {
         let mut channels = lock(&self.channels);
         let Some(followers) = channels.as_mut().and_then(|it| it.followers.as_mut()) else {

@@ -25,7 +25,8 @@ use crate::{
 
 /// The time between two refreshes while a request waits for the known cut.
 const REFRESH_PERIOD: Duration = Duration::from_millis(50);
-/// Maximum time to find a replica. While a partition moves, the shard map is out of date for a moment.
+/// Maximum time to find a replica. While a partition moves, the shard map is out of date for a
+/// moment.
 const REROUTE_WAIT: Duration = Duration::from_secs(1);
 
 impl Service {
@@ -194,7 +195,8 @@ impl Service {
         Ok(is_awaited || stored.into_iter().any(is_ahead))
     }
 
-    /// Reads the next page of changes after `since` from the replicas. `position` is that of `view`.
+    /// Reads the next page of changes after `since` from the replicas. `position` is that of
+    /// `view`.
     pub(crate) fn read_sharded<'a>(
         &'a self,
         (view, position): (&'a CutView, Position),

@@ -92,8 +92,8 @@ pub(super) fn walk<T, E: From<StoreError>>(
     ended
 }
 
-/// Reads the start of `list`. With a layout, that fetches a short list as a whole, and later lookups
-/// in it need no calls.
+/// Reads the start of `list`. With a layout, that fetches a short list as a whole, and later
+/// lookups in it need no calls.
 pub(crate) fn read_first_rows(rows: &dyn Rows, list: IndexList) -> Result<(), StoreError> {
     let start = list.start("", true);
     let end = after_prefix(&start);

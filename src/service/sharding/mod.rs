@@ -1,9 +1,10 @@
 //! Requests in a cluster with a layout: this node coordinates, and the replicas of a partition
 //! decide.
 //!
-//! `router` and `attempts` choose a replica for each partition. `call` sends a typed request to it, and `server`
-//! runs the requests of other coordinators. A replica trusts its coordinator, which has checked the
-//! rights, and never forwards a call. `rows` reads data, and `commands::forward` writes it.
+//! `router` and `attempts` choose a replica for each partition. `call` sends a typed request to it,
+//! and `server` runs the requests of other coordinators. A replica trusts its coordinator, which
+//! has checked the rights, and never forwards a call. `rows` reads data, and `commands::forward`
+//! writes it.
 //!
 //! Positions and sessions refer to the `known_cut`, which `vectors` and `cut_worker` maintain.
 //! `changes` and `messages` read what a client has missed.

@@ -200,8 +200,8 @@ impl Service {
         stale
     }
 
-    /// Returns true if `replica` is this node, and has joined after the layout. It has every partition
-    /// for a moment, but knows nothing of the data.
+    /// Returns true if `replica` is this node, and has joined after the layout. It has every
+    /// partition for a moment, but knows nothing of the data.
     fn is_new_here(&self, replica: Uuid, partition: PartitionId) -> bool {
         let is_new =
             |map: Arc<ShardMap>| map.local == replica && map.layout.member(replica).is_none();

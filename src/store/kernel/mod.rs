@@ -8,8 +8,8 @@
 //!
 //! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
 //! `returning`, for evicted members), `repair`, and `transition` (bootstraps and releases).
-//! `replace` is the only place where the row of an entity changes, together with its log rows, index
-//! rows and digest. `history` stores the earlier versions of entities.
+//! `replace` is the only place where the row of an entity changes, together with its log rows,
+//! index rows and digest. `history` stores the earlier versions of entities.
 
 mod gc;
 mod group;

@@ -27,8 +27,8 @@
 //! - **Reports must be complete.** A report does not count if its sender had cells that its vector
 //!   did not cover.
 //!
-//! With a layout, only owners collect user data, and "every member" means every replica. Each report
-//! must be under our layout, and no owner may lack the partition (invariant 19).
+//! With a layout, only owners collect user data, and "every member" means every replica. Each
+//! report must be under our layout, and no owner may lack the partition (invariant 19).
 //!
 //! The last report of an absent member stays valid, but newer deletions wait for the member. So the
 //! status shows it as blocking. It also shows a reachable member that has lacked our writes for a

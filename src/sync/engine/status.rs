@@ -64,8 +64,8 @@ pub enum BlockCause {
     Ahead,
     /// It may not know yet that a member was evicted, and could still accept data from that member.
     Unwarned,
-    /// It is reachable, and has lacked writes of this node for a while. Or it has another layout, or
-    /// has not bootstrapped its partitions yet.
+    /// It is reachable, and has lacked writes of this node for a while. Or it has another layout,
+    /// or has not bootstrapped its partitions yet.
     Behind,
     /// It is this node: it has seeds, but has met no member since its start.
     Unmet,

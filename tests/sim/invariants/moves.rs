@@ -1,8 +1,8 @@
 //! Invariants 13 to 21: moves of partitions lose nothing and bring nothing back.
 //!
 //! The checks compare what a node does with the true state of the other nodes. Those that need such
-//! a state hold only while no node has lost a part of its past. `sharding::scenarios` shows that each
-//! check fails without its rule.
+//! a state hold only while no node has lost a part of its past. `sharding::scenarios` shows that
+//! each check fails without its rule.
 
 use grapevine_crdt::Seq;
 use grapevine_model::{Claim, Collection, Op, PartitionId, PartitionSet, Transition};
@@ -265,8 +265,8 @@ pub(super) fn evicted(world: &World, observed: &Observation<'_>) -> Checked {
     Ok(())
 }
 
-/// Invariant 21: after a bootstrap or a rejoin, the horizon of the node covers the deletions that it
-/// did not get.
+/// Invariant 21: after a bootstrap or a rejoin, the horizon of the node covers the deletions that
+/// it did not get.
 pub(super) fn horizon(world: &World, observed: &Observation<'_>) -> Checked {
     let is_copy = |op: &Op| {
         matches!(

@@ -42,8 +42,8 @@ impl Default for TombstoneRetention {
 
 impl Checkpoints {
     /// Deletes the checkpoints that are no longer needed, and raises the horizon. The checkpoints
-    /// of an incarnation, and the horizon, are handled only by the node for which `is_chosen` returns
-    /// true.
+    /// of an incarnation, and the horizon, are handled only by the node for which `is_chosen`
+    /// returns true.
     pub async fn tidy(&self, is_chosen: impl Fn(&str) -> bool) -> Result<(), StoreError> {
         let CutView {
             snapshot, state, ..

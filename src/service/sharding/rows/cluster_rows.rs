@@ -1,8 +1,8 @@
 //! The rows of the whole cluster, for one request.
 //!
-//! A read of a row that is not in the cache blocks until a replica has sent it. That is allowed only
-//! in a [`long_read`](crate::long_read). Other code *speculates*: it runs as if such rows did not
-//! exist, fetches all that it missed in one round of calls, and runs again.
+//! A read of a row that is not in the cache blocks until a replica has sent it. That is allowed
+//! only in a [`long_read`](crate::long_read). Other code *speculates*: it runs as if such rows did
+//! not exist, fetches all that it missed in one round of calls, and runs again.
 
 use std::{
     collections::BTreeSet,
@@ -32,7 +32,8 @@ use crate::{
 /// four times as many, up to [`MAX_PAGE_ROWS`].
 const FIRST_PAGE_ROWS: usize = 128;
 const MAX_PAGE_ROWS: usize = 8_192;
-/// The first page of a scan within one partition, while a read speculates. It may have many of them.
+/// The first page of a scan within one partition, while a read speculates. It may have many of
+/// them.
 const SPECULATIVE_PAGE_ROWS: usize = 4;
 /// The maximum number of queries in one round of calls.
 const MAX_QUERIES: usize = 4_096;
@@ -49,8 +50,8 @@ pub(crate) struct ClusterRows {
     service: Arc<Service>,
     runtime: Handle,
     needs: Arc<Needs>,
-    /// For a write, the replicas that its coordinator has chosen. Such rows always speculate, because
-    /// the writer thread reads them. Partitions without a replica count as empty.
+    /// For a write, the replicas that its coordinator has chosen. Such rows always speculate,
+    /// because the writer thread reads them. Partitions without a replica count as empty.
     coordinator_routes: Option<Routes>,
     state: Mutex<State>,
 }
@@ -265,8 +266,8 @@ impl ClusterRows {
         Ok(())
     }
 
-    /// Sends the first `max_queries` different queries in one round of calls, and again if a replica
-    /// fails. At least the first one is in the cache afterwards.
+    /// Sends the first `max_queries` different queries in one round of calls, and again if a
+    /// replica fails. At least the first one is in the cache afterwards.
     async fn fetch(&self, mut queries: Vec<Query>, max_queries: usize) -> Result<(), ServiceError> {
         let mut seen = BTreeSet::new();
         queries.retain(|query| seen.len() < max_queries.max(1) && seen.insert(query.clone()));

@@ -124,7 +124,8 @@ impl DataView {
         }
     }
 
-    /// Like [`Self::prefetch`], on the thread of a long read. Returns the result of `read` if all its rows were fetched.
+    /// Like [`Self::prefetch`], on the thread of a long read. Returns the result of `read` if all
+    /// its rows were fetched.
     pub(crate) fn read_ahead<T>(
         &self,
         rows: usize,

@@ -1,8 +1,8 @@
 //! Barriers: waits until this node has all that a peer has of a partition now.
 //!
 //! A complete pull brings every cell of its server, also those that no vector covers. So a barrier
-//! is passed when a pull is complete that began after it. Pulls have rising ids, and a barrier is the
-//! id of the next one.
+//! is passed when a pull is complete that began after it. Pulls have rising ids, and a barrier is
+//! the id of the next one.
 
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{Frontier, PartitionId};

@@ -1,8 +1,8 @@
 //! Releases: this node drops a partition that it has and does not own.
 //!
 //! A release begins when all owners are connected and have the partition. From then on this node
-//! takes no data of it, and its report tells coordinators to write elsewhere. It asks every owner to
-//! confirm. If the partition changes nevertheless, it asks again.
+//! takes no data of it, and its report tells coordinators to write elsewhere. It asks every owner
+//! to confirm. If the partition changes nevertheless, it asks again.
 //!
 //! Invariants: every owner confirms, under our layout, on a connection that is still open (15). The
 //! store releases only the state that was confirmed (17). An evicted store releases nothing (20).

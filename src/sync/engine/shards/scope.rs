@@ -1,8 +1,8 @@
 //! The scope of sync with a peer: the partitions that both nodes have, under the same layout.
 //!
 //! Invariant 14: nodes with different layouts exchange only the partitions of the system. A layout
-//! only rises, and a node reports only a durable one. So a node that gets a request has at least the
-//! layout under which the request was made.
+//! only rises, and a node reports only a durable one. So a node that gets a request has at least
+//! the layout under which the request was made.
 
 use std::{collections::BTreeMap, sync::Arc};
 
