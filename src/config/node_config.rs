@@ -169,7 +169,7 @@ settings! {
     /// Number of replicas that make a write durable before the response, if the request names none
     #[arg(long, help_heading = "Replication", value_name = "REPLICAS")]
     write_concern: WriteConcern = WriteConcern::ONE, allow write_concern();
-    /// How long a write waits for the replicas that its write concern needs
+    /// The time for which a write waits for the replicas that its write concern needs
     #[arg(long, help_heading = "Replication", value_name = "MS")]
     write_concern_timeout_ms: u64 = 5_000, allow number::<u64>(10..=600_000, "milliseconds");
     /// Space for hints: writes with the write concern `any` that wait for a replica

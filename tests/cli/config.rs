@@ -508,6 +508,7 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         "merge_cards" => "false",
         "audit_log" => "writes",
         "link" => "metered",
+        "write_concern" => "majority",
         "default_region" => "FR",
         "locale" => "sv",
         "cors_origins" => "https://example.org",

@@ -187,9 +187,9 @@ pub(crate) struct Node {
     pub(crate) gives_up_incarnation: bool,
     /// The state of its last checkpoint.
     pub(crate) checkpointed: CheckpointState,
-    /// Whether its engine has been told that its store is evicted.
+    /// True if its engine knows that its store is evicted.
     pub(crate) is_evicted: bool,
-    /// Whether its engine is told that the disk has space.
+    /// True if its engine knows that the disk has space.
     pub(crate) has_space: bool,
 }
 

@@ -82,7 +82,7 @@ pub(crate) struct World {
     /// garbage without the other. Then, until the last fault is over, a member may have collected
     /// what another still holds, and repair must follow. An eviction alone does not set this.
     pub(crate) disturbed: bool,
-    /// Whether any node has evicted another.
+    /// True if any node has evicted another.
     pub(crate) has_evicted: bool,
     /// Whether clients write and faults happen.
     pub(crate) chaos: bool,

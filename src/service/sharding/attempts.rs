@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
+use grapevine_cluster::ShardMap;
 use grapevine_model::{PartitionId, PartitionSet};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -17,6 +18,9 @@ use crate::ServiceError;
 /// the shard map is out of date for a moment.
 const RETRY_FOR: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// The time for which requests wait for an owner after the shard map has changed. A node that
+/// begins a new incarnation drops its links, and opens them again at once.
+const RECONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// A node whose call failed only after this time may be cut off.
 const SLOW_FAILURE_AFTER: Duration = Duration::from_secs(1);
 /// The time for which requests prefer other replicas to such a node. After it, the shard map shows
@@ -37,6 +41,23 @@ impl Suspects {
     fn insert(&self, store: Uuid) {
         let mut suspects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         suspects.insert(store, Instant::now());
+    }
+}
+
+/// The newest shard map in which a request found no replica, and the time of the first such
+/// request.
+#[derive(Debug, Default)]
+pub(crate) struct MapChange(Mutex<Option<(Arc<ShardMap>, Instant)>>);
+
+impl MapChange {
+    fn is_recent(&self, router: &Router) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let map = router.map();
+        if last.as_ref().map(|(last, _)| last) != map.as_ref() {
+            *last = map.map(|map| (map, Instant::now()));
+        }
+        last.as_ref()
+            .is_some_and(|(_, since)| since.elapsed() < RECONNECT_WITHIN)
     }
 }
 
@@ -78,6 +99,14 @@ impl<'a> Attempts<'a> {
         {
             sleep(RETRY_PAUSE).await;
             self.refusals.clear();
+            plan = self.choose(partitions);
+        }
+        let deadline = Instant::now() + RECONNECT_WITHIN;
+        while !plan.1.is_empty()
+            && self.router.map_change.is_recent(self.router)
+            && Instant::now() < deadline
+        {
+            sleep(RETRY_PAUSE).await;
             plan = self.choose(partitions);
         }
         self.planned_at = Instant::now();

@@ -16,7 +16,11 @@ use grapevine_model::{PartitionId, PartitionSet};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{KnownCut, attempts::Suspects, call_counts::CallCounts};
+use super::{
+    KnownCut,
+    attempts::{MapChange, Suspects},
+    call_counts::CallCounts,
+};
 use crate::{Service, ServiceError};
 
 /// The replicas that serve the partitions of a request, each with its partitions.
@@ -28,6 +32,7 @@ pub(crate) struct Router {
     shards: watch::Receiver<Option<Arc<ShardMap>>>,
     pub(crate) known: Arc<KnownCut>,
     pub(super) suspects: Suspects,
+    pub(super) map_change: MapChange,
     pub(crate) counts: CallCounts,
     pub(super) service: OnceLock<Weak<Service>>,
 }
@@ -43,6 +48,7 @@ impl Router {
             client: driver.map(|driver| CallClient::new(driver.clone(), Channel::Replicas)),
             shards: driver.map_or_else(|| watch::channel(None).1, Driver::shards),
             suspects: Suspects::default(),
+            map_change: MapChange::default(),
             counts: CallCounts::default(),
             service: OnceLock::new(),
         }

@@ -17,10 +17,10 @@ use crate::live::{
 /// The maximum number of checkpoints that one commit deletes.
 const MAX_REMOVALS: usize = 256;
 
-/// How long deletions are remembered, and how much space they may take.
+/// The limits of time and space for remembered deletions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TombstoneRetention {
-    /// How long positions are valid and checkpoints are kept.
+    /// The time for which positions are valid and checkpoints are kept.
     pub keeping: CheckpointRetention,
     /// The maximum size in bytes of remembered deletions. Above this limit, the oldest are
     /// forgotten sooner.

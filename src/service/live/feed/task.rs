@@ -47,7 +47,7 @@ pub(super) struct Task {
     /// The last commit whose position was not sent to the watching clients yet.
     unsent_position: Option<Arc<Snapshot>>,
     is_full: Arc<AtomicBool>,
-    /// How many extra heartbeats are left to send, to find dead connections.
+    /// The number of extra heartbeats that are left to send, to find dead connections.
     extra_beats: u8,
 }
 

@@ -16,7 +16,7 @@ use crate::engine::{
     peer::PullReason,
 };
 
-/// How long an interrupted bootstrap waits for its source to come back, in milliseconds.
+/// The time for which an interrupted bootstrap waits for its source, in milliseconds.
 const RESUMED_WITHIN_MS: u64 = 5_000;
 
 /// A peer from which partitions can be bootstrapped.
