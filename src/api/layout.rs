@@ -82,16 +82,18 @@ pub enum LayoutBlock {
 
 /// A request for a new layout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[serde(deny_unknown_fields)]
 pub struct RebalanceBody {
     /// The number of owners of each partition. The first rebalance needs it. Later, the default is
     /// that of the current layout.
     #[schema(minimum = 1, maximum = 9)]
     pub replication_factor: Option<u8>,
     /// Only show the plan, and change nothing.
+    #[serde(default)]
     pub dry_run: bool,
     /// The partitions to give up if no member has them. Copy `lost` from a dry run.
     #[schema(value_type = Vec<u32>)]
+    #[serde(default)]
     pub accept_loss: Vec<u8>,
 }
 
