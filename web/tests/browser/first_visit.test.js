@@ -42,7 +42,8 @@ for (const slow of ["contact_details", "contact_form"]) {
     await until(async () => (await copiedKeys(page)).includes("eva"), "the browser has the contact");
     await context.setOffline(true);
     await page.getByRole("link", { name: "Edit" }).click();
-    await page.getByLabel("Job title").fill("Buyer");
+    // A browser that closes may still send its edit. The same title again would be no edit.
+    await page.getByLabel("Job title").fill(`Buyer of ${slow}`);
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByText("1 edit waits").waitFor();
     await context.close();
