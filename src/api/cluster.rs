@@ -69,7 +69,7 @@ pub struct Member {
     pub peer: String,
     /// True if connections lead to the member, directly or through other members.
     pub alive: bool,
-    /// Whether it holds the same data as the node that answers, by digest. With a layout, only the
+    /// True if it has the same data as the responding node, by digest. With a layout, only the
     /// partitions that both have count.
     pub agrees: bool,
     /// How many writes of the answering node this member lacked when it last reported; null if it

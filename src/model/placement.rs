@@ -38,7 +38,7 @@ pub enum PlacementError {
 impl Layout {
     /// Computes a layout for `members`, each with the partitions that it has now. It keeps the
     /// owners and primaries of `previous` where the goals allow that.
-    pub fn place(
+    pub fn compute(
         members: &[(LayoutMember, PartitionSet)],
         replication_factor: u8,
         previous: Option<&Self>,

@@ -92,10 +92,10 @@ async fn a_node_leaves_with_its_partitions_handed_over_unless_too_few_would_stay
         is_counted.then_some(()).ok_or(metrics)
     })
     .await;
-    let shown = text_of(&nodes[0].url(), &["cluster", "layout"]);
+    let output = text_of(&nodes[0].url(), &["cluster", "layout"]);
     assert!(
-        shown.contains("bob owns partitions, and cannot be reached"),
-        "{shown}"
+        output.contains("bob owns partitions, and cannot be reached"),
+        "{output}"
     );
 }
 

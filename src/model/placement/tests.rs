@@ -19,13 +19,13 @@ fn members(nodes: &[(u8, u16)]) -> Vec<LayoutMember> {
 }
 
 /// Places `members`. Without a previous layout, each has all partitions.
-fn place(members: &[LayoutMember], copies: u8, previous: Option<&Layout>) -> Layout {
+fn compute_layout(members: &[LayoutMember], copies: u8, previous: Option<&Layout>) -> Layout {
     let with_data = |member: &LayoutMember| {
         let present = previous.map_or(PartitionSet::USER, |it| it.partitions_of(member.store));
         (member.clone(), present)
     };
     let members: Vec<_> = members.iter().map(with_data).collect();
-    Layout::place(&members, copies, previous).expect("there are enough members")
+    Layout::compute(&members, copies, previous).expect("there are enough members")
 }
 
 fn loads(layout: &Layout) -> Vec<usize> {
@@ -58,10 +58,10 @@ fn moved(old: &Layout, new: &Layout) -> usize {
 #[test]
 fn ten_nodes_with_three_copies_own_75_or_76_partitions_and_an_eleventh_moves_at_most_70() {
     let all = members(&[(0, 100); 11]);
-    let ten = place(&all[..10], 3, None);
+    let ten = compute_layout(&all[..10], 3, None);
     assert!(loads(&ten).iter().all(|load| [75, 76].contains(load)));
     assert!(primaries(&ten).iter().all(|count| [25, 26].contains(count)));
-    let eleven = place(&all, 3, Some(&ten));
+    let eleven = compute_layout(&all, 3, Some(&ten));
     assert_eq!(loads(&eleven), [69; 11]);
     assert_eq!(primaries(&eleven), [23; 11]);
     assert_eq!(moved(&ten, &eleven), 69);
@@ -70,19 +70,19 @@ fn ten_nodes_with_three_copies_own_75_or_76_partitions_and_an_eleventh_moves_at_
 #[test]
 fn a_new_node_takes_exactly_the_partitions_of_a_lost_one() {
     let mut all = members(&[(0, 100); 7]);
-    let old = place(&all[..6], 2, None);
+    let old = compute_layout(&all[..6], 2, None);
     all.remove(2);
-    let new = place(&all, 2, Some(&old));
+    let new = compute_layout(&all, 2, Some(&old));
     assert_eq!(moved(&old, &new), loads(&old)[2]);
 }
 
 #[test]
 fn nodes_with_the_data_of_the_old_members_own_it_without_a_move() {
     let all = members(&[(0, 100); 10]);
-    let old = place(&all[..5], 2, None);
+    let old = compute_layout(&all[..5], 2, None);
     let data = all.iter().map(|member| old.partitions_of(member.store));
     let restored: Vec<_> = all[5..].iter().cloned().zip(data).collect();
-    let new = Layout::place(&restored, 2, Some(&old)).expect("there are enough members");
+    let new = Layout::compute(&restored, 2, Some(&old)).expect("there are enough members");
     for (member, present) in restored {
         assert_eq!(new.partitions_of(member.store), present);
     }
@@ -90,7 +90,7 @@ fn nodes_with_the_data_of_the_old_members_own_it_without_a_move() {
 
 #[test]
 fn thirty_nodes_share_partitions_with_few_others() {
-    let layout = place(&members(&[(0, 100); 30]), 3, None);
+    let layout = compute_layout(&members(&[(0, 100); 30]), 3, None);
     let groups = layout.owners.iter().map(BTreeSet::from_iter);
     let groups: BTreeSet<_> = groups.collect();
     assert!(groups.len() <= 30, "{} groups", groups.len());
@@ -104,9 +104,9 @@ fn an_impossible_layout_is_refused() {
         copies: 3,
         members: 2,
     };
-    assert_eq!(Layout::place(&all, 3, None), Err(too_few));
+    assert_eq!(Layout::compute(&all, 3, None), Err(too_few));
     assert_eq!(
-        Layout::place(&all, 0, None),
+        Layout::compute(&all, 0, None),
         Err(PlacementError::ReplicationFactor)
     );
 }
@@ -126,8 +126,8 @@ proptest! {
     fn owners_have_a_weight_and_are_in_as_many_zones_as_possible(
         before in nodes(), after in nodes(), old_copies in 1..=3_u8, copies in 1..=3_u8,
     ) {
-        let old = place(&members(&before), old_copies, None);
-        let new = place(&members(&after), copies, Some(&old));
+        let old = compute_layout(&members(&before), old_copies, None);
+        let new = compute_layout(&members(&after), copies, Some(&old));
         for layout in [&old, &new] {
             let copies = usize::from(layout.replication_factor);
             let weighted = layout.members.iter().filter(|member| member.weight > 0);
@@ -142,14 +142,14 @@ proptest! {
             }
         }
         // A second rebalance changes nothing.
-        prop_assert_eq!(place(&new.members, copies, Some(&new)), new);
+        prop_assert_eq!(compute_layout(&new.members, copies, Some(&new)), new);
     }
 
     #[test]
     fn loads_follow_the_weights(weights in prop::collection::vec(50..=150_u16, 8..14)) {
         let nodes: Vec<_> = weights.iter().map(|weight| (0, *weight)).collect();
         let total: usize = weights.iter().copied().map(usize::from).sum();
-        let layout = place(&members(&nodes), 3, None);
+        let layout = compute_layout(&members(&nodes), 3, None);
         for (load, weight) in loads(&layout).into_iter().zip(weights) {
             let share = 3 * 253 * usize::from(weight) / total;
             prop_assert!((share - 1..=share + 2).contains(&load), "{load} for {share}");
@@ -161,8 +161,8 @@ proptest! {
         count in 3..24_usize, copies in 1..=3_u8,
     ) {
         let all = members(&vec![(0, 100); count + 1]);
-        let old = place(&all[..count], copies, None);
-        let new = place(&all, copies, Some(&old));
+        let old = compute_layout(&all[..count], copies, None);
+        let new = compute_layout(&all, copies, Some(&old));
         for layout in [&old, &new] {
             prop_assert!(spread(&loads(layout)) <= 1);
             prop_assert!(spread(&primaries(layout)) <= 1);

@@ -302,7 +302,7 @@ impl Import {
         }
         let mut reports = Vec::with_capacity(cards.len());
         let mut data = self.read_ahead(&cards).await?;
-        let mut placed = Vec::with_capacity(cards.len());
+        let mut pending = Vec::with_capacity(cards.len());
         let mut ids = BTreeSet::new();
         for (index, card) in (first..).zip(cards) {
             let card = match card {
@@ -314,7 +314,7 @@ impl Import {
             };
             let mut found = self.find_card_owner(&data, &card).await?;
             if ids.contains(&card.identity.id) || ids.contains(&found.0.id) {
-                let changed = self.write(std::mem::take(&mut placed), &mut reports);
+                let changed = self.write(std::mem::take(&mut pending), &mut reports);
                 let changed = changed.await?;
                 let refreshed = data.refresh(&self.service.store, &changed);
                 refreshed.map_err(ServiceError::from)?;
@@ -335,7 +335,7 @@ impl Import {
                 reports.push(report);
             } else {
                 let owner = holder;
-                placed.push((
+                pending.push((
                     id,
                     ImportedCard {
                         card,
@@ -347,7 +347,7 @@ impl Import {
             }
         }
         drop(data);
-        self.write(placed, &mut reports).await?;
+        self.write(pending, &mut reports).await?;
         reports.sort_unstable_by_key(|card| card.index);
         for card in &reports {
             self.count(card);

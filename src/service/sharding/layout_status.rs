@@ -111,8 +111,8 @@ impl Service {
         let listed = entries.into_values().map(|it| (layout_member(it), false));
         let all: Vec<_> = listed.chain(removed).collect();
         let outdated = all.iter().any(|(member, is_removed)| {
-            let placed = map.layout.member(member.store);
-            *is_removed || placed.map_or(member.weight > 0, |placed| placed != member)
+            let entry = map.layout.member(member.store);
+            *is_removed || entry.map_or(member.weight > 0, |entry| entry != member)
         });
         let members = all.into_iter().map(|(member, is_removed)| async move {
             let blocks = if is_removed {

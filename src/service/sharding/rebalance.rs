@@ -107,7 +107,7 @@ impl Service {
             member.weight = 0;
         }
         let previous = self.stored_layout().map(|it| Layout::clone(&it.layout));
-        let mut layout = place(&survey, body.replication_factor, previous.clone()).await?;
+        let mut layout = compute_layout(&survey, body.replication_factor, previous.clone()).await?;
         layout.accepted_loss = lost;
         let mut plan = plan(&survey, &layout);
         check_space(&plan, &survey)?;
@@ -234,7 +234,7 @@ fn lost_partitions(survey: &Survey) -> PartitionSet {
     present.fold(PartitionSet::USER, PartitionSet::difference)
 }
 
-async fn place(
+async fn compute_layout(
     survey: &Survey,
     replication_factor: Option<u8>,
     previous: Option<Layout>,
@@ -250,7 +250,7 @@ async fn place(
         .map(|(it, capacity)| (it.clone(), capacity.present));
     let members: Vec<_> = members.collect();
     long_read(move || {
-        Layout::place(&members, copies, previous.as_ref()).map_err(|error| match error {
+        Layout::compute(&members, copies, previous.as_ref()).map_err(|error| match error {
             PlacementError::ReplicationFactor => ServiceError::invalid(FIELD, error.to_string()),
             _ => refusal(error.to_string()),
         })

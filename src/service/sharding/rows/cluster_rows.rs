@@ -313,9 +313,9 @@ impl ClusterRows {
         attempts: &mut Attempts<'_>,
     ) -> Result<Option<Vec<Option<Vec<RowPage>>>>, ServiceError> {
         let calls = routes.into_iter().map(|(store, partitions)| async move {
-            let is_asked =
+            let is_relevant =
                 |(_, it): &(usize, &Query)| !it.partitions().intersection(partitions).is_empty();
-            let own = queries.iter().enumerate().filter(is_asked);
+            let own = queries.iter().enumerate().filter(is_relevant);
             let (indexes, queries): (Vec<_>, _) =
                 own.map(|(index, it)| (index, it.clone())).unzip();
             let call = RowsCall {
