@@ -8,6 +8,7 @@ pub(super) mod authorized_body;
 pub(super) mod body_file;
 pub(super) mod client_address;
 pub(super) mod cors;
+mod departure;
 pub(super) mod headers;
 pub(super) mod http2;
 pub(super) mod meter;
@@ -20,7 +21,12 @@ mod write_concern;
 
 use self::request_id::RequestIdExt as _;
 use std::{
-    convert::Infallible, future::Future, net::SocketAddr, pin::pin, sync::Arc, time::Duration,
+    convert::Infallible,
+    future::{Future, poll_fn},
+    net::SocketAddr,
+    pin::pin,
+    sync::Arc,
+    time::Duration,
 };
 
 use axum::{
@@ -58,6 +64,7 @@ use super::{
     server::{
         authorization::Authorization,
         authorized_body::AuthorizedBody,
+        departure::WatchedStream,
         headers::dress,
         metered_body::meter,
         metered_response::{is_small, reserve_memory},
@@ -182,6 +189,12 @@ async fn serve_connection<S, A, F>(
     A: Fn(Request<Incoming>) -> F,
     F: Future<Output = Result<Response<Body>, Infallible>>,
 {
+    let stream = WatchedStream::new(stream);
+    let watched = stream.clone();
+    let handler = move |request: Request<Incoming>| {
+        watched.begin_request(request.method().is_safe() && request.body().is_end_stream());
+        handler(request)
+    };
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         // A client that closes its sending side after a request still waits for the response.
@@ -189,11 +202,13 @@ async fn serve_connection<S, A, F>(
         .header_read_timeout(headers_within)
         .max_header_size(MAX_HEADER_BYTES)
         .max_buf_size(MAX_BUFFER_BYTES)
-        .serve_connection(TokioIo::new(stream), service_fn(handler))
+        .serve_connection(TokioIo::new(stream.clone()), service_fn(handler))
         .with_upgrades();
     tokio::pin!(connection);
     let ended = tokio::select! {
+        biased;
         ended = connection.as_mut() => ended,
+        () = poll_fn(|context| stream.poll_departure(context)) => return,
         () = closing.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
@@ -370,9 +385,42 @@ fn extra_time(method: &Method, path: &str) -> Duration {
 #[cfg(test)]
 mod tests {
     use grapevine_server::ReadDeadline;
-    use tokio::{io::AsyncWriteExt, time::timeout};
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        time::timeout,
+    };
 
     use super::*;
+
+    /// Serves `request` for a client that closes its sending side. Returns what the client gets.
+    async fn response_to_half_closed(request: &str, takes: Duration) -> String {
+        let (near, mut far) = tokio::io::duplex(1_024);
+        let handler = move |_| async move {
+            tokio::time::sleep(takes).await;
+            Ok(Response::new(Body::from("done")))
+        };
+        far.write_all(request.as_bytes()).await.expect("it is open");
+        far.shutdown().await.expect("it is open");
+        let closing = CancellationToken::new();
+        serve_connection(near, handler, closing, Duration::from_secs(60)).await;
+        let mut response = String::new();
+        far.read_to_string(&mut response).await.expect("a text");
+        response
+    }
+
+    #[tokio::test]
+    async fn only_a_slow_read_ends_when_its_client_closes_the_sending_side() {
+        let [read, write] = ["GET", "POST"].map(|it| format!("{it} / HTTP/1.1\r\nhost: a\r\n\r\n"));
+        for (request, takes_ms, responses) in [
+            (read.clone(), 0, 1),
+            (read.repeat(3), 0, 3),
+            (read, 60_000, 0),
+            (write, 1_200, 1),
+        ] {
+            let response = response_to_half_closed(&request, Duration::from_millis(takes_ms)).await;
+            assert_eq!(response.matches("done").count(), responses, "{request}");
+        }
+    }
 
     #[tokio::test]
     async fn a_client_that_does_not_read_its_response_is_disconnected() {

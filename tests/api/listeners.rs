@@ -112,3 +112,18 @@ async fn a_listener_gets_nothing_that_is_written_after_its_token_was_revoked() {
     assert!(!read_until(&mut stream, "private").await.contains("private"));
     world.close().await;
 }
+
+#[tokio::test]
+async fn a_closed_stream_is_no_listener_even_without_a_heartbeat() {
+    let world = World::set(|config| config.heartbeat_ms = 600_000).await;
+    let listeners = || world.nodes[0].service().feed().listeners();
+    let mut stream = send(world.request(0, "", "GET", "/v1/topics/news/stream")).await;
+    read_until(&mut stream, "\n\n").await;
+    assert_eq!(listeners(), 1);
+    drop(stream);
+    eventually("the listener is gone", async || {
+        (listeners() == 0).then_some(())
+    })
+    .await;
+    world.close().await;
+}

@@ -37,7 +37,7 @@ where
     let (pieces, first) = step(pieces).await?;
     Ok(Body::new(StreamedBody {
         next: first.is_some().then(|| next(pieces)),
-        first,
+        first: first.filter(|piece| !piece.is_empty()),
     }))
 }
 
@@ -72,11 +72,19 @@ where
     result.await
 }
 
-fn next<P>(pieces: P) -> Next<P>
+/// Skips empty pieces. Other long reads get their turn after each.
+fn next<P>(mut pieces: P) -> Next<P>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
-    Box::pin(async move { step(pieces).await.map_err(Into::into) })
+    Box::pin(async move {
+        loop {
+            match step(pieces).await? {
+                (rest, Some(piece)) if piece.is_empty() => pieces = rest,
+                step => return Ok(step),
+            }
+        }
+    })
 }
 
 impl<P> HttpBody for StreamedBody<P>

@@ -23,7 +23,8 @@ const CHUNK_BYTES: usize = 256 * 1_024;
 /// The maximum number of entities, hidden ones included, that are read from one snapshot.
 const MAX_SCANNED_AT_ONCE: usize = 10_000;
 
-/// A running export: an iterator over the chunks of the file. Making one may block.
+/// A running export: an iterator over the chunks of the file. Making one may block. A chunk is
+/// empty if the contacts that were read for it are not exported.
 pub struct Export {
     source: ViewSource,
     format: ExportFormat,
@@ -139,15 +140,10 @@ impl Iterator for Export {
     type Item = Result<Vec<u8>, ServiceError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while !self.has_ended {
-            if let Err(error) = self.read_some() {
-                self.has_ended = true;
-                return Some(Err(error));
-            }
-            if !self.chunk.is_empty() {
-                return Some(Ok(std::mem::take(&mut self.chunk)));
-            }
+        if self.has_ended {
+            return None;
         }
-        None
+        let read = self.read_some().inspect_err(|_| self.has_ended = true);
+        Some(read.map(|()| std::mem::take(&mut self.chunk)))
     }
 }
