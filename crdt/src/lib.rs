@@ -45,7 +45,9 @@ pub use hlc::{ClockError, HybridClock, Timestamp};
 pub use lww_map::LwwMap;
 pub use malformed::Malformed;
 pub use observation::Observation;
-pub use or_map::{Deadline, Entry, LiveField, OrMap, OrMapWrite, Part};
+pub use or_map::{
+    Deadline, Entry, GenerationId, LiveField, OrMap, OrMapWrite, Part, SharedLifetimes,
+};
 pub use outside::{OutsideEdit, Verdict};
 pub use pn_counter::{
     CounterError, MAX_COUNT, MAX_REQUESTS, MAX_TALLIES, MAX_WRITER_BYTES, PnCounter, TallyCount,

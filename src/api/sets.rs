@@ -14,6 +14,10 @@ pub struct SetEntry {
     pub key: String,
     /// The number of members.
     pub size: u64,
+    /// The time at which the set expires, if it does (RFC 3339).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub expires_at: Option<String>,
 }
 
 /// Members to add or to remove.

@@ -16,6 +16,16 @@ pub struct Message {
     pub body: String,
     /// The time at which it was posted (RFC 3339).
     pub at: String,
+    /// `base64` if a Redis client has published bytes that are not a text. `body` has them in this
+    /// encoding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub encoding: Option<String>,
+    /// The channel in which a Redis client has published it, percent-encoded, if the topic has
+    /// another name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub channel: Option<String>,
 }
 
 /// A new message.

@@ -160,18 +160,24 @@ impl<W: Write> Dumper<'_, W> {
         let mut sets = self.client.sets().list("");
         while let Some(set) = sets.next().await? {
             let mut members = self.client.sets().members(&set.key);
+            let line = |members: Vec<Value>| {
+                let mut line = json!({ "key": set.key, "members": members });
+                if let Some(expires_at) = &set.expires_at {
+                    line["expires_at"] = json!(expires_at);
+                }
+                line
+            };
             let (mut some, mut bytes) = (Vec::new(), 0);
             while let Some(member) = members.next().await? {
                 bytes += member.to_string().len();
                 some.push(member);
                 if some.len() == MAX_MEMBERS_PER_WRITE || bytes >= MEMBERS_BYTES_PER_LINE {
-                    let members = std::mem::take(&mut some);
-                    self.item(Kind::Set, json!({ "key": set.key, "members": members }))?;
+                    self.item(Kind::Set, line(std::mem::take(&mut some)))?;
                     bytes = 0;
                 }
             }
             if !some.is_empty() {
-                self.item(Kind::Set, json!({ "key": set.key, "members": some }))?;
+                self.item(Kind::Set, line(some))?;
             }
         }
         Ok(())

@@ -32,7 +32,19 @@ impl Sets<'_> {
 
     /// Adds members, at most 1,000. It is safe to add them again.
     pub async fn add(&self, key: &str, members: &[Value]) -> Result<SetChange, ClientError> {
+        self.add_with_ttl(key, members, None).await
+    }
+
+    /// Like [`Self::add`]. With `ttl_s`, the whole set expires after so many seconds.
+    pub async fn add_with_ttl(
+        &self,
+        key: &str,
+        members: &[Value],
+        ttl_s: Option<u64>,
+    ) -> Result<SetChange, ClientError> {
+        let ttl = ttl_s.map(|ttl_s| ttl_s.to_string());
         let call = Call::new(Method::POST, path(key, "/add")).repeatable();
+        let call = call.optional("ttl", ttl.as_deref());
         let call = call.json(&json!({ "members": members }))?;
         self.0.send(call).await?.json()
     }

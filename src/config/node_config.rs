@@ -192,6 +192,16 @@ settings! {
     /// How long a request waits for the writes that its session token names
     #[arg(long, help_heading = "Clients", value_name = "MS")]
     token_wait_ms: u64 = 2_000, allow number::<u64>(0..=60_000, "milliseconds");
+    /// Accept FLUSHDB and FLUSHALL from Redis clients; they also delete the key-values, maps and
+    /// sets of HTTP clients
+    #[arg(long, help_heading = "Clients", value_name = "BOOL")]
+    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    redis_allow_flush: bool = false;
+    /// Accept SET with NX and a TTL from Redis clients; it is no lock, because clients on two nodes
+    /// can both succeed
+    #[arg(long, help_heading = "Clients", value_name = "BOOL")]
+    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+    redis_allow_set_nx_ttl: bool = false;
     /// Maximum number of messages that a topic keeps; a topic's own setting may be lower
     #[arg(long, help_heading = "Topics", value_name = "COUNT")]
     topic_max_messages: u64 = 100_000, allow number::<u64>(1..=10_000_000, "messages");

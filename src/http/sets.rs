@@ -10,6 +10,7 @@ use grapevine_service::{Preconditions, ServiceError, SetCommand};
 use serde_json::Value;
 
 use super::{
+    kv::TtlQuery,
     openapi::describe::{ConditionalHeaders, MemberPath, SessionTokenHeader, SetPath},
     problem::Problem,
     request::{
@@ -118,19 +119,28 @@ pub(super) async fn member(
 }
 
 /// Add members to a set
+///
+/// With `ttl`, the whole set gets this lifetime.
 #[utoipa::path(
     post, path = "/v1/sets/{set}/add", tag = "sets", operation_id = "addMembers",
-    params(SetPath, SessionTokenHeader),
+    params(SetPath, TtlQuery, SessionTokenHeader),
     request_body(content = MembersBody, example = json!({"members": ["ada", "grace"]})),
     responses((
         status = 200, description = "The number of new members", body = SetChange,
         example = json!({"key": "online", "changed": 1})
     ))
 )]
-pub(super) async fn add(PathOf(key): PathOf<String>, mut request: ApiRequest) -> ApiResult {
+pub(super) async fn add(
+    PathOf(key): PathOf<String>,
+    mut request: ApiRequest<TtlQuery>,
+) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let MembersBody { members } = request.json().await?;
-    let add = SetCommand::Add(key.clone(), read_members(members)?);
+    let members = read_members(members)?;
+    let add = match request.state.expires_ms(request.query.seconds()?)? {
+        Some(expires_ms) => SetCommand::AddUntil(key.clone(), members, expires_ms),
+        None => SetCommand::Add(key.clone(), members),
+    };
     request.write(key.id(), add, Preconditions::default()).await
 }
 

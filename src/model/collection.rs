@@ -185,7 +185,7 @@ pub enum Partitioning {
     Groups {
         /// The ASCII character between the name of the group and the rest of the key.
         separator: char,
-        /// Whether the store counts the visible entities of each group.
+        /// True if the store has a [`GroupSize`](crate::GroupSize) for each group.
         are_counted: bool,
     },
     /// All entities are in this partition.

@@ -1,8 +1,10 @@
-//! The index of the key-values and maps that need a clean-up. Its rows are sorted by time, so the
-//! clean-up reads no others.
+//! The index of the key-values, maps and sets that need a clean-up. Its rows are sorted by time, so
+//! the clean-up reads no others.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::OrMap;
+use grapevine_crdt::{OrMap, SharedLifetimes};
 
 use super::{Collection, EntityId, IndexRules};
 
@@ -26,6 +28,22 @@ pub(super) const fn rules<const COLLECTION: u8>() -> IndexRules {
     }
 }
 
+/// The rules of the index for sets. Only the entities with the deadlines have rows.
+pub(super) const SET_RULES: IndexRules = IndexRules {
+    rows: |key, entity| {
+        if key
+            .split_once('\0')
+            .is_none_or(|(_, member)| !member.is_empty())
+        {
+            return BTreeSet::new();
+        }
+        let times = SharedLifetimes::new(entity.clone()).clean_up_times();
+        let row = |due_ms| encode(due_ms, 0, Collection::Sets.into(), key);
+        times.into_iter().map(row).collect()
+    },
+    ..rules::<{ Collection::Sets as u8 }>()
+};
+
 /// A time from which an entity has something to clean up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiryRow {
@@ -33,7 +51,7 @@ pub struct ExpiryRow {
     pub due_ms: u64,
     /// The size of the values that expire then.
     pub bytes: u64,
-    /// A key-value or a map.
+    /// A key-value, a map, or the deadlines of a set.
     pub id: EntityId,
 }
 

@@ -6,12 +6,14 @@
 mod address;
 mod attributes;
 mod bearer;
+mod channel;
 mod collection;
 pub mod counter;
 mod expiry_index;
 mod garbage_kind;
 mod grant;
 mod grant_id;
+mod group_size;
 mod instant;
 pub mod kv;
 mod layout;
@@ -38,6 +40,7 @@ pub use attributes::{
     Attributes, DELETION_PREFIX, Difference, difference, merged, visible_attributes,
 };
 pub use bearer::{Bearer, SECRET_BYTES};
+pub use channel::{Channel, InvalidChannel};
 pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Partitioning};
 pub use counter::{CountKey, Counter, Direction, Tally};
 pub use expiry_index::ExpiryRow;
@@ -50,6 +53,7 @@ pub use grapevine_api::session::{
     MAX_SESSION_TOKEN_BYTES, Moment, PARTITIONS, PartitionId, SessionToken,
 };
 pub use grapevine_crdt::Origin;
+pub use group_size::{Generations, GroupSize, generations};
 pub use instant::{read_instant, rfc3339};
 pub use kv::kv_json;
 pub use layout::{Layout, LayoutId, LayoutMember, StoredLayout};

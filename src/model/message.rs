@@ -2,16 +2,20 @@
 //!
 //! Invariant: no node writes different content under an id that is in use.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{MessageId, Topic, instant::rfc3339, register::Register};
+use super::{Channel, MessageId, Topic, instant::rfc3339, register::Register};
 pub use grapevine_api::Message;
 
 /// The maximum length of an author's name, in bytes.
 pub(crate) const MAX_AUTHOR_BYTES: usize = 256;
 /// The maximum length of the body of a message, in bytes.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 262_144;
+
+/// The name of the encoding of a body that is not a text.
+const BASE64: &str = "base64";
 
 const MESSAGE: Register = Register {
     name: "message",
@@ -31,6 +35,9 @@ pub enum InvalidMessage {
     /// The body is empty or has more than `MAX_MESSAGE_BYTES`.
     #[error("body must be a text of 1 to {MAX_MESSAGE_BYTES} bytes")]
     Body,
+    /// The message for a channel has more than `MAX_MESSAGE_BYTES`.
+    #[error("a message must have at most {MAX_MESSAGE_BYTES} bytes")]
+    Payload,
 }
 
 /// The content of a new message.
@@ -40,15 +47,16 @@ pub struct MessageDraft {
     body: String,
     /// The digest of the idempotency key of the request that posted it.
     pub request: Option<[u8; 16]>,
+    /// True if `body` is the base64 of the published bytes.
+    is_base64: bool,
+    /// The escaped name of the [`Channel`], if it is not that of the topic.
+    channel: Option<String>,
 }
 
 impl MessageDraft {
     /// Checks the content of a new message.
     pub fn new(author: String, body: String) -> Result<Self, InvalidMessage> {
-        let good = (1..=MAX_AUTHOR_BYTES).contains(&author.len());
-        if !good || author.chars().any(char::is_control) {
-            return Err(InvalidMessage::Author);
-        }
+        check_author(&author)?;
         if !(1..=MAX_MESSAGE_BYTES).contains(&body.len()) {
             return Err(InvalidMessage::Body);
         }
@@ -56,7 +64,41 @@ impl MessageDraft {
             author,
             body,
             request: None,
+            is_base64: false,
+            channel: None,
         })
+    }
+
+    /// Checks a message for a channel. It can have any bytes, or none.
+    pub fn published(
+        author: String,
+        channel: Channel<'_>,
+        payload: &[u8],
+    ) -> Result<Self, InvalidMessage> {
+        check_author(&author)?;
+        if payload.len() > MAX_MESSAGE_BYTES {
+            return Err(InvalidMessage::Payload);
+        }
+        // JSON needs six bytes for each of these, so a change could become too large to be sent.
+        let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+        let text = str::from_utf8(payload).ok();
+        let text = text.filter(|_| !payload.iter().any(is_binary));
+        Ok(Self {
+            author,
+            body: text.map_or_else(|| STANDARD.encode(payload), str::to_owned),
+            request: None,
+            is_base64: text.is_none(),
+            channel: channel.label(),
+        })
+    }
+
+    /// Returns the bytes that were published as `message`; `None` if they cannot be decoded.
+    #[must_use]
+    pub fn payload(message: Message) -> Option<Vec<u8>> {
+        match message.encoding {
+            Some(_) => STANDARD.decode(message.body).ok(),
+            None => Some(message.body.into_bytes()),
+        }
     }
 
     /// Reads the content of a message. Returns `None` if it does not exist or was removed.
@@ -86,15 +128,22 @@ impl MessageDraft {
     /// Returns the content as the message `id` of `topic`.
     #[must_use]
     pub fn to_api(self, topic: &Topic, id: MessageId) -> Message {
-        let Self { author, body, .. } = self;
         Message {
             id: id.to_string(),
             topic: topic.name().to_owned(),
-            author,
-            body,
+            author: self.author,
+            body: self.body,
             at: rfc3339(id.time()),
+            encoding: self.is_base64.then(|| BASE64.to_owned()),
+            channel: self.channel,
         }
     }
+}
+
+fn check_author(author: &str) -> Result<(), InvalidMessage> {
+    let fits = (1..=MAX_AUTHOR_BYTES).contains(&author.len());
+    let is_valid = fits && !author.chars().any(char::is_control);
+    is_valid.then_some(()).ok_or(InvalidMessage::Author)
 }
 
 /// The message that was posted under an idempotency key.
@@ -166,7 +215,10 @@ mod tests {
         let id = MessageId::new(Timestamp::from_unix_ms(1_000), 0);
         let mut entity = Entity::default();
         let cell = draft.post(dot(1), Timestamp::from_unix_ms(5));
-        assert_eq!(cell.cell.bytes(), Some(&b"\x01\x03ada\x02hi\x00"[..]));
+        assert_eq!(
+            cell.cell.bytes(),
+            Some(&b"\x01\x03ada\x02hi\x00\x00\x00"[..])
+        );
         entity.merge_cell(cell);
         let message = MessageDraft::read(&entity).expect("the message was just posted");
         let message = message.to_api(&topic, id);

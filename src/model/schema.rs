@@ -24,7 +24,7 @@ pub(crate) type ReadOffline =
 
 /// The rules for the index rows of a collection.
 ///
-/// A row has a key and no value. Its first byte names the index: 7 for key-values and maps, and 1
+/// A row has a key and no value. Its first byte names the index: 7 for those that expire, and 1
 /// to 6, 8, 9, 12 and 20 for contacts.
 #[derive(Debug)]
 pub struct IndexRules {

@@ -5,24 +5,34 @@
 //! and a zero character. A short text follows as it is, after `=`; any other member follows as its
 //! hash, after `#`, and the entity holds its bytes.
 //!
+//! Each addition names its generation. The entity whose key ends with the zero character has the
+//! deadlines of the generations: see [`SharedLifetimes`](grapevine_crdt::SharedLifetimes).
+//!
 //! Law: an addition that the writer of a removal had not seen survives the removal. So each
 //! addition is written, even if the member is in the set already. (An observed-remove set: Shapiro
 //! et al., "Conflict-free Replicated Data Types", 2011.)
 
 mod offline;
+mod state;
 
-use grapevine_crdt::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp};
+use grapevine_crdt::{
+    Cell, Dot, Entity, Field, FieldCell, FieldKey, GenerationId, LwwMap, Rank, Timestamp,
+    Value as CellValue,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
-    Collection, CollectionRules, EntityId, Hooks, MAX_KEY_BYTES, Partitioning, map::FieldValue,
+    Collection, CollectionRules, EntityId, Hooks, MAX_KEY_BYTES, Partitioning, expiry_index,
+    map::FieldValue,
 };
+
+pub use state::SetState;
 
 /// The character between the key of a set and the member.
 const SEPARATOR: char = '\0';
 
-/// The rules of the collection.
+/// The rules of the collection. The index has the sets that expire.
 pub(super) const RULES: CollectionRules = CollectionRules {
     partitioning: Partitioning::Groups {
         separator: SEPARATOR,
@@ -33,6 +43,7 @@ pub(super) const RULES: CollectionRules = CollectionRules {
 };
 
 pub(super) const HOOKS: Hooks = Hooks {
+    index: Some(expiry_index::SET_RULES),
     offline: offline::read_operation,
     ..Hooks::NONE
 };
@@ -84,6 +95,13 @@ impl SetKey {
         is_valid.then_some(Self(key)).ok_or(InvalidSet::Key)
     }
 
+    /// Returns the set that an entity belongs to; `None` for an entity of another collection.
+    #[must_use]
+    pub fn from_id(id: &EntityId) -> Option<Self> {
+        let is_set = id.collection() == Collection::Sets;
+        is_set.then(|| Self::new(id.display_key()).ok()).flatten()
+    }
+
     /// Returns the key.
     #[must_use]
     pub fn text(&self) -> &str {
@@ -96,7 +114,7 @@ impl SetKey {
         format!("{}{SEPARATOR}", self.0)
     }
 
-    /// Returns an id that stands for the whole set. No entity has it.
+    /// Returns the id that stands for the whole set. Its entity has the deadlines of the set.
     #[must_use]
     pub fn id(&self) -> EntityId {
         self.entity("")
@@ -131,7 +149,7 @@ pub struct Member {
     pub set: String,
     /// The bytes. `None` if the member was removed, and only its hash is left.
     pub bytes: Option<Vec<u8>>,
-    /// Whether it is in the set.
+    /// True if it is in the set, or has only expired.
     pub is_in: bool,
 }
 
@@ -181,6 +199,7 @@ pub fn member_json(member: &[u8]) -> Value {
 }
 
 /// Returns the cells of the write `dot` at `time` that adds `member`, whose entity is `entity`.
+/// The member begins a generation, unless the cells [`join`] another one.
 #[must_use]
 pub fn add(
     set: &SetKey,
@@ -189,7 +208,23 @@ pub fn add(
     dot: Dot,
     time: Timestamp,
 ) -> Vec<FieldCell> {
-    LwwMap::new(entity).set(MEMBER, &stored(set, member), dot, time)
+    let field = FieldKey::Attribute(MEMBER.to_owned());
+    let cell = Cell {
+        rank: Rank::at(time),
+        dot,
+        seen: entity.seen(&field),
+        value: GenerationId::new(dot, time).value(stored(set, member)),
+    };
+    vec![FieldCell { field, cell }]
+}
+
+/// Moves the addition among the `cells` of a write into `generation`.
+pub fn join(cells: &mut [FieldCell], generation: GenerationId) {
+    for FieldCell { cell, .. } in cells {
+        if let Some(bytes) = cell.bytes() {
+            cell.value = generation.value(bytes.to_vec());
+        }
+    }
 }
 
 /// Returns the bytes that the entity of a member holds: none if the key has them.
@@ -209,6 +244,37 @@ pub fn remove(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
     } else {
         Vec::new()
     }
+}
+
+/// Like [`remove`], for only the additions in the generations that have ended.
+#[must_use]
+pub fn remove_ended(
+    entity: &Entity,
+    has_ended: impl Fn(GenerationId) -> bool,
+    dot: Dot,
+) -> Vec<FieldCell> {
+    let field = FieldKey::Attribute(MEMBER.to_owned());
+    let Some(stored) = entity.field(&field) else {
+        return Vec::new();
+    };
+    let has_ended = &has_ended;
+    let additions = |are_ended: bool| {
+        let matches = move |cell: &&Cell| {
+            GenerationId::from_cell(cell).is_some_and(|id| has_ended(id) == are_ended)
+        };
+        stored.cells().filter(matches).map(|cell| cell.dot)
+    };
+    let seen = stored.seen_except(additions(false));
+    if !additions(true).any(|dot| seen.covers(dot)) {
+        return Vec::new();
+    }
+    let cell = Cell {
+        rank: Rank::default(),
+        dot,
+        seen,
+        value: CellValue::Tombstone,
+    };
+    vec![FieldCell { field, cell }]
 }
 
 #[cfg(test)]

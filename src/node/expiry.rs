@@ -1,4 +1,4 @@
-//! Cleans up expired key-values and maps, so that they can be garbage-collected.
+//! Cleans up expired key-values, maps and sets, so that they can be garbage-collected.
 //!
 //! A renewal does not carry the value. So expired data stays until no renewal can arrive any more.
 //! To learn that, the node writes a *barrier* into the partition, once the deadline has passed on
@@ -21,7 +21,8 @@ use std::{
 use grapevine_cluster::ClusterView;
 use grapevine_config::NodeConfig;
 use grapevine_crdt::{Dot, FieldCell, OrMap, VersionVector};
-use grapevine_model::{ExpiryRow, PartitionId};
+use grapevine_model::{ExpiryRow, PartitionId, set::SetKey};
+use grapevine_service::SetCleanUp;
 use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
@@ -35,6 +36,8 @@ const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
 const ROWS_PER_STEP: usize = 500;
 /// A commit ends after it has read values of this size, because other writes wait meanwhile.
 const BYTES_PER_COMMIT: usize = 4 * 1_024 * 1_024;
+/// A commit ends after it has read so many members of sets.
+const MEMBERS_PER_COMMIT: usize = 2_000;
 /// An older barrier is written again, because a new holder of a lease can erase it.
 const MAX_BARRIER_AGE_MS: u64 = 6 * 60 * 60 * 1_000;
 /// The pause between two steps.
@@ -152,6 +155,13 @@ impl Expiry {
         let (passed, mut scan) = (Arc::new(passed), Scan::new(latest_ms));
         while let Some(mut rows) = scan.next(&self.store).await? {
             rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
+            let mut sets = BTreeSet::new();
+            rows.retain(|row| SetKey::from_id(&row.id).map(|it| sets.insert(it)).is_none());
+            let sets = sets.into_iter().map(|set| {
+                let (stable, before_ms) = &passed[&set.id().partition()];
+                SetCleanUp::new(set, stable.clone(), *before_ms)
+            });
+            self.clean_up_sets(sets.collect()).await?;
             let passed = Arc::clone(&passed);
             let removed = self.write(rows, move |row, edit| {
                 let (stable, before_ms) = &passed[&row.id.partition()];
@@ -164,6 +174,27 @@ impl Expiry {
                     .filter(|(row, _)| row.due_ms < state.evicted_ms)
                     .count(),
             );
+        }
+        Ok(())
+    }
+
+    async fn clean_up_sets(&self, mut sets: Vec<SetCleanUp>) -> Result<(), StoreError> {
+        while !sets.is_empty() {
+            let commit = self.store.write_batch(move |batch| {
+                let mut budget = MEMBERS_PER_COMMIT;
+                while budget > 0
+                    && let Some(mut set) = sets.pop()
+                {
+                    match set.step(batch, &mut budget) {
+                        Ok(false) => sets.push(set),
+                        // A damaged row or a released partition must not block the others.
+                        Ok(true) | Err(StoreError::Row { .. } | StoreError::NotReplica(_)) => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+                Ok(sets)
+            });
+            sets = commit.await??;
         }
         Ok(())
     }
@@ -182,9 +213,14 @@ impl Expiry {
             let mut done = BTreeSet::new();
             let written = self.write(rows, move |row, edit| {
                 let map = OrMap::new(edit.entity);
-                let is_useless = || {
-                    map.clean_up(edit.vector, before_ms, edit.dot, edit.time)
-                        .is_empty()
+                let is_useless = || match SetKey::from_id(&row.id) {
+                    Some(set) => {
+                        let clean_up = SetCleanUp::new(set, edit.vector.clone(), before_ms);
+                        !clean_up.has_work(edit).unwrap_or(false)
+                    }
+                    None => map
+                        .clean_up(edit.vector, before_ms, edit.dot, edit.time)
+                        .is_empty(),
                 };
                 if done.contains(&row.id.partition()) || is_useless() {
                     return Vec::new();

@@ -10,7 +10,7 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use grapevine_cluster::ClusterView;
 use grapevine_contacts as contacts;
 use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Seq, Timestamp};
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId, generations};
 use grapevine_store::{Store, StoreError};
 use grapevine_util::clock::WallClock;
 
@@ -76,12 +76,14 @@ impl Worker for TrimWorker {
 }
 
 /// Returns the cells of the write `dot` that trims conflicts. Concurrent counts and deadlines of a
-/// map are not conflicts, so they stay.
+/// map or a set are not conflicts, so they stay. So do additions that expire at different times.
 fn trim(collection: Collection, entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
     let mut markers = contacts::trim(entity, dot, now);
     if collection == Collection::Maps {
         let map = OrMap::new(entity);
         markers.retain(|marker| map.can_trim(&marker.field));
+    } else if collection == Collection::Sets && generations(entity).len() != 1 {
+        markers.clear();
     }
     markers
 }

@@ -1,4 +1,4 @@
-//! Publish and subscribe. A channel is a topic: a message that was published on one node reaches
+//! Publish and subscribe. A channel has a topic: a message that was published on one node reaches
 //! the subscribers on all.
 //!
 //! A client hears the messages that arrive while it is subscribed. One that reads too slowly is
@@ -7,17 +7,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use grapevine_api::MessageBody;
-use grapevine_model::{Collection, Topic};
-use grapevine_service::{Filter, ServiceError};
+use grapevine_model::{Channel, Collection};
+use grapevine_service::{Filter, ServiceError, Subject};
 
 use super::{
-    client::Client,
-    glob::literal_prefix,
+    client::{Client, unknown_subcommand, wrong_arguments},
+    glob::{literal_prefix, matches},
+    keys::count_of,
     pipeline::Plan,
     reply::{RedisError, Reply},
     scan::checked_pattern,
-    subscriptions::Subject,
 };
 
 /// The maximum number of channels and patterns of one client.
@@ -25,28 +24,22 @@ const MAX_SUBSCRIPTIONS: usize = 1_024;
 /// The author of messages whose client has no name.
 const AUTHOR: &str = "redis";
 
-fn topic(channel: &[u8]) -> Result<Topic, RedisError> {
-    let name = str::from_utf8(channel).unwrap_or_default();
-    Topic::new(name).map_err(|error| ServiceError::from(error).into())
+fn channel(name: &[u8]) -> Result<Channel<'_>, ServiceError> {
+    Ok(Channel::new(name)?)
 }
 
-/// `PUBLISH channel message`. The reply is the number of clients that are subscribed to the channel
-/// on this node.
+/// `PUBLISH channel message`. The reply is the number of subscriptions on this node that get it.
 pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, RedisError> {
-    let topic = topic(&arguments[1])?;
-    let body = str::from_utf8(&arguments[2]);
-    let body = body.map_err(|_| RedisError::new("ERR a message must be a text in UTF-8"))?;
+    let (service, name) = (&client.service, &arguments[1]);
     let author = if client.name.is_empty() {
         AUTHOR
     } else {
         &client.name
     };
-    let message = MessageBody {
-        author: author.to_owned(),
-        body: body.to_owned(),
-    };
-    let write = client.service.post_message(&topic, message, None)?;
-    let receivers = client.service.feed().listeners_of(&topic);
+    let write = service.publish(channel(name)?, author.to_owned(), &arguments[2])?;
+    let receivers = service
+        .subscribers()
+        .receivers(name, |it| matches(it, name));
     Ok(Plan::from_write(write, Reply::count(receivers)))
 }
 
@@ -73,7 +66,7 @@ impl Client {
             } else {
                 (
                     Subject::Channel(requested.clone()),
-                    Some(topic(&requested)?),
+                    Some(channel(&requested)?.topic()),
                 )
             };
             if !self.subscriptions.tasks.contains_key(&subject) {
@@ -85,15 +78,63 @@ impl Client {
                 } else {
                     let filter = Filter {
                         collection: Some(Collection::Topics),
-                        prefix: literal_prefix(&requested).to_owned(),
+                        prefix: Channel::topic_prefix(literal_prefix(&requested)),
                     };
                     service.watch(caller, filter, None).await?
                 };
-                self.subscriptions.add(subject, listener);
+                let guard = self.service.subscribers().add(subject.clone());
+                self.subscriptions.add(subject, listener, guard);
             }
             replies.push(self.subscribed(name, Reply::Bytes(requested)));
         }
         Ok(Reply::Several(replies))
+    }
+
+    /// `PUBSUB CHANNELS [pattern]`, `PUBSUB NUMSUB [channel...]` and `PUBSUB NUMPAT`. They count the
+    /// clients of all nodes.
+    pub(super) async fn pubsub(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+        let caller = self.caller()?;
+        let count = |only| self.service.count_subscribers(caller, only);
+        match (
+            arguments[1].to_ascii_lowercase().as_slice(),
+            &arguments[2..],
+        ) {
+            (b"channels", patterns @ ([] | [_])) => {
+                let pattern = patterns.first().map(checked_pattern).transpose()?;
+                let subjects = count(None).await?.into_keys();
+                let channels = subjects.filter_map(|subject| match subject {
+                    Subject::Channel(name) if pattern.is_none_or(|it| matches(it, &name)) => {
+                        Some(Reply::Bytes(name))
+                    }
+                    Subject::Channel(_) | Subject::Pattern(_) => None,
+                });
+                Ok(Reply::Array(channels.collect()))
+            }
+            (b"numsub", channels) => {
+                let subject = |name: &Bytes| Subject::Channel(name.clone());
+                let counts = count(Some(channels.iter().map(subject).collect())).await?;
+                let pairs = channels.iter().flat_map(|name| {
+                    let count = counts.get(&subject(name)).copied().unwrap_or(0);
+                    [Reply::Bytes(name.clone()), Reply::count(count)]
+                });
+                Ok(Reply::Array(pairs.collect()))
+            }
+            (b"numpat", []) => {
+                let subjects = count(None).await?.into_keys();
+                Ok(count_of(
+                    subjects.filter(|it| matches!(it, Subject::Pattern(_))),
+                ))
+            }
+            (b"numpat", _) => Err(wrong_arguments("pubsub|numpat")),
+            (b"channels", _) => {
+                let name = String::from_utf8_lossy(&arguments[1]);
+                let text = format!(
+                    "ERR unknown subcommand or wrong number of arguments for '{name}'. Try PUBSUB HELP."
+                );
+                Err(text.into())
+            }
+            _ => Err(unknown_subcommand("PUBSUB", &arguments[1])),
+        }
     }
 
     fn subscribed(&self, name: &'static str, subject: Reply) -> Reply {

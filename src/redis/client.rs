@@ -287,5 +287,8 @@ pub(super) fn wrong_arguments(command: &str) -> RedisError {
 /// Returns the error for an unknown subcommand.
 pub(super) fn unknown_subcommand(command: &str, given: &[u8]) -> RedisError {
     let given = String::from_utf8_lossy(&given[..given.len().min(128)]);
-    format!("ERR unknown subcommand '{given}'. Try {command} HELP.").into()
+    RedisError::from(format!(
+        "ERR unknown subcommand '{given}'. Try {command} HELP."
+    ))
+    .into_refusal()
 }

@@ -3,8 +3,6 @@
 
 use std::{io, sync::Arc};
 
-use bytes::Bytes;
-use grapevine_model::Role;
 use grapevine_server::{ArrivalDeadline, ConnectionPermit, Reservation};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink},
@@ -13,11 +11,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    client::{Client, wrong_arguments},
+    client::Client,
     decoder::Decoder,
-    pipeline::{CommandIndex, IndexedReply, Pipeline},
-    reply::{Protocol, RedisError, Reply},
-    table::{Access, Alone, COMMANDS, Command, Run, find},
+    dispatch::{alone, take},
+    pipeline::{IndexedReply, Pipeline},
+    reply::Reply,
     transaction::Transaction,
 };
 
@@ -30,19 +28,6 @@ const READ_BYTES: [usize; 2] = [8 * 1_024, 256 * 1_024];
 const SMALL_BYTES: usize = 64 * 1_024;
 /// How long a client that must leave may still send.
 const LINGER: Duration = Duration::from_secs(1);
-/// The commands that a client may send with RESP2 while it is subscribed.
-const SUBSCRIBED: [&str; 7] = [
-    "subscribe",
-    "unsubscribe",
-    "psubscribe",
-    "punsubscribe",
-    "ping",
-    "quit",
-    "reset",
-];
-/// The commands that run at once in a transaction, not at its end.
-const AT_ONCE: [&str; 6] = ["exec", "discard", "multi", "watch", "quit", "reset"];
-
 /// A connection of a client.
 pub(super) struct Connection<S> {
     stream: S,
@@ -54,9 +39,6 @@ pub(super) struct Connection<S> {
     /// The memory of a large command that has begun to arrive, and its size.
     reserved: Option<(Reservation, usize)>,
 }
-
-/// A command that runs alone, after those before it.
-type RunsAlone = (CommandIndex, Vec<Bytes>);
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) fn new(stream: S, client: Client, permit: Arc<ConnectionPermit>) -> Self {
@@ -254,147 +236,4 @@ pub(super) async fn close_gracefully<S: AsyncRead + AsyncWrite + Unpin>(
     stream.shutdown().await?;
     let _late = timeout(LINGER, copy(&mut stream, &mut sink())).await;
     Ok(())
-}
-
-/// Adds a command to `pipeline`, or returns it if it runs alone.
-fn take(client: &mut Client, arguments: Vec<Bytes>, pipeline: &mut Pipeline) -> Option<RunsAlone> {
-    let Some(index) = find(&arguments[0]) else {
-        fail_transaction(client);
-        pipeline.push_reply(None, Reply::Error(unknown(&arguments)));
-        return None;
-    };
-    let command = &COMMANDS[index];
-    if let Err(error) = check(client, command, arguments.len()) {
-        fail_transaction(client);
-        pipeline.push_reply(Some(index), Reply::Error(error));
-        return None;
-    }
-    let max_bytes = client.shared.limits.commands.command_bytes;
-    if let Some(transaction) = &mut client.transaction
-        && !AT_ONCE.contains(&command.name)
-    {
-        let reply = match command.run {
-            Run::Data(_) | Run::Own(_) => transaction.queue(index, &arguments, max_bytes),
-            Run::OwnAfterOthers(_) | Run::Alone(_) => {
-                transaction.fail();
-                Err(format!("ERR {} cannot be part of a transaction", command.name).into())
-            }
-        };
-        pipeline.push_reply(Some(index), reply.into());
-        return None;
-    }
-    add(client, index, arguments, pipeline)
-}
-
-/// Adds a command that the client may use to `pipeline`, or returns it if it runs alone.
-fn add(
-    client: &mut Client,
-    index: CommandIndex,
-    arguments: Vec<Bytes>,
-    pipeline: &mut Pipeline,
-) -> Option<RunsAlone> {
-    match COMMANDS[index].run {
-        Run::Data(plan) => match plan(client, &arguments) {
-            Ok(plan) => pipeline.push(index, plan),
-            Err(error) => pipeline.push_reply(Some(index), Reply::Error(error)),
-        },
-        Run::Own(run) => pipeline.push_reply(Some(index), run(client, &arguments).into()),
-        Run::OwnAfterOthers(_) | Run::Alone(_) => return Some((index, arguments)),
-    }
-    None
-}
-
-/// Runs a command that runs alone. `pipeline` is empty.
-async fn alone(
-    client: &mut Client,
-    index: CommandIndex,
-    arguments: &[Bytes],
-    pipeline: &mut Pipeline,
-) -> Reply {
-    let shared = Arc::clone(&client.shared);
-    let _permit = match COMMANDS[index].run {
-        Run::Alone(Alone::Keys | Alone::DbSize | Alone::Members | Alone::HashScan) => {
-            shared.long_replies.acquire().await.ok()
-        }
-        _ => None,
-    };
-    let reply = match COMMANDS[index].run {
-        Run::OwnAfterOthers(run) | Run::Own(run) => run(client, arguments),
-        Run::Alone(Alone::Scan) => client.scan(arguments).await,
-        Run::Alone(Alone::Keys) => client.keys(arguments).await,
-        Run::Alone(Alone::DbSize) => client.dbsize().await,
-        Run::Alone(Alone::HashScan) => client.hscan(arguments).await,
-        Run::Alone(Alone::SetScan) => client.sscan(arguments).await,
-        Run::Alone(Alone::Members) => client.smembers(arguments).await,
-        Run::Alone(Alone::Exec) => exec(client, pipeline).await,
-        Run::Alone(Alone::Wait) => client.wait(arguments).await,
-        Run::Alone(Alone::Subscribe) => client.subscribe(arguments, false).await,
-        Run::Alone(Alone::PatternSubscribe) => client.subscribe(arguments, true).await,
-        Run::Data(_) => Err(RedisError::SYNTAX),
-    };
-    reply.into()
-}
-
-/// `EXEC`: runs the commands since `MULTI` in one commit, with nothing in between.
-async fn exec(client: &mut Client, pipeline: &mut Pipeline) -> Result<Reply, RedisError> {
-    let transaction = client.transaction.take();
-    let mut transaction = transaction.ok_or(RedisError::new("ERR EXEC without MULTI"))?;
-    for (index, arguments) in transaction.finish()? {
-        let _none_runs_alone = add(client, index, arguments, pipeline);
-    }
-    pipeline.check_transaction(&client.service)?;
-    let mut replies = pipeline.run_some(&client.service, client.caller()).await;
-    let full = "ERR not tried, because the commands before it are too large for one commit";
-    pipeline.refuse(&mut replies, &RedisError::new(full));
-    let replies = replies.into_iter().map(|(_, reply)| reply);
-    Ok(Reply::Array(replies.collect()))
-}
-
-fn fail_transaction(client: &mut Client) {
-    if let Some(transaction) = &mut client.transaction {
-        transaction.fail();
-    }
-}
-
-/// Refuses a command with a wrong number of arguments, or that the client may not use now.
-fn check(client: &Client, command: &Command, arguments: usize) -> Result<(), RedisError> {
-    let name = command.name;
-    if !command.accepts_arity(arguments) {
-        return Err(wrong_arguments(name));
-    }
-    let role = match command.access {
-        Access::Open => None,
-        Access::Nothing | Access::Read => Some(Role::Read),
-        Access::Add => Some(Role::Add),
-        Access::Write => Some(Role::Write),
-    };
-    if let Some(role) = role {
-        client.caller()?.require(role)?;
-    }
-    let is_subscribed = client.protocol == Protocol::Resp2 && !client.subscriptions.is_empty();
-    if is_subscribed && !SUBSCRIBED.contains(&name) {
-        let text = format!(
-            "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
-        );
-        return Err(text.into());
-    }
-    Ok(())
-}
-
-/// Returns the error for a command that does not exist, as Redis words it.
-fn unknown(arguments: &[Bytes]) -> RedisError {
-    const MAX_BYTES: usize = 128;
-    let truncate = |bytes: &[u8], max_bytes: usize| {
-        String::from_utf8_lossy(&bytes[..bytes.len().min(max_bytes)]).into_owned()
-    };
-    let mut given = String::new();
-    for argument in &arguments[1..] {
-        if given.len() >= MAX_BYTES {
-            break;
-        }
-        let argument = truncate(argument, MAX_BYTES - given.len());
-        given.extend(["'", &argument, "' "]);
-    }
-    let name = truncate(&arguments[0], MAX_BYTES);
-    format!("ERR unknown command '{name}', with args beginning with: {given}").into()
 }

@@ -1,7 +1,5 @@
 //! Commands on maps. Redis calls them hashes.
 
-use std::vec;
-
 use bytes::Bytes;
 use grapevine_model::kv::AddError;
 use grapevine_service::{KeyOperation, KeyQuery, KeyReply};
@@ -9,18 +7,17 @@ use grapevine_service::{KeyOperation, KeyQuery, KeyReply};
 use super::{
     client::{Client, wrong_arguments},
     decoder::integer,
-    keys::{PlanResult, count_of, first, one, to_reply},
+    keys::{PlanResult, Replies, count_of, first, one, only_item, to_reply},
     pipeline::Plan,
-    reply::{RedisError, Reply},
+    reply::{Protocol, RedisError, Reply},
+    sets::random_count,
 };
 
 const NO_INTEGER: RedisError = RedisError::new("ERR hash value is not an integer");
 
-type Replies = vec::IntoIter<KeyReply>;
-
 fn name(field: &[u8]) -> Result<String, RedisError> {
     let name = str::from_utf8(field).map(str::to_owned);
-    name.map_err(|_| RedisError::new("ERR the name of a field must be UTF-8"))
+    name.map_err(|_| RedisError::refusal("ERR the name of a field must be UTF-8"))
 }
 
 fn names(fields: &[Bytes]) -> Result<Vec<String>, RedisError> {
@@ -28,14 +25,30 @@ fn names(fields: &[Bytes]) -> Result<Vec<String>, RedisError> {
 }
 
 pub(super) fn hset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    set_fields("hset", arguments, first)
+}
+
+pub(super) fn hmset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    set_fields("hmset", arguments, |replies| match first(replies) {
+        Reply::Integer(_) => Reply::OK,
+        other => other,
+    })
+}
+
+pub(super) fn hsetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let operation = KeyOperation::CreateField(name(&arguments[2])?, arguments[3].clone());
+    one(&arguments[1], operation, first)
+}
+
+fn set_fields(command: &str, arguments: &[Bytes], render: fn(Replies) -> Reply) -> PlanResult {
     let pairs = arguments[2..].chunks_exact(2);
     if !pairs.remainder().is_empty() {
-        return Err(wrong_arguments("hset"));
+        return Err(wrong_arguments(command));
     }
     let changes = pairs.map(|pair| Ok((name(&pair[0])?, Some(pair[1].to_vec()))));
     let changes: Result<Vec<_>, RedisError> = changes.collect();
     let operation = KeyOperation::change_fields(changes?.into_iter())?;
-    one(&arguments[1], operation, first)
+    one(&arguments[1], operation, render)
 }
 
 pub(super) fn hdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
@@ -60,10 +73,7 @@ fn values(arguments: &[Bytes], render: fn(Replies) -> Reply) -> PlanResult {
 }
 
 pub(super) fn hget(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    values(arguments, |replies| match first(replies) {
-        Reply::Array(values) => values.into_iter().next().unwrap_or(Reply::Nothing),
-        other => other,
-    })
+    values(arguments, |replies| only_item(first(replies)))
 }
 
 pub(super) fn hmget(_: &Client, arguments: &[Bytes]) -> PlanResult {
@@ -75,6 +85,49 @@ pub(super) fn hexists(_: &Client, arguments: &[Bytes]) -> PlanResult {
         Reply::Array(values) => count_of(values.iter().filter(|it| **it != Reply::Nothing)),
         other => other,
     })
+}
+
+pub(super) fn hstrlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    values(arguments, |mut replies| match replies.next() {
+        Some(reply @ KeyReply::Values(_)) => Reply::count(reply.bytes()),
+        other => other.map_or(Reply::Nothing, to_reply),
+    })
+}
+
+/// `HRANDFIELD key [count [WITHVALUES]]`.
+pub(super) fn hrandfield(client: &Client, arguments: &[Bytes]) -> PlanResult {
+    let count = arguments
+        .get(2)
+        .map(|count| random_count(count))
+        .transpose()?;
+    let render: fn(Replies) -> Reply = match arguments.get(3..) {
+        None => |replies| only_item(field_names(replies)),
+        Some([]) => field_names,
+        Some([option]) if option.eq_ignore_ascii_case(b"withvalues") => match client.protocol {
+            Protocol::Resp2 => |replies| each_field(replies, |name, value| [name, value]),
+            Protocol::Resp3 => {
+                |replies| each_field(replies, |name, value| [Reply::Array(vec![name, value])])
+            }
+        },
+        Some(_) => return Err(RedisError::SYNTAX),
+    };
+    let query = KeyQuery::RandomFields(count.unwrap_or(1));
+    one(&arguments[1], KeyOperation::Read(query), render)
+}
+
+/// The reply with the items that `items` makes of each field and its value.
+fn each_field<const N: usize>(replies: Replies, items: fn(Reply, Reply) -> [Reply; N]) -> Reply {
+    match first(replies) {
+        Reply::Map(fields) => {
+            let items = fields.into_iter().flat_map(|(name, it)| items(name, it));
+            Reply::Array(items.collect())
+        }
+        other => other,
+    }
+}
+
+fn field_names(replies: Replies) -> Reply {
+    each_field(replies, |name, _| [name])
 }
 
 pub(super) fn hlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
@@ -91,17 +144,11 @@ pub(super) fn hgetall(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 pub(super) fn hkeys(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    fields(arguments, |replies| match first(replies) {
-        Reply::Map(fields) => Reply::Array(fields.into_iter().map(|(name, _)| name).collect()),
-        other => other,
-    })
+    fields(arguments, field_names)
 }
 
 pub(super) fn hvals(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    fields(arguments, |replies| match first(replies) {
-        Reply::Map(fields) => Reply::Array(fields.into_iter().map(|(_, value)| value).collect()),
-        other => other,
-    })
+    fields(arguments, |replies| each_field(replies, |_, value| [value]))
 }
 
 /// The plan of `HSCAN`, which reads all fields.

@@ -7,34 +7,42 @@ use std::vec;
 
 use bytes::Bytes;
 use grapevine_model::{Collection, EntityId, kv::AddError};
-use grapevine_service::{
-    ExpiryCondition, KeyOperation, KeyQuery, KeyReply, KeyType, MAX_TTL_S, ServiceError,
-};
+use grapevine_service::{KeyOperation, KeyQuery, KeyReply, KeyType, ServiceError};
 
 use super::{
     client::{Client, wrong_arguments},
     decoder::integer,
+    expiry::Unit,
     pipeline::Plan,
     reply::{RedisError, Reply},
 };
 
 /// `SET` with `NX` and a TTL is how locks are made.
-const NO_LOCK: RedisError = RedisError::new(
-    "ERR SET with NX and a time limit is used as a lock, and this is no lock: while the network is cut, a client on each side would get it. For a lock, use a lease: `grapevine lock` or /v1/leases. For anything else, leave out NX or the time limit",
+const NO_LOCK: RedisError = RedisError::refusal(
+    "ERR SET with NX and a TTL is refused, because it is no lock here: clients on two nodes can \
+     both succeed. For a lock, use a lease: `grapevine lock` or /v1/leases. For anything else, \
+     start the node with --redis-allow-set-nx-ttl",
 );
+const NO_FLUSH: RedisError = RedisError::refusal(
+    "ERR FLUSHDB and FLUSHALL are refused, because they also delete the key-values, maps and sets \
+     of HTTP clients. To accept them, start the node with --redis-allow-flush",
+);
+
+/// The size from which Redis refuses a value too. The limit of a node is lower.
+const REDIS_MAX_VALUE_BYTES: usize = 512 * 1_024 * 1_024;
 
 pub(super) const WRONG_TYPE: RedisError =
     RedisError::new("WRONGTYPE Operation against a key holding the wrong kind of value");
 const OVERFLOW: RedisError = RedisError::new("ERR increment or decrement would overflow");
 
 pub(super) type PlanResult = Result<Plan, RedisError>;
-type Replies = vec::IntoIter<KeyReply>;
+pub(super) type Replies = vec::IntoIter<KeyReply>;
 
 pub(super) fn text(key: &[u8]) -> Result<&str, RedisError> {
-    str::from_utf8(key).map_err(|_| RedisError::new("ERR a key must be UTF-8"))
+    str::from_utf8(key).map_err(|_| RedisError::refusal("ERR a key must be UTF-8"))
 }
 
-fn id(key: &[u8]) -> Result<EntityId, RedisError> {
+pub(super) fn id(key: &[u8]) -> Result<EntityId, RedisError> {
     let id = EntityId::new(Collection::Kv, text(key)?);
     id.map_err(|error| ServiceError::key("key", error).into())
 }
@@ -45,7 +53,11 @@ pub(super) fn one(key: &[u8], operation: KeyOperation, render: fn(Replies) -> Re
 }
 
 /// Does two things with the key, with nothing in between.
-fn two(key: &[u8], operations: [KeyOperation; 2], render: fn(Replies) -> Reply) -> PlanResult {
+pub(super) fn two(
+    key: &[u8],
+    operations: [KeyOperation; 2],
+    render: fn(Replies) -> Reply,
+) -> PlanResult {
     let id = id(key)?;
     let operations = operations.map(|operation| (id.clone(), operation));
     Plan::from_keys(operations.into(), render)
@@ -61,7 +73,7 @@ fn each(
     Plan::from_keys(operations.collect::<Result<_, RedisError>>()?, render)
 }
 
-const fn value() -> KeyOperation {
+pub(super) const fn value() -> KeyOperation {
     KeyOperation::Read(KeyQuery::Value)
 }
 
@@ -105,6 +117,26 @@ pub(super) fn append(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], operation, first)
 }
 
+/// `GETRANGE key start end`.
+pub(super) fn getrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let [start, end] = [2, 3].map(|at| integer(&arguments[at]).ok_or(RedisError::NO_INTEGER));
+    let query = KeyQuery::Range(start?, end?);
+    one(&arguments[1], KeyOperation::Read(query), first)
+}
+
+/// `SETRANGE key offset value`.
+pub(super) fn setrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let offset = integer(&arguments[2]).ok_or(RedisError::NO_INTEGER)?;
+    let offset = usize::try_from(offset).map_err(|_| RedisError::new("ERR offset is out of range"));
+    let (offset, part) = (offset?, arguments[3].clone());
+    if !part.is_empty() && offset.saturating_add(part.len()) > REDIS_MAX_VALUE_BYTES {
+        let text = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+        return Err(RedisError::new(text));
+    }
+    let operation = KeyOperation::Overwrite(offset, part);
+    one(&arguments[1], operation, first)
+}
+
 /// `INCR key` and `INCRBY key number`.
 pub(super) fn incr(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], KeyOperation::Add(amount(arguments)?), first)
@@ -130,14 +162,36 @@ pub(super) fn type_of(_: &Client, arguments: &[Bytes]) -> PlanResult {
     })
 }
 
-pub(super) fn mset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+/// Reads the keys and values of `MSET` or `MSETNX`.
+fn pairs(name: &str, arguments: &[Bytes]) -> Result<Vec<(EntityId, KeyOperation)>, RedisError> {
     let pairs = arguments[1..].chunks_exact(2);
     if !pairs.remainder().is_empty() {
-        return Err(wrong_arguments("mset"));
+        return Err(wrong_arguments(name));
     }
     let set = |pair: &[Bytes]| Ok((id(&pair[0])?, KeyOperation::set(&pair[1], None, None)?));
-    let operations: Result<_, RedisError> = pairs.map(set).collect();
-    Plan::from_keys(operations?, first)
+    pairs.map(set).collect()
+}
+
+pub(super) fn mset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    Plan::from_keys(pairs("mset", arguments)?, first)
+}
+
+/// `MSETNX key value...` and `SETNX key value`.
+pub(super) fn msetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let pairs = pairs("msetnx", arguments)?;
+    let guards = pairs
+        .iter()
+        .map(|(id, _)| (id.clone(), KeyOperation::RequireAbsent));
+    let mut operations: Vec<_> = guards.collect();
+    operations.extend(pairs);
+    Plan::from_keys(operations, |mut replies| {
+        Reply::Integer(replies.all(|reply| reply == KeyReply::Done).into())
+    })
+}
+
+pub(super) fn getset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let set = KeyOperation::set(&arguments[2], None, None)?;
+    two(&arguments[1], [value(), set], first)
 }
 
 /// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`.
@@ -167,15 +221,16 @@ pub(super) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
             return Err(RedisError::SYNTAX);
         }
     }
-    if exists == Some(false) && limit.is_some() {
+    let expires_ms = limit.map(|(unit, amount)| unit.limit(amount, client.now_ms(), "set"));
+    let expires_ms = expires_ms.transpose()?;
+    if exists == Some(false) && limit.is_some() && !client.shared.limits.allows_set_nx_ttl {
         return Err(NO_LOCK);
     }
-    let expires_ms = limit.map(|(unit, amount)| unit.limit(amount, client.now_ms(), "set"));
     let operation = if keeps_limit {
         let bytes = bytes.clone();
         KeyOperation::Replace { bytes, exists }
     } else {
-        KeyOperation::set(bytes, expires_ms.transpose()?, exists)?
+        KeyOperation::set(bytes, expires_ms, exists)?
     };
     if returns_old {
         two(key, [value(), operation], first)
@@ -196,125 +251,21 @@ pub(super) fn setex(client: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], operation, first)
 }
 
-/// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`.
-pub(super) fn getex(client: &Client, arguments: &[Bytes]) -> PlanResult {
-    let expire = match &arguments[2..] {
-        [] => return one(&arguments[1], value(), first),
-        [option] if option.eq_ignore_ascii_case(b"persist") => PERSIST,
-        [unit, amount] => {
-            let unit = Unit::read(unit).ok_or(RedisError::SYNTAX)?;
-            let expires_ms = unit.limit(amount, client.now_ms(), "getex")?;
-            KeyOperation::Expire {
-                expires_ms: Some(expires_ms),
-                only_if: ExpiryCondition::Always,
-            }
+impl Client {
+    /// `FLUSHDB [ASYNC | SYNC]` and `FLUSHALL`. Both reply when all is deleted.
+    pub(super) async fn flush(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+        let is_mode =
+            |it: &Bytes| it.eq_ignore_ascii_case(b"async") || it.eq_ignore_ascii_case(b"sync");
+        if arguments.len() > 2 || !arguments[1..].iter().all(is_mode) {
+            return Err(RedisError::SYNTAX);
         }
-        _ => return Err(RedisError::SYNTAX),
-    };
-    two(&arguments[1], [value(), expire], first)
-}
-
-/// `EXPIRE key seconds [NX | XX | GT | LT]`, and its forms with milliseconds and with a time.
-pub(super) fn expire(client: &Client, arguments: &[Bytes]) -> PlanResult {
-    let name = arguments[0].to_ascii_lowercase();
-    let (name, unit) = match name.as_slice() {
-        b"expire" => ("expire", Unit::Seconds),
-        b"pexpire" => ("pexpire", Unit::Milliseconds),
-        b"expireat" => ("expireat", Unit::AtSecond),
-        _ => ("pexpireat", Unit::AtMillisecond),
-    };
-    let expires_ms = unit.time(&arguments[2], client.now_ms(), name)?;
-    let only_if = match &arguments[3..] {
-        [] => ExpiryCondition::Always,
-        [option] => match option.to_ascii_lowercase().as_slice() {
-            b"nx" => ExpiryCondition::Never,
-            b"xx" => ExpiryCondition::Expires,
-            b"gt" => ExpiryCondition::Later,
-            b"lt" => ExpiryCondition::Earlier,
-            _ => {
-                let option = String::from_utf8_lossy(option);
-                return Err(format!("ERR Unsupported option {option}").into());
-            }
-        },
-        _ => return Err(RedisError::new("ERR only one option is supported")),
-    };
-    let operation = KeyOperation::Expire {
-        expires_ms: Some(expires_ms),
-        only_if,
-    };
-    one(&arguments[1], operation, count)
-}
-
-const PERSIST: KeyOperation = KeyOperation::Expire {
-    expires_ms: None,
-    only_if: ExpiryCondition::Expires,
-};
-
-pub(super) fn persist(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    one(&arguments[1], PERSIST, count)
-}
-
-pub(super) fn ttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let query = KeyOperation::Read(KeyQuery::Ttl);
-    one(&arguments[1], query, |replies| match left(replies) {
-        Reply::Integer(ms @ 0..) => Reply::Integer((ms + 500) / 1_000),
-        other => other,
-    })
-}
-
-pub(super) fn pttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    one(&arguments[1], KeyOperation::Read(KeyQuery::Ttl), left)
-}
-
-/// How a command says when a key expires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Unit {
-    Seconds,
-    Milliseconds,
-    AtSecond,
-    AtMillisecond,
-}
-
-impl Unit {
-    fn read(option: &[u8]) -> Option<Self> {
-        match option.to_ascii_lowercase().as_slice() {
-            b"ex" => Some(Self::Seconds),
-            b"px" => Some(Self::Milliseconds),
-            b"exat" => Some(Self::AtSecond),
-            b"pxat" => Some(Self::AtMillisecond),
-            _ => None,
+        if !self.shared.limits.allows_flush {
+            return Err(NO_FLUSH);
         }
+        self.service.flush_keys(self.caller()?).await?;
+        self.service.confirm(self.caller()?).await?;
+        Ok(Reply::OK)
     }
-
-    /// Returns the time that `amount` means, in milliseconds since 1970. It may be in the past.
-    fn time(self, amount: &[u8], now_ms: u64, command: &str) -> Result<u64, RedisError> {
-        let amount = integer(amount).ok_or(RedisError::NO_INTEGER)?;
-        let ms = match self {
-            Self::Seconds | Self::AtSecond => amount.checked_mul(1_000),
-            Self::Milliseconds | Self::AtMillisecond => Some(amount),
-        };
-        let now = i64::try_from(now_ms).unwrap_or(i64::MAX);
-        let time = match self {
-            Self::Seconds | Self::Milliseconds => ms.and_then(|ms| now.checked_add(ms)),
-            Self::AtSecond | Self::AtMillisecond => ms,
-        };
-        let time = time.map(|time| u64::try_from(time).unwrap_or(0));
-        let latest = now_ms.saturating_add(MAX_TTL_S * 1_000);
-        time.filter(|time| *time <= latest)
-            .ok_or_else(|| invalid_time(command))
-    }
-
-    /// The same for a new value, which must not begin with a TTL of zero or less.
-    fn limit(self, amount: &[u8], now_ms: u64, command: &str) -> Result<u64, RedisError> {
-        match integer(amount) {
-            Some(..=0) => Err(invalid_time(command)),
-            _ => self.time(amount, now_ms, command),
-        }
-    }
-}
-
-fn invalid_time(command: &str) -> RedisError {
-    format!("ERR invalid expire time in '{command}' command").into()
 }
 
 /// The reply with the first result.
@@ -323,23 +274,21 @@ pub(super) fn first(mut replies: Replies) -> Reply {
 }
 
 /// The reply with the number of keys that were there.
-fn count(replies: Replies) -> Reply {
+pub(super) fn count(replies: Replies) -> Reply {
     Reply::count(replies.filter(|reply| *reply != KeyReply::Nothing).count())
+}
+
+/// The reply with the only item of a list, or with nothing. An error stays.
+pub(super) fn only_item(list: Reply) -> Reply {
+    match list {
+        Reply::Array(mut items) | Reply::Set(mut items) => items.pop().unwrap_or(Reply::Nothing),
+        other => other,
+    }
 }
 
 /// The reply with the number of items.
 pub(super) fn count_of(items: impl Iterator) -> Reply {
     Reply::count(items.count())
-}
-
-/// The reply with the time that is left in milliseconds: -1 if the key never expires, -2 if there
-/// is none.
-fn left(mut replies: Replies) -> Reply {
-    match replies.next() {
-        Some(KeyReply::Ttl(Some(ms))) => Reply::count(ms),
-        Some(KeyReply::Ttl(None)) => Reply::Integer(-1),
-        _ => Reply::Integer(-2),
-    }
 }
 
 pub(super) fn to_reply(reply: KeyReply) -> Reply {
@@ -359,6 +308,10 @@ pub(super) fn to_reply(reply: KeyReply) -> Reply {
                 |(name, value): (String, Vec<u8>)| (name.into(), Reply::Bytes(value.into()));
             Reply::Map(fields.into_iter().map(to_reply).collect())
         }
+        KeyReply::Members(members) => {
+            let to_reply = |member: Vec<u8>| Reply::Bytes(member.into());
+            Reply::Set(members.into_iter().map(to_reply).collect())
+        }
         KeyReply::AreMembers(are) => {
             let to_reply = |is_in: bool| Reply::Integer(is_in.into());
             Reply::Array(are.into_iter().map(to_reply).collect())
@@ -366,7 +319,7 @@ pub(super) fn to_reply(reply: KeyReply) -> Reply {
         KeyReply::WrongType => Reply::Error(WRONG_TYPE),
         KeyReply::NotAdded(AddError::OutOfRange) => Reply::Error(OVERFLOW),
         KeyReply::NotAdded(_) => Reply::Error(RedisError::NO_INTEGER),
-        KeyReply::Ttl(left) => left.map_or(Reply::Nothing, Reply::count),
+        KeyReply::Ttl(ms) | KeyReply::Deadline(ms) => ms.map_or(Reply::Nothing, Reply::count),
         KeyReply::Type(KeyType::String) => Reply::Status("string"),
         KeyReply::Type(KeyType::Hash) => Reply::Status("hash"),
         KeyReply::Type(KeyType::Set) => Reply::Status("set"),

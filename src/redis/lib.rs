@@ -1,9 +1,9 @@
-//! The Redis protocol, RESP2 and RESP3, on top of the service: code that was written for Redis
-//! works with any node.
+//! The Redis protocol, RESP2 and RESP3, on top of the service: strings, hashes, sets and
+//! channels.
 //!
-//! `decoder` reads commands, `table` lists them, and `reply` writes the replies. `connection` puts
-//! the commands that have arrived together into a `pipeline`, which shares one read or one durable
-//! commit. `docs/redis.md` says which commands there are, and what merging means for them.
+//! `decoder` reads commands, `table` lists them, and `reply` writes the replies. `dispatch` puts
+//! the commands that have arrived together on a `connection` into a `pipeline`, which shares one
+//! read or one durable commit. `docs/redis.md` lists the commands, and says how they merge.
 //!
 //! This crate must not know how the store keeps data, or how cells merge.
 
@@ -17,6 +17,8 @@ mod client;
 mod connection;
 mod cursors;
 mod decoder;
+mod dispatch;
+mod expiry;
 mod glob;
 mod hashes;
 mod keys;

@@ -70,6 +70,22 @@ impl Meter {
         }
     }
 
+    /// Returns the numbers of open and of accepted connections.
+    pub(super) fn connections(&self) -> (i64, u64) {
+        (
+            self.connections.get(),
+            self.accepted.load(Ordering::Relaxed),
+        )
+    }
+
+    /// Returns the numbers of commands that succeeded and that failed.
+    pub(super) fn outcomes(&self) -> [u64; OUTCOMES.len()] {
+        std::array::from_fn(|outcome| {
+            let counts = self.commands.iter();
+            counts.map(|it| it[outcome].load(Ordering::Relaxed)).sum()
+        })
+    }
+
     /// Writes the metrics to `out`.
     pub fn measure(&self, out: &mut Exposition) {
         let names = self.names.iter().copied();

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{
     client::Client,
+    pipeline::Plan,
     reply::{RedisError, Reply},
     transaction::Transaction,
 };
@@ -13,7 +14,7 @@ use super::{
 const NO_WATCH: RedisError = RedisError::new(
     "ERR WATCH is not supported: another node can change the key at the same time, and both changes are kept. Use a database with consensus for transactions that depend on what they read",
 );
-const NO_SCRIPTS: RedisError = RedisError::new(
+const NO_SCRIPTS: RedisError = RedisError::refusal(
     "ERR scripts are not supported: their result could not be merged with that of another node",
 );
 
@@ -46,6 +47,6 @@ pub(super) fn unwatch(_: &mut Client, _arguments: &[Bytes]) -> Result<Reply, Red
     Ok(Reply::OK)
 }
 
-pub(super) fn script(_: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(super) fn script(_: &Client, _arguments: &[Bytes]) -> Result<Plan, RedisError> {
     Err(NO_SCRIPTS)
 }

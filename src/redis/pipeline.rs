@@ -82,8 +82,6 @@ pub(super) struct Pipeline {
     writes: VecDeque<Result<Write, ServiceError>>,
     /// Whether any of it changes data.
     has_changes: bool,
-    /// True if the commands must share one commit.
-    is_transaction: bool,
     /// True if the last read reached [`MAX_READ_BYTES`].
     has_read_much: bool,
 }
@@ -106,11 +104,55 @@ impl Pipeline {
             .push_back((Some(index), Step::Waiting(plan.render)));
     }
 
-    /// Drops all commands and returns an error, unless they can run as one transaction.
-    pub(super) fn check_transaction(&mut self, service: &Service) -> Result<(), RedisError> {
-        self.is_transaction = self.has_changes;
-        let checked = service.check_transaction(self.writes.iter().flatten());
-        Ok(checked.inspect_err(|_| *self = Self::default())?)
+    /// Adds a command, or the error of its arguments.
+    pub(super) fn push_result(&mut self, index: CommandIndex, plan: Result<Plan, RedisError>) {
+        match plan {
+            Ok(plan) => self.push(index, plan),
+            Err(error) => self.push_reply(Some(index), Reply::Error(error)),
+        }
+    }
+
+    /// Runs all commands as one transaction. If one of them is refused, none takes effect.
+    pub(super) async fn run_transaction(
+        mut self,
+        service: &Service,
+        caller: &Caller,
+    ) -> Result<Vec<IndexedReply>, RedisError> {
+        for (_, step) in &self.steps {
+            if let Step::Ready(Reply::Error(error)) = step
+                && error.is_refusal
+            {
+                return Err(error.aborted());
+            }
+        }
+        service.check_transaction(self.writes.iter().flatten())?;
+        let results = if self.has_changes {
+            let (are_reads, writes) = (self.are_reads(), mem::take(&mut self.writes));
+            let writes = writes.into_iter().flatten().collect();
+            let replies = service.write_transaction(caller, writes).await;
+            let mut results = replies
+                .map_err(transaction_error)?
+                .into_iter()
+                .map(Ok)
+                .collect();
+            confirm(service, caller, &mut results, &are_reads).await;
+            results
+        } else if self.writes.is_empty() {
+            Vec::new()
+        } else {
+            self.read(service, caller).await?
+        };
+        let mut replies = Vec::with_capacity(self.steps.len());
+        for result in results {
+            self.complete_next(&mut replies, result.map_err(RedisError::from));
+        }
+        let full = "ERR not tried, because the commands before it read too much";
+        self.refuse(&mut replies, &RedisError::new(full));
+        Ok(replies)
+    }
+
+    fn are_reads(&self) -> Vec<bool> {
+        self.writes.iter().map(is_read).collect()
     }
 
     /// Runs as many commands as fit in one read or one commit, and returns their replies. The
@@ -152,7 +194,7 @@ impl Pipeline {
     }
 
     /// Replies to all commands that wait with an error.
-    pub(super) fn refuse(&mut self, replies: &mut Vec<IndexedReply>, error: &RedisError) {
+    fn refuse(&mut self, replies: &mut Vec<IndexedReply>, error: &RedisError) {
         self.writes.clear();
         self.has_changes = false;
         while !self.steps.is_empty() {
@@ -161,21 +203,15 @@ impl Pipeline {
     }
 
     async fn commit(&mut self, service: &Service, caller: &Caller) -> Result<Results, RedisError> {
-        let writes = mem::take(&mut self.writes);
         let needs_confirmation = caller
             .tracker()
             .is_some_and(WriteTracker::needs_confirmation);
-        let are_reads = needs_confirmation.then(|| writes.iter().map(is_read).collect::<Vec<_>>());
-        let (mut results, rest) = service
-            .write_some(caller, writes.into(), mem::take(&mut self.is_transaction))
-            .await?;
+        let are_reads = needs_confirmation.then(|| self.are_reads());
+        let writes = mem::take(&mut self.writes);
+        let (mut results, rest) = service.write_some(caller, writes.into()).await?;
         self.writes = rest.into();
-        if let Err(error) = service.confirm(caller).await {
-            for (result, is_read) in results.iter_mut().zip(are_reads.unwrap_or_default()) {
-                if !is_read && result.is_ok() {
-                    *result = Err(error.clone());
-                }
-            }
+        if let Some(are_reads) = are_reads {
+            confirm(service, caller, &mut results, &are_reads).await;
         }
         Ok(results)
     }
@@ -215,6 +251,28 @@ impl Pipeline {
             }
         }
     }
+}
+
+/// Waits for the write concern. If too few replicas confirm, the writes among `results` get that
+/// error.
+async fn confirm(service: &Service, caller: &Caller, results: &mut Results, are_reads: &[bool]) {
+    if let Err(error) = service.confirm(caller).await {
+        for (result, is_read) in results.iter_mut().zip(are_reads) {
+            if !is_read && result.is_ok() {
+                *result = Err(error.clone());
+            }
+        }
+    }
+}
+
+/// Returns the reply to an `EXEC` that failed. `EXECABORT` says that nothing was changed.
+fn transaction_error(error: ServiceError) -> RedisError {
+    let may_have_run = matches!(
+        error,
+        ServiceError::Timeout(_) | ServiceError::Unavailable(_) | ServiceError::Internal(_)
+    );
+    let error = RedisError::from(error);
+    if may_have_run { error } else { error.aborted() }
 }
 
 fn is_read(write: &Result<Write, ServiceError>) -> bool {

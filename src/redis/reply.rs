@@ -17,20 +17,50 @@ pub(super) enum Protocol {
 
 /// An error as Redis writes it: a word in capitals, and a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct RedisError(Cow<'static, str>);
+pub(super) struct RedisError {
+    text: Cow<'static, str>,
+    /// True if Redis would not have run the command and failed. Such an error aborts a transaction,
+    /// because its client does not expect the other commands to run alone.
+    pub(super) is_refusal: bool,
+}
 
 impl RedisError {
     pub(super) const SYNTAX: Self = Self::new("ERR syntax error");
     pub(super) const NO_INTEGER: Self = Self::new("ERR value is not an integer or out of range");
 
     pub(super) const fn new(text: &'static str) -> Self {
-        Self(Cow::Borrowed(text))
+        Self {
+            text: Cow::Borrowed(text),
+            is_refusal: false,
+        }
+    }
+
+    /// Creates the error for a command that Redis accepts, and this node does not.
+    pub(super) const fn refusal(text: &'static str) -> Self {
+        Self {
+            text: Cow::Borrowed(text),
+            is_refusal: true,
+        }
+    }
+
+    /// Returns this error as a [refusal](Self::refusal).
+    pub(super) const fn into_refusal(mut self) -> Self {
+        self.is_refusal = true;
+        self
+    }
+
+    /// Returns the reply to an `EXEC` that has changed nothing because of this error.
+    pub(super) fn aborted(&self) -> Self {
+        format!("EXECABORT Transaction discarded because of: {}", self.text).into()
     }
 }
 
 impl From<String> for RedisError {
     fn from(text: String) -> Self {
-        Self(Cow::Owned(text))
+        Self {
+            text: Cow::Owned(text),
+            is_refusal: false,
+        }
     }
 }
 
@@ -47,7 +77,7 @@ impl From<ServiceError> for RedisError {
             ServiceError::CrossPartition => "CROSSSLOT",
             _ => "ERR",
         };
-        format!("{word} {error}").into()
+        Self::from(format!("{word} {error}")).into_refusal()
     }
 }
 
@@ -108,7 +138,7 @@ impl Reply {
         use Protocol::{Resp2, Resp3};
         match (self, protocol) {
             (Self::Status(text), _) => line(out, '+', text),
-            (Self::Error(RedisError(text)), _) => {
+            (Self::Error(RedisError { text, .. }), _) => {
                 line(out, '-', text.replace(['\r', '\n'], " "));
             }
             (Self::Integer(number), _) => line(out, ':', number),

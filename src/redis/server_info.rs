@@ -1,8 +1,7 @@
-//! Commands about the server, as far as clients send them when they connect.
-
-use std::fmt::Write as _;
+//! Commands about the server, as far as clients and monitoring tools use them.
 
 use bytes::Bytes;
+use grapevine_telemetry::metrics::resident_bytes;
 
 use super::{
     client::{Client, VERSION, unknown_subcommand, wrong_arguments},
@@ -10,6 +9,18 @@ use super::{
     glob::matches,
     reply::{Protocol, RedisError, Reply},
 };
+
+/// The sections of `INFO`, in the order of Redis.
+const SECTIONS: [&str; 8] = [
+    "Server",
+    "Clients",
+    "Memory",
+    "Persistence",
+    "Stats",
+    "Replication",
+    "Cluster",
+    "Keyspace",
+];
 
 /// What `CONFIG GET` returns. Some clients ask for it.
 const SETTINGS: [(&str, &str); 6] = [
@@ -42,7 +53,7 @@ pub(super) fn echo(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisEr
 pub(super) fn select(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     match integer(&arguments[1]) {
         Some(0) => Ok(Reply::OK),
-        Some(_) => Err(RedisError::new("ERR DB index is out of range")),
+        Some(_) => Err(RedisError::refusal("ERR DB index is out of range")),
         None => Err(RedisError::NO_INTEGER),
     }
 }
@@ -56,40 +67,90 @@ pub(super) fn time(client: &mut Client, _: &[Bytes]) -> Result<Reply, RedisError
     ]))
 }
 
-pub(super) fn info(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
-    let node = client.service.node();
-    let uptime = node.uptime.as_secs();
-    let own = env!("CARGO_PKG_VERSION");
-    let sections = [
-        (
-            "Server",
-            format!(
-                "redis_version:{VERSION}\r\nredis_mode:standalone\r\nserver_name:grapevine\r\ngrapevine_version:{own}\r\ngrapevine_node:{}\r\nuptime_in_seconds:{uptime}\r\n",
-                node.name
-            ),
-        ),
-        ("Persistence", "loading:0\r\naof_enabled:1\r\n".to_owned()),
-        (
-            "Replication",
-            "role:master\r\nconnected_slaves:0\r\n".to_owned(),
-        ),
-        ("Cluster", "cluster_enabled:0\r\n".to_owned()),
-    ];
-    let is_requested = |name: &str| {
-        let mut requested = arguments[1..].iter();
-        let all = ["all", "default", "everything", name];
-        arguments.len() == 1
-            || requested.any(|it| {
-                all.iter()
+impl Client {
+    /// `INFO [section...]`.
+    pub(super) async fn info(&self, arguments: &[Bytes]) -> Reply {
+        let is_requested = |section: &str| {
+            let names = ["all", "default", "everything", section];
+            let is_name = |it: &Bytes| {
+                names
+                    .iter()
                     .any(|name| it.eq_ignore_ascii_case(name.as_bytes()))
-            })
-    };
-    let mut text = String::new();
-    for (name, lines) in sections.iter().filter(|(name, _)| is_requested(name)) {
-        let gap = if text.is_empty() { "" } else { "\r\n" };
-        write!(text, "{gap}# {name}\r\n{lines}").expect("memory takes every text");
+            };
+            arguments.len() == 1 || arguments[1..].iter().any(is_name)
+        };
+        let mut sections = Vec::new();
+        for section in SECTIONS.into_iter().filter(|it| is_requested(it)) {
+            let lines = match section {
+                "Keyspace" => self.keyspace().await,
+                // Everybody may know the token of a public web page.
+                "Clients" | "Memory" | "Stats" if self.is_public() => continue,
+                _ => self.section(section),
+            };
+            let lines = lines.into_iter().map(|line| line + "\r\n");
+            sections.push(format!("# {section}\r\n{}", lines.collect::<String>()));
+        }
+        Reply::Text(sections.join("\r\n"))
     }
-    Ok(Reply::Text(text))
+
+    /// Clients send `INFO` when they connect, so it must not fail if the keys cannot be counted.
+    async fn keyspace(&self) -> Vec<String> {
+        match self.dbsize().await {
+            // Programs that read the line need all three numbers.
+            Ok(Reply::Integer(keys @ 1..)) => vec![format!("db0:keys={keys},expires=0,avg_ttl=0")],
+            Ok(_) | Err(_) => Vec::new(),
+        }
+    }
+
+    fn section(&self, name: &str) -> Vec<String> {
+        let (node, meter) = (self.service.node(), &self.shared.meter);
+        let (connected, accepted) = meter.connections();
+        let fixed = |lines: &[&str]| lines.iter().copied().map(str::to_owned).collect();
+        match name {
+            "Server" => vec![
+                format!("redis_version:{VERSION}"),
+                "redis_mode:standalone".to_owned(),
+                "server_name:grapevine".to_owned(),
+                format!("grapevine_version:{}", env!("CARGO_PKG_VERSION")),
+                format!("grapevine_node:{}", node.name),
+                format!("uptime_in_seconds:{}", node.uptime.as_secs()),
+            ],
+            "Clients" => vec![
+                format!("connected_clients:{connected}"),
+                "blocked_clients:0".to_owned(),
+            ],
+            "Memory" => {
+                let bytes = resident_bytes().unwrap_or_default();
+                vec![
+                    format!("used_memory:{bytes}"),
+                    format!("used_memory_human:{:.2}M", bytes / 1_024.0 / 1_024.0),
+                    format!("used_memory_rss:{bytes}"),
+                    "maxmemory:0".to_owned(),
+                    "maxmemory_policy:noeviction".to_owned(),
+                ]
+            }
+            "Stats" => {
+                let [succeeded, failed] = meter.outcomes();
+                let (channels, patterns) = self.service.subscribers().subjects();
+                vec![
+                    format!("total_connections_received:{accepted}"),
+                    format!("total_commands_processed:{}", succeeded + failed),
+                    format!("total_error_replies:{failed}"),
+                    "evicted_keys:0".to_owned(),
+                    format!("pubsub_channels:{channels}"),
+                    format!("pubsub_patterns:{patterns}"),
+                ]
+            }
+            "Persistence" => fixed(&[
+                "loading:0",
+                "rdb_bgsave_in_progress:0",
+                "aof_enabled:1",
+                "aof_rewrite_in_progress:0",
+            ]),
+            "Replication" => fixed(&["role:master", "connected_slaves:0"]),
+            _ => fixed(&["cluster_enabled:0"]),
+        }
+    }
 }
 
 /// `CONFIG GET`. The settings of a node are not changed by clients.

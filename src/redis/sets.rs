@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use grapevine_model::set::SetKey;
-use grapevine_service::{KeyOperation, KeyQuery, ServiceError};
+use grapevine_service::{KeyOperation, KeyQuery, ServiceError, SetOperation};
 
 use super::{
     client::Client,
-    keys::{PlanResult, first, one, text},
+    decoder::integer,
+    keys::{PlanResult, first, id, one, only_item, text},
     reply::{RedisError, Reply},
 };
 
@@ -28,23 +29,66 @@ pub(super) fn srem(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 pub(super) fn smismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let query = KeyQuery::AreMembers(set_key(&arguments[1])?, arguments[2..].to_vec());
+    let query = KeyQuery::AreMembers(arguments[2..].to_vec());
     one(&arguments[1], KeyOperation::Read(query), first)
 }
 
 pub(super) fn sismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let query = KeyQuery::AreMembers(set_key(&arguments[1])?, arguments[2..].to_vec());
-    one(
-        &arguments[1],
-        KeyOperation::Read(query),
-        |replies| match first(replies) {
-            Reply::Array(are) => are.into_iter().next().unwrap_or(Reply::Integer(0)),
-            other => other,
-        },
-    )
+    let query = KeyOperation::Read(KeyQuery::AreMembers(arguments[2..].to_vec()));
+    one(&arguments[1], query, |replies| only_item(first(replies)))
 }
 
 pub(super) fn scard(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    let query = KeyQuery::MemberCount(set_key(&arguments[1])?);
+    let query = KeyOperation::Read(KeyQuery::MemberCount);
+    one(&arguments[1], query, first)
+}
+
+/// `SINTER`, `SUNION` and `SDIFF`; and `SMEMBERS` in a transaction.
+pub(super) fn combine(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let operation = match arguments[0].to_ascii_lowercase().as_slice() {
+        b"sinter" => SetOperation::Intersection,
+        b"sdiff" => SetOperation::Difference,
+        _ => SetOperation::Union,
+    };
+    let others = arguments[2..].iter().map(|key| id(key));
+    let query = KeyQuery::Combined(operation, others.collect::<Result<_, _>>()?);
     one(&arguments[1], KeyOperation::Read(query), first)
+}
+
+/// Reads the count of `SRANDMEMBER` or `HRANDFIELD`.
+pub(super) fn random_count(count: &[u8]) -> Result<i64, RedisError> {
+    match integer(count).ok_or(RedisError::NO_INTEGER)? {
+        i64::MIN => {
+            let max = i64::MAX;
+            Err(format!("ERR value is out of range, value must between -{max} and {max}").into())
+        }
+        count => Ok(count),
+    }
+}
+
+/// `SRANDMEMBER key [count]`.
+pub(super) fn srandmember(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let query = |count| KeyOperation::Read(KeyQuery::RandomMembers(count));
+    match &arguments[1..] {
+        [key] => one(key, query(1), |replies| only_item(first(replies))),
+        [key, count] => one(key, query(random_count(count)?), |it| match first(it) {
+            Reply::Set(members) => Reply::Array(members),
+            other => other,
+        }),
+        _ => Err(RedisError::SYNTAX),
+    }
+}
+
+/// `SPOP key [count]`.
+pub(super) fn spop(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let pop = |count| set_key(&arguments[1]).map(|set| KeyOperation::PopMembers(set, count));
+    match &arguments[1..] {
+        [key] => one(key, pop(1)?, |replies| only_item(first(replies))),
+        [key, count] => {
+            let count = integer(count).and_then(|count| u64::try_from(count).ok());
+            let negative = RedisError::new("ERR value is out of range, must be positive");
+            one(key, pop(count.ok_or(negative)?)?, first)
+        }
+        _ => Err(RedisError::SYNTAX),
+    }
 }

@@ -22,6 +22,10 @@ pub struct RedisLimits {
     pub command_timeout: Duration,
     /// How the server shuts down.
     pub drain: DrainTimes,
+    /// True if `FLUSHDB` and `FLUSHALL` are accepted.
+    pub allows_flush: bool,
+    /// True if `SET` is accepted with both `NX` and a TTL.
+    pub allows_set_nx_ttl: bool,
 }
 
 impl From<&NodeConfig> for RedisLimits {
@@ -34,6 +38,8 @@ impl From<&NodeConfig> for RedisLimits {
             },
             command_timeout: Duration::from_millis(config.request_timeout_ms),
             drain: DrainTimes::from_ms(config.drain_notice_ms, config.drain_timeout_ms),
+            allows_flush: config.redis_allow_flush,
+            allows_set_nx_ttl: config.redis_allow_set_nx_ttl,
         }
     }
 }

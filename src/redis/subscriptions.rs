@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, future::pending};
 
 use bytes::Bytes;
 use grapevine_api::{Change, Message};
-use grapevine_service::{ChangeItem, Event, Listener};
+use grapevine_model::{Channel, MessageDraft};
+use grapevine_service::{ChangeItem, Event, Listener, Subject, SubscriberGuard};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -14,20 +15,13 @@ use super::{glob::matches, reply::Reply};
 /// clients share.
 const MAX_WAITING: usize = 1;
 
-/// What a client subscribes to: a channel, or all channels that match a pattern.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Subject {
-    Channel(Bytes),
-    Pattern(Bytes),
-}
-
 /// What a subscribed client gets.
 #[derive(Debug)]
 enum Delivery {
     Message {
         subject: Subject,
-        channel: String,
-        body: String,
+        channel: Bytes,
+        body: Bytes,
     },
     /// The client was too slow, or the node stops.
     End,
@@ -37,7 +31,7 @@ enum Delivery {
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     /// Each has a task that receives its messages.
-    pub(super) tasks: BTreeMap<Subject, AbortOnDropHandle<()>>,
+    pub(super) tasks: BTreeMap<Subject, (AbortOnDropHandle<()>, SubscriberGuard)>,
     /// The messages of all tasks. A client that never subscribes has no queue.
     queue: Option<(mpsc::Sender<Delivery>, mpsc::Receiver<Delivery>)>,
 }
@@ -61,14 +55,12 @@ impl Subscriptions {
                     channel,
                     body,
                 } => {
+                    let [channel, body] = [channel, body].map(Reply::Bytes);
                     return Some(Reply::Push(match subject {
-                        Subject::Channel(_) => vec!["message".into(), channel.into(), body.into()],
-                        Subject::Pattern(pattern) => vec![
-                            "pmessage".into(),
-                            Reply::Bytes(pattern),
-                            channel.into(),
-                            body.into(),
-                        ],
+                        Subject::Channel(_) => vec!["message".into(), channel, body],
+                        Subject::Pattern(pattern) => {
+                            vec!["pmessage".into(), Reply::Bytes(pattern), channel, body]
+                        }
                     }));
                 }
                 Delivery::End => return None,
@@ -76,11 +68,11 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn add(&mut self, subject: Subject, listener: Listener) {
+    pub(super) fn add(&mut self, subject: Subject, listener: Listener, guard: SubscriberGuard) {
         let (sender, _) = self.queue.get_or_insert_with(|| mpsc::channel(MAX_WAITING));
         let receiving = receive(listener, subject.clone(), sender.clone());
         let task = AbortOnDropHandle::new(tokio::spawn(receiving));
-        self.tasks.insert(subject, task);
+        self.tasks.insert(subject, (task, guard));
     }
 }
 
@@ -92,7 +84,11 @@ async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<
             Event::Heartbeat => continue,
             Event::Overflow | Event::End => break,
         };
-        for item in changes.items.iter().filter(|item| is_about(&subject, item)) {
+        for item in changes
+            .items
+            .iter()
+            .filter(|item| may_be_about(&subject, item))
+        {
             // The message is copied only when there is a permit for it.
             let Ok(permit) = sender.reserve().await else {
                 return;
@@ -109,17 +105,17 @@ async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<
     let _gone = sender.send(Delivery::End).await;
 }
 
-/// Returns true if a change is in a channel of the subscription.
-fn is_about(subject: &Subject, item: &ChangeItem) -> bool {
+/// Returns false if the key of a change shows that it is in no channel of the subscription.
+fn may_be_about(subject: &Subject, item: &ChangeItem) -> bool {
     let Subject::Pattern(pattern) = subject else {
         return true;
     };
-    let parts = item.id.key().split_once('/');
-    parts.is_some_and(|(channel, _)| matches(pattern, channel.as_bytes()))
+    let topic = item.id.key().split_once('/').map(|(topic, _)| topic);
+    topic.is_some_and(|topic| Channel::may_differ_from(topic) || matches(pattern, topic.as_bytes()))
 }
 
-/// Returns the channel and the text of a change that is a message.
-fn message(subject: &Subject, item: &ChangeItem) -> Option<(String, String)> {
+/// Returns the channel and the bytes of a change that is a message of the subscription.
+fn message(subject: &Subject, item: &ChangeItem) -> Option<(Bytes, Bytes)> {
     let message: Message = match subject {
         Subject::Channel(_) => serde_json::from_slice(&item.json).ok()?,
         Subject::Pattern(_) => {
@@ -127,5 +123,11 @@ fn message(subject: &Subject, item: &ChangeItem) -> Option<(String, String)> {
             serde_json::from_value(change.value?).ok()?
         }
     };
-    Some((message.topic, message.body))
+    let channel = Channel::name_in(&message);
+    let is_subscribed = match subject {
+        Subject::Channel(name) => *name == channel,
+        Subject::Pattern(pattern) => matches(pattern, &channel),
+    };
+    let body = is_subscribed.then(|| MessageDraft::payload(message))??;
+    Some((channel.into(), body.into()))
 }

@@ -6,7 +6,7 @@ use std::{convert::Infallible, io};
 use grapevine_api::{InvalidField, Lease};
 use grapevine_crdt::CounterError;
 use grapevine_model::{
-    InvalidKey, InvalidMessage, InvalidTopic,
+    InvalidChannel, InvalidKey, InvalidMessage, InvalidTopic,
     kv::{AddError, InvalidValue},
     map::InvalidMap,
     set::InvalidSet,
@@ -127,10 +127,12 @@ pub enum ServiceError {
         /// The number of replicas on which the write is durable.
         confirmed: usize,
     },
-    /// The keys of one transaction are in several partitions, and the cluster has a layout.
+    /// The keys of a transaction, or of a command that needs them at once, are in several
+    /// partitions, and the cluster has a layout.
     #[error(
         "the keys of this request are in several partitions; give them one hash tag, as in \
-         {{user1}}.cart, or send them without a transaction (in redis-py: pipeline(transaction=False))"
+         {{user1}}.cart, or send a command for each, without a transaction (in redis-py: \
+         pipeline(transaction=False))"
     )]
     CrossPartition,
     /// The disk of the node is full.
@@ -281,11 +283,17 @@ impl From<InvalidTopic> for ServiceError {
     }
 }
 
+impl From<InvalidChannel> for ServiceError {
+    fn from(error: InvalidChannel) -> Self {
+        Self::malformed("channel", error.to_string())
+    }
+}
+
 impl From<InvalidMessage> for ServiceError {
     fn from(error: InvalidMessage) -> Self {
         let field = match error {
             InvalidMessage::Author => "author",
-            InvalidMessage::Body => "body",
+            InvalidMessage::Body | InvalidMessage::Payload => "body",
         };
         Self::invalid(field, error.to_string())
     }

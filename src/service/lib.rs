@@ -15,6 +15,7 @@ mod concern;
 mod error;
 mod fair_semaphore;
 mod fencing;
+mod flush;
 mod hints;
 mod lease_sessions;
 mod leases;
@@ -39,8 +40,6 @@ mod tokens;
 mod topics;
 mod written;
 
-use sets::first_members;
-
 pub use activity::Activity;
 pub use address_book::card_reading::{CardEvent, Cards, CardsRequest, RenderCard};
 pub use address_book::cards::{AddressBook, CardWritten};
@@ -56,7 +55,7 @@ pub use commands::{
     CardCommand, Command, ContactCommand, ContactStep, CounterCommand, ExpiryCondition,
     ImportedCard, KEY_COLLECTIONS, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
     KvCommand, MAX_TTL_S, MapCommand, OfflineCommand, RecoverCommand, Replies, Reply, SetCommand,
-    TopicCommand, Write, message_tag, photo_tag, value_tag,
+    SetOperation, TopicCommand, Write, message_tag, photo_tag, value_tag,
 };
 pub use concern::WriteTracker;
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
@@ -70,6 +69,7 @@ pub use live::filter::Filter;
 pub use live::listener::Listener;
 pub use live::positions::Positions;
 pub use live::reading::{ChangesRead, PositionError, read_since};
+pub use live::subscribers::{Subject, SubscriberGuard, Subscribers};
 pub use live::view::CutView;
 pub use maps::no_field;
 pub use page::{MAX_PAGE_LIMIT, Page, PageRequest};
@@ -81,5 +81,6 @@ pub use recovery::Recovery;
 pub use request::{ClientAddress, RequestId, RequestSource};
 pub use service::{Service, ServiceOptions};
 pub use session::Session;
+pub use sets::SetCleanUp;
 
 pub use written::{WriteReceipt, Writes};

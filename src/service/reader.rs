@@ -10,8 +10,9 @@ use std::{
 use grapevine_crdt::Entity;
 use grapevine_model::{
     Collection, Counter, EntityId, PartitionId, PartitionSet, Role, Tally, counter, kv::KeyValue,
+    set::SetKey,
 };
-use grapevine_store::{Listing, group_size};
+use grapevine_store::Listing;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -21,6 +22,7 @@ use tokio::{
 
 use super::{
     Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session,
+    sets::read_set,
     sharding::{DataView, Needs},
 };
 
@@ -105,7 +107,7 @@ impl Service {
             .await
     }
 
-    /// Like [`Self::read`], for the entity `id`. If that stands for a set, the reader has its size.
+    /// Like [`Self::read`], for the entity `id`. If that belongs to a set, the reader has its state.
     pub async fn read_entity(
         &self,
         caller: &Caller,
@@ -118,8 +120,8 @@ impl Service {
             // A refused client must not learn which partitions are reachable.
             caller.check(id)?;
             view.resolve(|| {
-                if id.collection() == Collection::Sets {
-                    group_size(view, id)?;
+                if let Some(set) = SetKey::from_id(id) {
+                    read_set(view, &set, reader.now_ms)?;
                 }
                 Ok(view.entity(id).map(drop)?)
             })

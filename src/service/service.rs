@@ -26,7 +26,10 @@ use super::{
     fair_semaphore::FairSemaphore, lease_sessions::StoredData, session::SessionWaiters,
     sharding::Router,
 };
-use crate::access::{Grants, Guard, Principal, Refusal};
+use crate::{
+    Subscribers,
+    access::{Grants, Guard, Principal, Refusal},
+};
 
 /// The maximum number of reads that wait for counters at once.
 const MAX_WAITING_FOR_COUNTERS: usize = 2_048;
@@ -138,6 +141,8 @@ pub struct Service {
     pub(super) message_times: Mutex<HybridClock>,
     /// Sends changes to the clients that listen.
     pub(crate) feed: Feed,
+    /// The subscriptions of the Redis clients of this node.
+    pub(crate) subscribers: Subscribers,
     /// Limits the reads that wait for a counter to reach a value.
     pub(super) counting: FairSemaphore,
     /// Limits the imports of contacts that run at once.
@@ -205,6 +210,7 @@ impl Service {
             shared_commits: OnceLock::new(),
             message_times: Mutex::default(),
             feed: Feed::new(options.max_listeners, options.heartbeat),
+            subscribers: Subscribers::default(),
             counting: FairSemaphore::new(MAX_WAITING_FOR_COUNTERS),
             imports: Arc::new(Semaphore::new(MAX_IMPORTS)),
             bundle_imports: Semaphore::new(1),

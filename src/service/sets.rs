@@ -1,37 +1,60 @@
-//! Reads of sets, and the deletion of a whole set.
+//! Reads of sets, the deletion of a whole set, and the clean-up of expired sets.
 
-use std::ops::ControlFlow;
+mod clean_up;
+mod members;
+mod sample;
 
 use grapevine_api::{MAX_MEMBERS_PER_WRITE, SetEntry};
+use grapevine_crdt::Timestamp;
 use grapevine_model::{
-    Collection, EntityId,
+    Collection, EntityId, rfc3339,
     set::{Member, SetKey},
 };
-use grapevine_store::{EntityRow, Listing, Range, Rows, StoreError, group_size, list_range};
+use grapevine_store::{EntityRow, Listing};
 
 use super::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
     SetCommand, Write, long_read,
 };
 
+pub use clean_up::SetCleanUp;
+pub(crate) use members::{first_members, list_members, read_set, with_lifetimes};
+pub(crate) use sample::sample_members;
+
 impl Reader {
     /// Returns the size of a set. One that was never changed has no members.
     pub fn set(&self, key: &SetKey) -> Result<SetEntry, ServiceError> {
         self.caller.check(&key.id())?;
+        let state = read_set(&self.view, key, self.now_ms)?;
+        let expires = state.expires_ms().map(Timestamp::from_unix_ms);
         Ok(SetEntry {
             key: key.text().to_owned(),
-            size: group_size(&self.view, &key.id())?,
+            size: state.size(),
+            expires_at: expires.map(rfc3339),
         })
     }
 
     /// Returns true if `member` is in the set.
     pub fn has_member(&self, key: &SetKey, member: &[u8]) -> Result<bool, ServiceError> {
-        Ok(self.entity(&key.member_id(member))?.is_visible())
+        let member = self.entity(&key.member_id(member))?;
+        Ok(read_set(&self.view, key, self.now_ms)?.contains(&member))
     }
 
     /// Lists the members of a set.
     pub async fn members(
         self,
+        key: SetKey,
+        request: PageRequest,
+        render: impl Fn(&Member) -> Result<Vec<u8>, ServiceError> + Send + 'static,
+    ) -> Result<Page, ServiceError> {
+        let now_ms = self.now_ms;
+        self.members_at(now_ms, key, request, render).await
+    }
+
+    /// Lists the members that have not expired at `now_ms`.
+    async fn members_at(
+        self,
+        now_ms: u64,
         key: SetKey,
         request: PageRequest,
         render: impl Fn(&Member) -> Result<Vec<u8>, ServiceError> + Send + 'static,
@@ -45,13 +68,19 @@ impl Reader {
             return Err(ServiceError::foreign_cursor());
         }
         long_read(move || {
+            let state = read_set(&self.view, &key, now_ms)?;
+            if state.size() == 0 {
+                return Ok(Page::default());
+            }
             let mut page = PageBuilder::new(request.limit);
             let mut take = |id: EntityId, row: EntityRow<'_>| {
                 page.take(id.key(), || {
                     if row.is_hidden() {
                         return Ok(None);
                     }
-                    let member = Member::read(id.key(), &row.read()?);
+                    let entity = row.read()?;
+                    let member = Member::read(id.key(), &entity);
+                    let member = member.filter(|_| state.contains(&entity));
                     member.as_ref().map(&render).transpose()
                 })
             };
@@ -93,44 +122,6 @@ impl Reader {
     }
 }
 
-/// Calls `visit` for the members of a set after the key `after`, removed ones too, until it breaks.
-fn list_members(
-    rows: &impl Rows,
-    set: &SetKey,
-    after: Option<&str>,
-    visit: &mut dyn FnMut(EntityId, EntityRow<'_>) -> ControlFlow<()>,
-) -> Result<(), StoreError> {
-    let prefix = set.prefix();
-    let range = Range {
-        partition: set.id().partition(),
-        collection: Collection::Sets,
-        from: after.unwrap_or(&prefix),
-        exclusive: after.is_some(),
-        to: &format!("{}\u{1}", set.text()),
-    };
-    list_range(rows, &range, visit)
-}
-
-/// Returns the first `limit` members of a set.
-pub(super) fn first_members(
-    rows: &impl Rows,
-    set: &SetKey,
-    limit: usize,
-) -> Result<Vec<EntityId>, StoreError> {
-    let mut members = Vec::new();
-    list_members(rows, set, None, &mut |id, row| {
-        if !row.is_hidden() {
-            members.push(id);
-        }
-        if members.len() < limit {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    })?;
-    Ok(members)
-}
-
 impl Service {
     /// Removes all members of a set that this node holds now. A large set takes several commits.
     /// Returns the new session token.
@@ -149,7 +140,8 @@ impl Service {
             };
             let reader = self.read_partition(caller, &session, key.id().partition());
             let reader = reader.await?;
-            let members = reader.members(key.clone(), request, |member| {
+            // Expired members are removed too, because another node may have renewed them.
+            let members = reader.members_at(0, key.clone(), request, |member| {
                 Ok(member.bytes.clone().unwrap_or_default())
             });
             let Page { items, next } = members.await?;

@@ -1,9 +1,14 @@
 //! The encoding of rows. Keys sort in the order in which they are read, and values begin with a
 //! format byte.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
-use grapevine_model::{Collection, EntityId, PartitionId, Partitioning, short_hash};
+use grapevine_model::{
+    Collection, EntityId, Generations, GroupSize, PartitionId, Partitioning, generations,
+    short_hash,
+};
 use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
@@ -43,6 +48,47 @@ pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Bytes> {
     };
     let (group, _) = id.key().split_once(separator)?;
     Some(collection_key(partition, id.collection(), group))
+}
+
+/// Returns the generations under which an entity with this hash counts in the size of its group.
+pub(super) fn counted_generations(id: &EntityId, hash: u128, entity: &Entity) -> Generations {
+    let partitioning = id.collection().rules().partitioning;
+    let is_counted = matches!(
+        partitioning,
+        Partitioning::Groups {
+            are_counted: true,
+            ..
+        }
+    );
+    // The hash of a hidden entity is 0.
+    if is_counted && hash != 0 {
+        generations(entity)
+    } else {
+        Generations::new()
+    }
+}
+
+/// Counts a stored entity in `sizes`, which has the sizes of groups by their keys.
+pub(super) fn count_in(
+    sizes: &mut BTreeMap<Bytes, GroupSize>,
+    id: &EntityId,
+    stored: &StoredEntity,
+) {
+    let generations = counted_generations(id, stored.hash, &stored.entity);
+    if let Some(key) = size_key(id.partition(), id).filter(|_| !generations.is_empty()) {
+        sizes.entry(key).or_default().add(generations);
+    }
+}
+
+/// Encodes the size of a group. An empty group has no row.
+pub(super) fn size_value(size: &GroupSize) -> Result<Option<Bytes>, StoreError> {
+    let row = (!size.is_empty()).then(|| codec::encode_versioned(INDEX_FORMAT, size));
+    Ok(row.transpose()?.map(Bytes::from))
+}
+
+/// Decodes a value of [`size_value`]; an empty group for anything else.
+pub(super) fn parse_size_value(row: &[u8]) -> GroupSize {
+    codec::decode_versioned(INDEX_FORMAT, row).unwrap_or_default()
 }
 
 /// Returns the collection in the key of an entity.

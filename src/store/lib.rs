@@ -48,7 +48,7 @@ pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
 pub use reading::delta::{DeltaBudget, read_delta};
 pub(crate) use reading::delta::{read_omitting, read_sound_delta};
 pub use reading::groups::{
-    EntityRow, Range, group_size, group_size_by_name, list_groups, list_range, list_range_reversed,
+    EntityRow, Range, group_size, list_groups, list_range, list_range_reversed,
 };
 pub use reading::history::read_history;
 pub use reading::index::indexed;

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::Report;
 
 /// The version of this protocol. Peers with another version are refused.
-pub const PROTOCOL_VERSION: u16 = 7;
+pub const PROTOCOL_VERSION: u16 = 8;
 
 /// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
 /// frame, because an entity is never split. Its size is limited by

@@ -476,3 +476,29 @@ async fn two_nodes_that_recover_a_counter_at_the_same_time_count_once() {
     one.stop().await;
     two.stop().await;
 }
+
+#[tokio::test]
+async fn a_recovered_set_has_the_deadline_of_the_backup() {
+    let server = TestServer::start().await;
+    let members = json!({"members": ["ada", "bob"]});
+    for path in ["short/add?ttl=10", "long/add?ttl=900", "always/add"] {
+        call(
+            &server,
+            "POST",
+            &format!("/v1/sets/{path}"),
+            members.clone(),
+        )
+        .await;
+    }
+    let (long, backup) = (get(&server, "/v1/sets/long").await, backup(&server).await);
+    delete(&server, "/v1/sets/long").await;
+    call(&server, "POST", "/v1/sets/always/add?ttl=10", members).await;
+    server.clock.advance(Duration::from_secs(11));
+    assert_eq!(
+        counts(&recover(&server, &backup, "").await),
+        [4, 0, 0, 0, 2]
+    );
+    let sets = json!([{"key": "always", "size": 2}, long]);
+    assert_eq!(get(&server, "/v1/sets").await["items"], sets);
+    recover_nothing(&server, &backup, "").await;
+}

@@ -16,7 +16,11 @@ use crate::{
     },
 };
 
+mod channels;
+mod flush;
 mod hot_keys;
+mod sets;
+mod transactions;
 
 const FREE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 const OK: &str = "+OK\r\n";
@@ -182,14 +186,52 @@ async fn what_cannot_merge_is_refused_with_the_reason() {
             refused.starts_with("-ERR ") && refused.contains("grapevine lock"),
             "{refused}"
         );
+        assert!(refused.contains("--redis-allow-set-nx-ttl"), "{refused}");
     }
     assert_eq!(client.request("EXISTS lock").await, ":0\r\n");
     for command in ["WATCH a", "EVAL x 0", "SCRIPT LOAD x"] {
         let refused = client.request(command).await;
         assert!(refused.contains("not supported"), "{refused}");
     }
-    let refused = client.request("PUBLISH a/b x").await;
-    assert!(refused.contains("without `/`"), "{refused}");
+    world.close().await;
+}
+
+#[tokio::test]
+async fn a_setting_accepts_set_with_nx_and_a_ttl() {
+    let world = World::set(|config| {
+        config.redis = Some(FREE);
+        config.redis_allow_set_nx_ttl = true;
+    })
+    .await;
+    let mut client = connect(&world).await;
+    assert_eq!(client.request("SET k 1 NX EXAT 4102444800").await, OK);
+    assert_eq!(client.request("SET k 2 NX EX 5").await, NOTHING);
+    assert_eq!(client.request("EXPIRETIME k").await, ":4102444800\r\n");
+    world.close().await;
+}
+
+#[tokio::test]
+async fn info_reports_keys_memory_clients_and_commands() {
+    let world = world().await;
+    let (mut client, mut other) = (connect(&world).await, connect(&world).await);
+    assert!(!client.request("INFO keyspace").await.contains("db0"));
+    for command in ["SET a 1", "HSET b a 1", "SADD c a b", "NONSENSE"] {
+        other.request(command).await;
+    }
+    let info = client.request("INFO").await;
+    let lines: Vec<&str> = info.lines().collect();
+    for line in [
+        "db0:keys=3,expires=0,avg_ttl=0",
+        "connected_clients:2",
+        "total_commands_processed:5",
+        "total_error_replies:1",
+    ] {
+        assert!(lines.contains(&line), "{line}: {info}");
+    }
+    assert!(
+        info.contains("used_memory:") && !info.contains("used_memory:0"),
+        "{info}"
+    );
     world.close().await;
 }
 
@@ -237,7 +279,7 @@ async fn a_client_has_the_rights_of_its_access_token() {
 }
 
 /// Commands on keys that a limited token does not allow.
-const REFUSED: [&str; 16] = [
+const REFUSED: [&str; 20] = [
     "GET secret",
     "TYPE secret",
     "EXISTS secret-set",
@@ -253,6 +295,10 @@ const REFUSED: [&str; 16] = [
     "SSCAN missing 0",
     "SCARD secret-set",
     "SADD secret a",
+    "SUNION own/set secret-set",
+    "SPOP secret-set",
+    "HRANDFIELD secret-hash",
+    "MSETNX own/a 1 secret 1",
     "INCR secret",
 ];
 
@@ -301,6 +347,7 @@ async fn a_limited_access_token_shows_and_changes_nothing_else() {
                 "SMEMBERS own/a",
                 "SSCAN own/a 0",
                 "EXISTS own/a",
+                "EXPIRE own/a 9",
                 "DEL own/a",
             ],
             &["SET own/a 1", "HSET own/a a 1", "INCR own/a"],
@@ -384,21 +431,14 @@ async fn of_several_types_under_one_key_the_latest_stands() {
 async fn a_command_that_fails_changes_nothing() {
     let world = world().await;
     let mut client = connect(&world).await;
-    client.request("SET value 1").await;
-    // Together, the two sets are too large for one command.
-    let members: Vec<String> = (0..5_001).map(|member| member.to_string()).collect();
-    for set in ["one", "two"] {
-        let add = format!("SADD {set} {}", members.join(" "));
-        assert_eq!(client.request(&add).await, ":5001\r\n");
-    }
-    let refused = client.request("DEL value one two").await;
-    assert!(
-        refused.starts_with("-ERR a command can delete"),
-        "{refused}"
-    );
-    assert_eq!(client.request("EXISTS value one two").await, ":3\r\n");
-    assert_eq!(client.request("SCARD one").await, ":5001\r\n");
-    assert_eq!(client.request("DEL value one").await, ":2\r\n");
+    // The last key of the command is bound to a lease.
+    flush::put_fenced(&world, "{k}fenced").await;
+    client.request("SET {k}value 1").await;
+    sets::fill(&mut client, "{k}set", 10_001).await;
+    let refused = client.request("DEL {k}value {k}set {k}fenced").await;
+    assert!(refused.contains("lease"), "{refused}");
+    assert_eq!(client.request("GET {k}value").await, "$1\r\n1\r\n");
+    assert_eq!(client.request("SCARD {k}set").await, ":10001\r\n");
     // A map that the text hides is there over HTTP.
     let map = world.request(0, "", "PUT", "/v1/maps/text");
     expect(send(map.json(&json!({"a": 1}))).await, 201).await;
@@ -420,7 +460,11 @@ async fn a_client_cannot_make_the_node_hold_much_for_later() {
     let mut client = connect(&world).await;
     assert_eq!(client.request("MULTI").await, OK);
     // Empty arguments take memory, too.
-    let command = ["*50001\r\n$4\r\nMGET\r\n", &"$0\r\n\r\n".repeat(50_000)].concat();
+    let command = [
+        "*50002\r\n$10\r\nSMISMEMBER\r\n$1\r\nk\r\n",
+        &"$0\r\n\r\n".repeat(50_000),
+    ]
+    .concat();
     let mut replies = Vec::new();
     for _ in 0..4 {
         client.send(command.as_bytes()).await;

@@ -44,6 +44,9 @@ fn items(file: &Path) -> Vec<Value> {
                     }
                 }
             }
+            if let Some(expires_at) = line.pointer_mut("/set/expires_at") {
+                *expires_at = "some time".into();
+            }
             line
         })
         .collect()
@@ -87,7 +90,7 @@ async fn fill(node: &NodeClient) {
         (Method::PUT, "/v1/maps/ada", json!({"theme": "dark"})),
         (
             Method::POST,
-            "/v1/sets/online/add",
+            "/v1/sets/online/add?ttl=3600",
             json!({"members": ["ada", "bob"]}),
         ),
     ] {
@@ -141,6 +144,11 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
     let again = directory.path().join("again");
     dump(&elsewhere, &again);
     assert_eq!(items(&again), items(&file));
+    assert!(
+        items(&again)
+            .iter()
+            .any(|it| it["set"]["expires_at"].is_string())
+    );
     // A refused item is named, and the others are still loaded.
     let mut lines: Vec<String> = fs::read_to_string(&file)
         .expect("the file exists")

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::support::{
     process::{NodeProcess, Start},
     program::{error_message, grapevine, run},
+    redis::RedisClient,
 };
 
 const VALUE: &str = "hush-hush-value";
@@ -342,4 +343,18 @@ async fn the_audit_log_names_the_first_message_of_a_repeated_post() {
     let audited = audited(&logged.log(directory.path()));
     assert_eq!(audited.len(), 2, "{audited:?}");
     assert_eq!(audited[0]["key"], audited[1]["key"]);
+}
+
+#[tokio::test]
+async fn the_audit_log_has_a_flush_by_default() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let flags = ["--redis", "127.0.0.1:0", "--redis-allow-flush"];
+    let logged = AuditedNode::start(directory.path(), &flags);
+    let mut client = RedisClient::connect(logged.node.redis.expect("it serves Redis")).await;
+    for command in ["SET a 1", "FLUSHDB"] {
+        assert_eq!(client.request(command).await, "+OK\r\n");
+    }
+    let entries = audited(&logged.log(directory.path()));
+    assert_eq!(entries.len(), 1, "{entries:?}");
+    assert!(entries[0].to_string().contains("keys flush"), "{entries:?}");
 }

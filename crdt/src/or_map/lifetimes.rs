@@ -42,7 +42,7 @@ impl From<Option<u64>> for Deadline {
 
 /// The write that began a generation. A newer one is greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct GenerationId {
+pub struct GenerationId {
     pub(super) time: Timestamp,
     pub(super) origin: Origin,
 }
@@ -116,6 +116,16 @@ impl Lifetimes {
             deadline: self.get(generation).unwrap_or(generation.deadline),
             ..generation
         }
+    }
+
+    /// Returns the deadline of each generation that has a change of its own.
+    pub(super) fn deadlines(&self) -> BTreeMap<GenerationId, Deadline> {
+        let mut deadlines = BTreeMap::new();
+        for (id, _, deadline) in &self.changes {
+            let latest = deadlines.entry(*id).or_insert(*deadline);
+            *latest = (*deadline).max(*latest);
+        }
+        deadlines
     }
 
     /// Returns true if `stable` covers the current changes of a generation.

@@ -22,13 +22,15 @@
 mod clean_up;
 mod lifetimes;
 mod part;
+mod shared_lifetimes;
 mod slot;
 mod view;
 mod write;
 
-pub use lifetimes::Deadline;
 pub(crate) use lifetimes::Generation;
+pub use lifetimes::{Deadline, GenerationId};
 pub use part::Part;
+pub use shared_lifetimes::SharedLifetimes;
 pub(crate) use slot::Count;
 pub use view::{Entry, LiveField, OrMap};
 pub use write::OrMapWrite;

@@ -229,7 +229,9 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
             let members = item["members"]
                 .as_array()
                 .context("the members are missing")?;
-            client.sets().add(name, members).await?;
+            if let Some(ttl_s) = lifetime_s(item)? {
+                client.sets().add_with_ttl(name, members, ttl_s).await?;
+            }
         }
         Kind::Topic => {
             let (count, seconds) = (&item["retain_count"], &item["retain_seconds"]);
@@ -237,6 +239,8 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
                 raw_data.put_topic(name, count, seconds).await?;
             }
         }
+        // Only Redis clients can publish an empty message.
+        Kind::Message if item["body"] == "" => {}
         Kind::Message => {
             let (topic, author, body) = (text("topic")?, text("author")?, text("body")?);
             let key = format!("load/{name}");

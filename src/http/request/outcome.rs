@@ -56,6 +56,8 @@ impl<'a> Outcome<'a> {
         let (value, is_new, tag) = match reply {
             Reply::Deleted
             | Reply::Keys(_)
+            | Reply::Unfinished(_)
+            | Reply::Transaction(_)
             | Reply::Merged { .. }
             | Reply::Restored { .. }
             | Reply::Recovered(_)

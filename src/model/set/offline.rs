@@ -1,6 +1,8 @@
 //! Additions and removals that clients made offline.
 
-use grapevine_crdt::{Cell, Field, FieldCell, FieldKey, OutsideEdit, Rank, Value as CellValue};
+use grapevine_crdt::{
+    Cell, Field, FieldCell, FieldKey, GenerationId, OutsideEdit, Rank, Value as CellValue,
+};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -60,7 +62,10 @@ impl OfflineOperation for Operation {
                 .map(|it| it.seen_except(unobserved))
                 .unwrap_or_default();
             let (rank, value) = match self {
-                Self::Add(bytes) => (outside.rank(&field), CellValue::Bytes(bytes.clone())),
+                Self::Add(bytes) => {
+                    let generation = GenerationId::new(dot, context.time);
+                    (outside.rank(&field), generation.value(bytes.clone()))
+                }
                 Self::Remove if !context.entity.is_visible() => {
                     return (Vec::new(), EditOutcome::AlreadyThere);
                 }

@@ -1,6 +1,7 @@
 use grapevine_contacts::SCHEMA;
-use grapevine_model::{Collection, EntityId, kv};
-use grapevine_store::StoreOptions;
+use grapevine_crdt::{GenerationId, SharedLifetimes};
+use grapevine_model::{Collection, EntityId, kv, set};
+use grapevine_store::{StoreOptions, group_size};
 use grapevine_util::clock::SystemClock;
 
 use super::*;
@@ -137,4 +138,58 @@ async fn removals_after_an_eviction_are_counted() {
     fixture.acknowledge();
     fixture.assert_round_leaves_out(OLD_KEYS, OLD_KEYS).await;
     fixture.expiry.store.close().await;
+}
+
+#[tokio::test]
+async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
+    let mut fixture = Fixture::new(u64::MAX).await;
+    fixture.expiry.max_clock_skew_ms = 0;
+    let (store, key) = (
+        &fixture.expiry.store,
+        SetKey::new("k").expect("a valid key"),
+    );
+    let (id, members) = (key.id(), MEMBERS_PER_COMMIT as u64 + 5);
+    let commit = store.write_batch(move |batch| {
+        let (mut generation, mut in_use) = (None, BTreeSet::new());
+        for member in (0..members).map(u64::to_be_bytes) {
+            let added = batch.write(&key.member_id(&member), |edit| {
+                let mut cells = set::add(&key, &member, edit.entity, edit.dot, edit.time);
+                set::join(
+                    &mut cells,
+                    *generation.get_or_insert(GenerationId::new(edit.dot, edit.time)),
+                );
+                in_use.extend(generation);
+                Ok::<_, Infallible>((cells, ()))
+            });
+            added.expect("the member is written");
+        }
+        batch.write(&key.id(), |edit| {
+            let (lifetimes, stamp) = (SharedLifetimes::default(), (edit.dot, edit.time));
+            Ok::<_, Infallible>((lifetimes.expire(&in_use, Some(1).into(), 0, stamp), ()))
+        })
+    });
+    commit
+        .await
+        .expect("the store is open")
+        .expect("it expires");
+    let stored = || {
+        let snapshot = store.snapshot();
+        let size = group_size(&*snapshot, id.partition(), Collection::Sets, "k");
+        let lifetimes = snapshot.entity(&id).expect("the store can be read");
+        let size = size.expect("the store can be read").count(|_| true);
+        (size, lifetimes.is_some_and(|it| it.is_visible()))
+    };
+    for _ in 0..2 {
+        fixture.expiry.round().await.expect("the round succeeds");
+        assert_eq!(stored(), (members, true));
+    }
+    for expected in [(0, true), (0, false)] {
+        fixture.acknowledge();
+        // The first round removes, and the second one writes the next barrier.
+        for _ in 0..2 {
+            fixture.expiry.round().await.expect("the round succeeds");
+        }
+        assert_eq!(stored(), expected);
+    }
+    store.close().await;
 }

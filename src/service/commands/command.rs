@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ContactCommand, CounterCommand, KeysCommand, KvCommand, MapCommand, OfflineCommand,
-    RecoverCommand, Reply, SetCommand, TopicCommand, Writer,
+    RecoverCommand, Reply, SetCommand, TopicCommand, Writer, transaction,
 };
 use crate::{Caller, Preconditions, ServiceError, WriteReceipt, audit::AuditEntry, fencing};
 
@@ -31,6 +31,10 @@ pub enum Command {
     Offline(Box<OfflineCommand>),
     /// Writes an entity of a backup again.
     Recover(Box<RecoverCommand>),
+    /// Makes all of these writes, or none: see [`Service::write_transaction`].
+    ///
+    /// [`Service::write_transaction`]: crate::Service::write_transaction
+    Transaction(Vec<Write>),
 }
 
 impl From<KvCommand> for Command {
@@ -77,6 +81,14 @@ pub struct Write {
 impl Write {
     /// Returns the partitions of the entities that the client names.
     pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        let writes = match &self.command {
+            Command::Transaction(writes) => writes.as_slice(),
+            _ => std::slice::from_ref(self),
+        };
+        writes.iter().flat_map(Self::own_partitions)
+    }
+
+    fn own_partitions(&self) -> impl Iterator<Item = PartitionId> {
         let (keys, other) = match &self.command {
             Command::Keys(KeysCommand(operations)) => (operations.as_slice(), None),
             Command::Contact(ContactCommand::Merge(other) | ContactCommand::Unmerge(other)) => {
@@ -84,8 +96,19 @@ impl Write {
             }
             _ => (&[][..], None),
         };
-        let ids = keys.iter().map(|(id, _)| id).chain(other).chain([&self.id]);
-        ids.map(EntityId::partition)
+        let keys = keys
+            .iter()
+            .flat_map(|(id, it)| it.other_keys().iter().chain([id]));
+        keys.chain(other).chain([&self.id]).map(EntityId::partition)
+    }
+
+    /// Returns true if the write needs all its keys at once, so that no replica can make a part of
+    /// it.
+    pub(super) fn is_indivisible(&self) -> bool {
+        match &self.command {
+            Command::Keys(command) => command.is_indivisible(),
+            command => matches!(command, Command::Transaction(_)),
+        }
     }
 
     /// Counts the writes that the client had read before this edit and that `snapshot` lacks.
@@ -130,6 +153,7 @@ impl Write {
                 None => caller.check(&self.id),
             },
             Command::Keys(command) => command.authorize(caller),
+            Command::Transaction(writes) => writes.iter().try_for_each(|it| it.authorize(caller)),
             Command::Kv(_)
             | Command::Map(_)
             | Command::Set(_)
@@ -148,6 +172,9 @@ impl Write {
                 let changes = command.changes();
                 changes.map(|(id, name)| begin(&id, name)).collect()
             }
+            Command::Transaction(writes) => {
+                writes.iter().flat_map(|it| it.audited(caller)).collect()
+            }
             // An import has one entry for the whole file.
             Command::Contact(ContactCommand::Import(_)) => Vec::new(),
             command => vec![begin(&self.id, command.name())],
@@ -162,7 +189,8 @@ impl Command {
             Self::Keys(command) => command.role(only),
             Self::Recover(_) => Role::Admin,
             Self::Counter(command) if command.only_adds() => Role::Add,
-            Self::Topic(TopicCommand::Post { .. }) => Role::Add,
+            // Each write of a transaction is checked too.
+            Self::Topic(TopicCommand::Post { .. }) | Self::Transaction(_) => Role::Add,
             Self::Kv(_)
             | Self::Map(_)
             | Self::Set(_)
@@ -185,6 +213,7 @@ impl Command {
             Self::Keys(_) => "keys",
             Self::Offline(_) => "merge",
             Self::Recover(_) => "recover",
+            Self::Transaction(_) => "transaction",
         }
     }
 
@@ -204,6 +233,7 @@ impl Command {
             Self::Keys(command) => command.run(writer),
             Self::Offline(command) => command.run(id, writer),
             Self::Recover(command) => command.run(id, writer),
+            Self::Transaction(commands) => transaction::run(commands, writer),
         }
     }
 }

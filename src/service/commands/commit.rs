@@ -5,12 +5,15 @@ use std::collections::{BTreeSet, VecDeque};
 use grapevine_model::{EditOutcome, PartitionId, PartitionSet, Role};
 
 use super::{
-    Commits, Reply, SharedCommits, Write,
+    Command, Commits, Reply, SharedCommits, Write,
     joined::{authorize_and_join, reply_to_all},
     request::{CommitResult, Outcome, run_all},
     writer::Context,
 };
-use crate::{Caller, Service, ServiceError, Session, Writes, audit::AuditEntry, sharding::Needs};
+use crate::{
+    Caller, Preconditions, Service, ServiceError, Session, Writes, audit::AuditEntry,
+    sharding::Needs,
+};
 
 impl Service {
     /// Makes one write, and returns its reply and the new session token once the write is durable.
@@ -111,8 +114,8 @@ impl Service {
     }
 
     /// Makes writes that belong to no session, in one durable commit: as many as fit. Returns the
-    /// replies to those, and the other writes. There is always at least one reply. With a layout,
-    /// all get a reply, and only a transaction is limited to one commit.
+    /// replies to those, and the other writes. There is at least one reply, unless the first write
+    /// deletes a large set and needs further commits. With a layout, all get a reply.
     ///
     /// A thread of the first caller's runtime may wait for the disk, so that runtime should not
     /// serve peers.
@@ -120,7 +123,6 @@ impl Service {
         &self,
         caller: &Caller,
         writes: Vec<Result<Write, ServiceError>>,
-        is_transaction: bool,
     ) -> Result<(Replies, Vec<Result<Write, ServiceError>>), ServiceError> {
         caller.require(Role::Add)?;
         let _writing = self.begin_writing()?;
@@ -134,12 +136,7 @@ impl Service {
         let audited = begin_audit(caller, &writes);
         let result = if is_sharded {
             let needs = Needs::default();
-            let commits = if is_transaction {
-                Commits::One
-            } else {
-                Commits::Many
-            };
-            forwarded(self.forward(caller, &needs, writes, commits).await)
+            forwarded(self.forward(caller, &needs, writes, Commits::Many).await)
         } else {
             let start = || SharedCommits::start(self.store.clone());
             let shared = self.shared_commits.get_or_init(start);
@@ -148,7 +145,17 @@ impl Service {
         end_commit(caller, audited, &result);
         let replies = result.replies.into_iter();
         let replies = replies.map(|outcome| outcome.map(|(reply, _written)| reply));
-        Ok((replies.collect(), result.rest))
+        let (mut replies, mut rest): (Replies, _) = (replies.collect(), result.rest);
+        let is_unfinished = |reply: &mut _| matches!(reply, Ok(Reply::Unfinished(_)));
+        if let Some(Ok(Reply::Unfinished(command))) = replies.pop_if(is_unfinished) {
+            let write = Write {
+                id: command.0[0].0.clone(),
+                command: Command::Keys(command),
+                preconditions: Preconditions::default(),
+            };
+            rest.insert(0, Ok(write));
+        }
+        Ok((replies, rest))
     }
 
     /// Runs commands on keys that only read, from the front of `reads`, until they and their

@@ -81,7 +81,7 @@ impl Service {
             for (index, write) in writes.into_iter().enumerate() {
                 outcomes.push(
                     write
-                        .map(|it| split(index, it, &mut pending))
+                        .and_then(|it| split(index, it, &mut pending))
                         .err()
                         .map(Err),
                 );
@@ -258,6 +258,10 @@ impl Forwarding<'_> {
                     part.refusal = matches!(error, ServiceError::NoSpace(_)).then_some(error);
                     self.pending.push(part);
                 }
+                Ok((Reply::Unfinished(command), _)) => {
+                    part.write.command = Command::Keys(command);
+                    self.pending.push(part);
+                }
                 outcome => {
                     if let Ok((reply, receipts)) = &outcome {
                         self.reply_bytes += reply.bytes();
@@ -277,7 +281,7 @@ impl Forwarding<'_> {
 }
 
 /// Adds the parts of `write` to `parts`: one for each partition of its keys.
-fn split(index: usize, write: Write, parts: &mut Vec<Part>) {
+fn split(index: usize, write: Write, parts: &mut Vec<Part>) -> Result<(), ServiceError> {
     let part = |operations, write| Part {
         index,
         operations,
@@ -285,9 +289,15 @@ fn split(index: usize, write: Write, parts: &mut Vec<Part>) {
         refusal: None,
     };
     let is_spread = write.partitions().any(|it| it != write.id.partition());
+    if is_spread && write.is_indivisible() {
+        return Err(ServiceError::CrossPartition);
+    }
     let operations = match write.command {
         Command::Keys(KeysCommand(operations)) if is_spread => operations,
-        _ => return parts.push(part(None, write)),
+        _ => {
+            parts.push(part(None, write));
+            return Ok(());
+        }
     };
     let mut by_partition: BTreeMap<_, (Vec<usize>, Vec<_>)> = BTreeMap::new();
     for (position, operation) in operations.into_iter().enumerate() {
@@ -303,6 +313,7 @@ fn split(index: usize, write: Write, parts: &mut Vec<Part>) {
         };
         parts.push(part(Some(positions), write));
     }
+    Ok(())
 }
 
 /// Puts the outcomes of the parts together. A write fails if one of its parts does.

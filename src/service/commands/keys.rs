@@ -1,22 +1,26 @@
 //! Commands on keys, as Redis has them: a key holds a value of one type, and one command may name
 //! several keys.
 //!
-//! A [`KeysCommand`] takes effect as a whole. Its operations run in order, and nothing comes
-//! between them. Those that only read also run on a [`Reader`], without a write. `entities` looks for
+//! A [`KeysCommand`] takes effect as a whole, except that it shrinks large sets before it deletes
+//! them. Its operations run in order, and nothing comes
+//! between them. Those that only read also run on a [`Reader`], without a write. `lookup` looks for
 //! a key in all collections, `operation` changes it, and `query` reads it.
 //! `docs/decisions/one-key-space.md` has the rules.
 
 mod listing;
 mod lookup;
+mod members;
 mod operation;
 mod query;
+mod random;
+mod reply;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use grapevine_model::{
     Collection, EntityId, Role,
-    kv::{AddError, EncodedValue},
+    kv::EncodedValue,
     map::{self, FieldValue},
     set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
 };
@@ -26,23 +30,30 @@ use self::{
     lookup::{KeyEntities, LookupScope, SnapshotSource},
     operation::encode,
 };
-use super::{Command, Reply, Write, Writer};
+use super::{Command, Reply, Write, Writer, sets};
 use crate::{Caller, Reader, ServiceError};
 
-pub use self::{listing::KEY_COLLECTIONS, query::KeyQuery};
+pub use self::{
+    listing::KEY_COLLECTIONS,
+    members::SetOperation,
+    query::KeyQuery,
+    reply::{KeyReply, KeyType},
+};
 
 /// The approximate size limit for all values that one command returns.
 const MAX_RETURNED_BYTES: usize = 16 * 1_024 * 1_024;
 
 /// A command on one key or several. The ids name them in [`Collection::Kv`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct KeysCommand(pub Vec<(EntityId, KeyOperation)>);
 
 /// What a command does with a key.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum KeyOperation {
     /// Reads something of it.
     Read(KeyQuery),
+    /// Skips the later operations of the command if the key exists.
+    RequireAbsent,
     /// Stores a value: see [`Self::set`].
     Set {
         /// The encoded value.
@@ -59,16 +70,22 @@ pub enum KeyOperation {
     },
     /// Adds bytes at the end of the value.
     Append(Bytes),
+    /// Overwrites the value from this offset on. A gap is filled with zero bytes.
+    Overwrite(usize, Bytes),
     /// Adds to the number, which may be negative. A key without a value stands at 0.
     Add(i64),
     /// Sets fields of a map, or deletes those without a value: see [`Self::change_fields`].
     ChangeFields(BTreeMap<String, Option<FieldValue>>),
+    /// Sets a field of a map, unless it has a value.
+    CreateField(String, Bytes),
     /// Adds to the number in a field of a map. A missing field stands at 0.
     AddToField(String, i64),
     /// Adds members to a set.
     AddMembers(SetKey, Vec<Bytes>),
     /// Removes members from a set.
     RemoveMembers(SetKey, Vec<Bytes>),
+    /// Removes so many random members from a set, and returns them.
+    PopMembers(SetKey, u64),
     /// Deletes the key.
     Delete,
     /// Changes when the key expires.
@@ -78,6 +95,9 @@ pub enum KeyOperation {
         /// The condition for the change.
         only_if: ExpiryCondition,
     },
+    /// The key of the last member that an [unfinished](Reply::Unfinished) command has removed. It
+    /// is the last operation, and has no result.
+    Resume(String),
 }
 
 /// A condition for a change of the time at which a key expires. A key that never expires counts as
@@ -94,44 +114,8 @@ pub enum ExpiryCondition {
     Later,
     /// The new time is earlier.
     Earlier,
-}
-
-/// The type of the value of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeyType {
-    /// A text, bytes or a number: a key-value or a counter.
-    String,
-    /// A map.
-    Hash,
-    /// A set.
-    Set,
-}
-
-/// The result of an operation on a key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeyReply {
-    /// There is no such key, or a condition does not hold. Nothing was changed.
-    Nothing,
-    /// The operation took effect.
-    Done,
-    /// A value.
-    Value(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// A number.
-    Number(i64),
-    /// The values of some fields, in the order in which the command named them.
-    Values(Vec<Option<Vec<u8>>>),
-    /// All fields with their values.
-    Fields(Vec<(String, Vec<u8>)>),
-    /// Whether each of some members is in the set.
-    AreMembers(Vec<bool>),
-    /// Nothing was changed, because the key has another type.
-    WrongType,
-    /// Nothing was added, because the value is no number or the result would be too large.
-    NotAdded(AddError),
-    /// The time that is left, in milliseconds; `None` if the key never expires.
-    Ttl(Option<u64>),
-    /// A type.
-    Type(KeyType),
+    /// The key expires, and the new time is earlier.
+    ExpiresAndEarlier,
 }
 
 impl KeyOperation {
@@ -169,18 +153,27 @@ impl KeyOperation {
         Ok(Self::AddMembers(set, members))
     }
 
-    const fn name(&self) -> &'static str {
+    /// Returns the keys that the operation reads beside its own.
+    pub(super) fn other_keys(&self) -> &[EntityId] {
         match self {
-            Self::Read(_) => "keys read",
-            Self::Set { .. } | Self::Replace { .. } => "keys set",
+            Self::Read(KeyQuery::Combined(_, others)) => others,
+            _ => &[],
+        }
+    }
+
+    /// Returns the name of the operation in the audit log; `None` if it changes nothing.
+    const fn name(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Read(_) | Self::RequireAbsent | Self::Resume(_) => return None,
+            Self::Set { .. } | Self::Replace { .. } | Self::Overwrite(..) => "keys set",
             Self::Append(_) => "keys append",
             Self::Add(_) | Self::AddToField(..) => "keys increment",
-            Self::ChangeFields(_) => "keys change fields",
+            Self::ChangeFields(_) | Self::CreateField(..) => "keys change fields",
             Self::AddMembers(..) => "keys add members",
-            Self::RemoveMembers(..) => "keys remove members",
+            Self::RemoveMembers(..) | Self::PopMembers(..) => "keys remove members",
             Self::Delete => "keys delete",
             Self::Expire { .. } => "keys expire",
-        }
+        })
     }
 
     /// Returns the collection that an access token must allow. `only` is the one that it is limited
@@ -188,14 +181,19 @@ impl KeyOperation {
     const fn collection(&self, only: Collection) -> Collection {
         match self {
             Self::Read(query) => query.collection(only),
-            Self::ChangeFields(_) | Self::AddToField(..) => Collection::Maps,
-            Self::AddMembers(..) | Self::RemoveMembers(..) => Collection::Sets,
+            Self::ChangeFields(_) | Self::CreateField(..) | Self::AddToField(..) => {
+                Collection::Maps
+            }
+            Self::AddMembers(..) | Self::RemoveMembers(..) | Self::PopMembers(..) => {
+                Collection::Sets
+            }
             Self::Add(_) if matches!(only, Collection::Counters) => only,
-            Self::Expire { .. } if matches!(only, Collection::Maps) => only,
-            Self::Delete => only,
+            Self::Expire { .. } if matches!(only, Collection::Maps | Collection::Sets) => only,
+            Self::Delete | Self::RequireAbsent | Self::Resume(_) => only,
             Self::Set { .. }
             | Self::Replace { .. }
             | Self::Append(_)
+            | Self::Overwrite(..)
             | Self::Add(_)
             | Self::Expire { .. } => Collection::Kv,
         }
@@ -227,6 +225,14 @@ impl KeysCommand {
         operations.all(|(_, operation)| matches!(operation, KeyOperation::Read(_)))
     }
 
+    /// Returns true if the result for one key depends on another key.
+    pub(super) fn is_indivisible(&self) -> bool {
+        let Self(operations) = self;
+        let mut operations = operations.iter().map(|(_, operation)| operation);
+        operations
+            .any(|it| matches!(it, KeyOperation::RequireAbsent) || !it.other_keys().is_empty())
+    }
+
     /// Returns the role that a client needs. `only` is the collection that its access token is
     /// limited to.
     pub(super) fn role(&self, only: Option<Collection>) -> Role {
@@ -251,34 +257,69 @@ impl KeysCommand {
             let collection = operation.collection(only);
             let is_key = KEY_COLLECTIONS.contains(&collection);
             let collection = if is_key { collection } else { Collection::Kv };
-            caller.check(&id_in(id, collection)?)
+            let mut ids = [id].into_iter().chain(operation.other_keys());
+            ids.try_for_each(|id| caller.check(&id_in(id, collection)?))
         })
     }
 
     /// Returns what the command changes, each with the name of the operation.
     pub(super) fn changes(&self) -> impl Iterator<Item = (EntityId, &'static str)> {
         let Self(operations) = self;
-        let changes = operations.iter();
-        let changes = changes.filter(|(_, it)| !matches!(it, KeyOperation::Read(_)));
-        changes.map(|(id, operation)| {
+        operations.iter().filter_map(|(id, operation)| {
+            let name = operation.name()?;
             let target = id_in(id, operation.collection(Collection::Kv));
-            (target.unwrap_or_else(|_| id.clone()), operation.name())
+            Some((target.unwrap_or_else(|_| id.clone()), name))
         })
     }
 
-    pub(super) fn run(self, writer: &mut Writer<'_, '_, '_, '_>) -> Result<Reply, ServiceError> {
-        let Self(operations) = self;
-        let mut has_wrong_type = false;
-        let run = |(id, operation): (EntityId, KeyOperation)| {
-            if has_wrong_type && !matches!(operation, KeyOperation::Read(_)) {
-                // The command reads and changes one key, and could not read it.
-                return Ok(KeyReply::WrongType);
-            }
-            let reply = operation.run(&id, writer)?;
-            has_wrong_type |= reply == KeyReply::WrongType;
-            Ok(reply)
+    pub(super) fn run(
+        mut self,
+        writer: &mut Writer<'_, '_, '_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let resume = self
+            .0
+            .pop_if(|(_, it)| matches!(it, KeyOperation::Resume(_)));
+        let replies = self.run_once(writer)?;
+        if writer.large_sets.is_empty() {
+            return Ok(Reply::Keys(replies));
+        }
+        writer.batch.roll_back();
+        writer.written.clear();
+        let cursor = match &resume {
+            Some((_, KeyOperation::Resume(cursor))) => Some(cursor.as_str()),
+            Some(_) | None => None,
         };
-        collect(operations.into_iter().map(run)).map(Reply::Keys)
+        let large_sets = std::mem::take(&mut writer.large_sets);
+        if let Some(cursor) = sets::shrink(large_sets.into_keys(), cursor, writer)? {
+            self.0
+                .push((self.0[0].0.clone(), KeyOperation::Resume(cursor)));
+        }
+        Ok(Reply::Unfinished(self))
+    }
+
+    /// Runs the operations. The sets that are too large to be deleted stay as they are.
+    pub(super) fn run_once(
+        &self,
+        writer: &mut Writer<'_, '_, '_, '_>,
+    ) -> Result<Vec<KeyReply>, ServiceError> {
+        let Self(operations) = self;
+        // The result of all further changes, once the command has failed to read a key or has found
+        // one that must be absent.
+        let mut skipped: Option<KeyReply> = None;
+        collect(operations.iter().map(|(id, operation)| {
+            if let Some(reply) = &skipped
+                && !matches!(operation, KeyOperation::Read(_))
+            {
+                return Ok(reply.clone());
+            }
+            let reply = operation.run(id, writer)?;
+            if let (KeyReply::WrongType, _) | (KeyReply::Nothing, KeyOperation::RequireAbsent) =
+                (&reply, operation)
+            {
+                skipped = Some(reply.clone());
+            }
+            Ok(reply)
+        }))
     }
 }
 
@@ -309,33 +350,6 @@ pub(super) fn check_returned(bytes: usize) -> Result<(), ServiceError> {
     Ok(())
 }
 
-impl KeyReply {
-    fn count(count: impl TryInto<i64>) -> Self {
-        Self::Number(count.try_into().unwrap_or(i64::MAX))
-    }
-
-    /// Returns the approximate size in bytes. Replies that are always small count as 0.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        match self {
-            Self::Value(value) => value.len(),
-            Self::Values(values) => values.iter().flatten().map(Vec::len).sum(),
-            Self::Fields(fields) => fields
-                .iter()
-                .map(|(name, value)| name.len() + value.len())
-                .sum(),
-            Self::Nothing
-            | Self::Done
-            | Self::Number(_)
-            | Self::AreMembers(_)
-            | Self::WrongType
-            | Self::NotAdded(_)
-            | Self::Ttl(_)
-            | Self::Type(_) => 0,
-        }
-    }
-}
-
 impl Reader {
     /// Runs a command on keys that only reads. Adds the size of the entities that it reads, and of
     /// its reply, to `bytes`. Fails if that becomes too much.
@@ -363,7 +377,7 @@ impl Reader {
             KeyOperation::Read(query) => {
                 source.check()?;
                 let entities = KeyEntities::find(id, &mut source, LookupScope::Visible)?;
-                query.evaluate(&entities, &mut source)
+                query.evaluate(id, &entities, &mut source)
             }
             _ => Err(ServiceError::internal("a read must change nothing")),
         }))

@@ -27,6 +27,7 @@ mod request;
 mod sets;
 mod shared_commits;
 mod topics;
+mod transaction;
 mod trash;
 mod writer;
 
@@ -41,6 +42,7 @@ pub use self::{
     imports::ImportedCard,
     keys::{
         ExpiryCondition, KEY_COLLECTIONS, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
+        SetOperation,
     },
     kv::{KvCommand, MAX_TTL_S, value_tag},
     maps::MapCommand,

@@ -9,6 +9,7 @@ use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, Rank, Timestamp};
 use grapevine_model::{
     Collection, EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit,
+    set::{self, SetKey},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -16,6 +17,7 @@ use serde_json::Value;
 use super::{
     Command, Reply, Writer,
     cards::{assign_groups_at, assign_stale_groups},
+    sets,
     writer::Context,
 };
 use crate::{ServiceError, hints::HintEdit};
@@ -129,6 +131,8 @@ impl OfflineCommand {
             let (outcome, version) = (EditOutcome::TooOld, EntityVersion::default());
             return Ok(Reply::Merged { outcome, version });
         }
+        let set = SetKey::from_id(id).map(|set| sets::state(&set, writer));
+        let generation = set.transpose()?.and_then(|state| state.generation());
         let mut own = self.own();
         let context = writer.context;
         let (reply, written) = writer.write(id, |edit| {
@@ -145,6 +149,9 @@ impl OfflineCommand {
                 writer: context.writer,
                 until: self.until,
             });
+            if let Some(generation) = generation {
+                set::join(&mut cells, generation);
+            }
             let age_ms = context.now_ms.saturating_sub(self.requested_time.unix_ms());
             if id.collection() == Collection::Contacts {
                 if age_ms > MAX_ONLINE_DELAY_MS {

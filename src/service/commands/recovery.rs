@@ -3,19 +3,23 @@
 use grapevine_api::RecoveryOutcome;
 use grapevine_contacts::recovery::recover;
 use grapevine_crdt::{
-    Cell, Dot, Entity, FieldCell, KeyedCount, LwwMap, PnCounter, Rank, RequestKey, Timestamp, Value,
+    Cell, Deadline, Dot, Entity, FieldCell, KeyedCount, OrMap, PnCounter, Rank, RequestKey,
+    Timestamp, Value,
 };
 use grapevine_model::{
     Collection, Direction, EntityId, counter,
     kv::{self, KeyValue},
     map::Map,
     merged,
+    set::{Member, SetKey},
 };
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
-use super::{Reply, Writer, cards::assign_stale_groups, contacts::stamp, maps::write_of, trash};
-use crate::{ServiceError, recovery::plan};
+use super::{
+    Reply, Writer, cards::assign_stale_groups, contacts::stamp, maps::write_of, sets, trash,
+};
+use crate::{ServiceError, recovery::plan, sets::with_lifetimes};
 
 /// Writes what an entity of a backup shows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,12 +38,17 @@ impl RecoverCommand {
         let now_ms = writer.context.now_ms;
         // Another client may have written since the recovery made its plan.
         let current = writer.entity(id)?;
+        let current = with_lifetimes(writer.batch.rows(), id, current)?;
         let outcome = plan(id, [&self.backup, &current], now_ms, self.overwrite);
         let Some(outcome @ (RecoveryOutcome::Recovered | RecoveryOutcome::Overwritten)) = outcome
         else {
             let outcome = outcome.unwrap_or(RecoveryOutcome::Unchanged);
             return Ok(Reply::Recovered(outcome));
         };
+        if let Some(set) = SetKey::from_id(id) {
+            self.add_member(&set, id, writer)?;
+            return Ok(Reply::Recovered(outcome));
+        }
         if id.collection() == Collection::Contacts {
             // The trash may have a newer version. This puts it into the history of the contact.
             trash::restore(id, writer)?;
@@ -50,6 +59,22 @@ impl RecoverCommand {
                 None => (Vec::new(), Reply::Recovered(RecoveryOutcome::Overflow)),
             })
         })
+    }
+
+    /// Adds the member `id` to its set. An absent set gets the deadline that the member had.
+    fn add_member(
+        &self,
+        set: &SetKey,
+        id: &EntityId,
+        writer: &mut Writer<'_, '_, '_, '_>,
+    ) -> Result<(), ServiceError> {
+        let is_absent = sets::state(set, writer)?.size() == 0;
+        let member = Member::read(id.key(), &self.backup).and_then(|member| member.bytes);
+        sets::add(set, member.as_slice(), writer)?;
+        match OrMap::new(&self.backup).deadline(writer.context.now_ms) {
+            Some(Deadline::At(at_ms)) if is_absent => sets::expire(set, Some(at_ms), writer),
+            Some(Deadline::At(_) | Deadline::Never) | None => Ok(()),
+        }
     }
 
     /// Returns the cells of the write; `None` if a counter would overflow.
@@ -85,10 +110,6 @@ impl RecoverCommand {
                     write.change(&missing.collect())
                 }
             }
-            Collection::Sets => LwwMap::new(backup)
-                .iter()
-                .flat_map(|(name, bytes)| LwwMap::new(current).set(name, bytes, dot, time))
-                .collect(),
             // Messages, settings and records are one register each.
             Collection::Topics => backup
                 .cells()
@@ -102,7 +123,8 @@ impl RecoverCommand {
                     },
                 })
                 .collect(),
-            Collection::Members
+            Collection::Sets
+            | Collection::Members
             | Collection::Tokens
             | Collection::Checkpoints
             | Collection::Fences => return Err(no_value()),

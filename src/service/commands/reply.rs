@@ -9,7 +9,7 @@ use grapevine_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::KeyReply;
+use super::{KeyReply, KeysCommand};
 use crate::Tag;
 
 /// The reply to a write.
@@ -95,6 +95,11 @@ pub enum Reply {
     },
     /// The results of a [`KeysCommand`](super::KeysCommand), one for each operation.
     Keys(Vec<KeyReply>),
+    /// A command on keys has removed a part of a large set, and has done nothing else. It must run
+    /// again in this form, before later writes.
+    Unfinished(KeysCommand),
+    /// The replies to the writes of a transaction.
+    Transaction(Vec<Reply>),
     /// No replica could be reached, so this node has stored the write as a hint.
     Hinted(Hinted),
     /// The result of an edit that was made offline.
@@ -126,6 +131,7 @@ impl Reply {
             Self::Map { fields, .. } => serde_json::to_vec(fields).map_or(0, |json| json.len()),
             Self::Field { json, .. } => json.to_string().len(),
             Self::Keys(replies) => replies.iter().map(KeyReply::bytes).sum(),
+            Self::Transaction(replies) => replies.iter().map(Self::bytes).sum(),
             Self::Merged { outcome, .. } => outcome
                 .later()
                 .iter()
@@ -144,6 +150,7 @@ impl Reply {
             | Self::Restored { .. }
             | Self::Recovered(_)
             | Self::Hinted(_)
+            | Self::Unfinished(_)
             | Self::Photo { .. } => 0,
         }
     }

@@ -1,5 +1,7 @@
 //! The writes of one request, as the writer runs them.
 
+use std::collections::BTreeMap;
+
 use grapevine_store::{BatchWriter, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -33,8 +35,11 @@ pub(super) fn run_all(
     {
         let outcome = write.and_then(|write| run(replies.len(), write, batch, &mut read_bytes));
         bytes = bytes.saturating_add(outcome.as_ref().map_or(0, |(reply, _)| reply.bytes()));
+        let is_unfinished = matches!(outcome, Ok((Reply::Unfinished(_), _)));
         replies.push(outcome);
-        full = if bytes >= MAX_REPLY_BYTES {
+        full = if is_unfinished {
+            Some(Full::Batch)
+        } else if bytes >= MAX_REPLY_BYTES {
             Some(Full::Replies)
         } else if read_bytes >= MAX_READ_BYTES {
             Some(Full::Reads)
@@ -71,7 +76,8 @@ impl Write {
                 fence,
                 written: Vec::new(),
                 read_bytes: 0,
-                deleted_members: 0,
+                cleared_members: 0,
+                large_sets: BTreeMap::new(),
                 not_found: None,
                 arrivals: Vec::new(),
             };

@@ -1,17 +1,36 @@
 //! Changes of sets.
+//!
+//! A command removes a bounded number of members when it deletes or replaces sets. It notes the
+//! sets beyond that in [`Writer::large_sets`]. A command on keys then [shrinks](shrink) them in
+//! commits of their own, and runs again.
 
 use grapevine_api::SetChange;
-use grapevine_model::set::{self, SetKey};
+use grapevine_crdt::GenerationId;
+use grapevine_model::{
+    EntityId,
+    set::{self, SetKey, SetState},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Reply, Writer};
-use crate::ServiceError;
+use crate::{
+    ServiceError, WriteReceipt,
+    sets::{first_members, read_set},
+};
+
+/// The maximum number of members that a command removes in one commit without naming them, all
+/// sets together.
+pub(super) const MAX_CLEARED_MEMBERS: u64 = 10_000;
+
+type Result<T> = core::result::Result<T, ServiceError>;
 
 /// A change of a set.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum SetCommand {
     /// Adds members.
     Add(SetKey, Vec<Vec<u8>>),
+    /// Adds members, and lets the set expire at this time (milliseconds since 1970).
+    AddUntil(SetKey, Vec<Vec<u8>>, u64),
     /// Removes members.
     Remove(SetKey, Vec<Vec<u8>>),
 }
@@ -19,43 +38,156 @@ pub enum SetCommand {
 impl SetCommand {
     pub(super) const fn name(&self) -> &'static str {
         match self {
-            Self::Add(..) => "sets add",
+            Self::Add(..) | Self::AddUntil(..) => "sets add",
             Self::Remove(..) => "sets remove",
         }
     }
 
-    pub(super) fn run(self, writer: &mut Writer<'_, '_, '_, '_>) -> Result<Reply, ServiceError> {
-        let (adds, key, members) = match self {
-            Self::Add(key, members) => (true, key, members),
-            Self::Remove(key, members) => (false, key, members),
+    pub(super) fn run(self, writer: &mut Writer<'_, '_, '_, '_>) -> Result<Reply> {
+        let (Self::Add(key, members)
+        | Self::AddUntil(key, members, _)
+        | Self::Remove(key, members)) = &self;
+        let changed = match self {
+            Self::Add(..) | Self::AddUntil(..) => add(key, members, writer)?,
+            Self::Remove(..) => remove(key, members.iter().map(|it| key.member_id(it)), writer)?,
         };
-        let changed = change(&key, &members, adds, writer)?;
+        if let Self::AddUntil(.., expires_ms) = self {
+            expire(key, Some(expires_ms), writer)?;
+        }
+        // Without a renewal of the set, another node would hide the members.
+        let lifetimes = writer.entity(&key.id())?;
+        let receipt = WriteReceipt::nothing(&key.id(), &lifetimes);
+        writer.written.push(receipt);
         let key = key.text().to_owned();
         Ok(Reply::Set(SetChange { key, changed }))
     }
 }
 
-/// Adds members to a set, or removes them. Returns the number of members that were not in the set
-/// before, or that are not any more.
-pub(super) fn change(
+/// Returns the state of a set, with the changes of the writes so far.
+pub(super) fn state(set: &SetKey, writer: &Writer<'_, '_, '_, '_>) -> Result<SetState> {
+    Ok(read_set(writer.batch.rows(), set, writer.context.now_ms)?)
+}
+
+/// Adds members to a set. Returns the number of those that were not in it.
+pub(super) fn add(
     set: &SetKey,
     members: &[impl AsRef<[u8]>],
-    adds: bool,
     writer: &mut Writer<'_, '_, '_, '_>,
-) -> Result<u64, ServiceError> {
-    let mut changed = 0;
+) -> Result<u64> {
+    let state = state(set, writer)?;
+    let mut generation = state.generation();
+    if generation.is_none() {
+        clear(set, &state, writer)?;
+    }
+    let mut added = 0;
     for member in members {
         let member = member.as_ref();
         let was_in = writer.write(&set.member_id(member), |edit| {
-            let (entity, dot, time) = (edit.entity, edit.dot, edit.time);
-            let cells = if adds {
-                set::add(set, member, entity, dot, time)
-            } else {
-                set::remove(entity, dot)
-            };
-            Ok((cells, entity.is_visible()))
+            let mut cells = set::add(set, member, edit.entity, edit.dot, edit.time);
+            let new = GenerationId::new(edit.dot, edit.time);
+            set::join(&mut cells, *generation.get_or_insert(new));
+            Ok((cells, state.contains(edit.entity)))
         })?;
-        changed += u64::from(was_in != adds);
+        added += u64::from(!was_in);
     }
-    Ok(changed)
+    Ok(added)
+}
+
+/// Removes members from a set, expired ones too. Returns the number of those that were in it.
+pub(super) fn remove(
+    set: &SetKey,
+    members: impl IntoIterator<Item = EntityId>,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<u64> {
+    let before = state(set, writer)?;
+    let mut removed = 0;
+    for member in members {
+        let was_in = writer.write(&member, |edit| {
+            let cells = set::remove(edit.entity, edit.dot);
+            Ok((cells, before.contains(edit.entity)))
+        })?;
+        removed += u64::from(was_in);
+    }
+    if before.stored() > 0 && state(set, writer)?.stored() == 0 {
+        writer.write(&set.id(), |edit| {
+            Ok((before.lifetimes().vacate((edit.dot, edit.time)), ()))
+        })?;
+    }
+    Ok(removed)
+}
+
+/// Sets the deadline of a set that exists.
+pub(super) fn expire(
+    set: &SetKey,
+    expires_ms: Option<u64>,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<()> {
+    let (state, now_ms) = (state(set, writer)?, writer.context.now_ms);
+    writer.write(&set.id(), |edit| {
+        let (lifetimes, stamp) = (state.lifetimes(), (edit.dot, edit.time));
+        let cells = lifetimes.expire(&state.in_use(), expires_ms.into(), now_ms, stamp);
+        Ok((cells, ()))
+    })
+}
+
+/// Removes all members of a set, or notes that it has too many for this commit.
+pub(super) fn clear(
+    set: &SetKey,
+    state: &SetState,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<()> {
+    // A set that was shrunk has one member left, so that one always fits.
+    match state.stored() {
+        0 => return Ok(()),
+        1 => {}
+        stored if writer.cleared_members + stored > MAX_CLEARED_MEMBERS => {
+            writer.large_sets.insert(set.clone(), state.size());
+            return Ok(());
+        }
+        stored => writer.cleared_members += stored,
+    }
+    let members = first_members(
+        writer.batch.rows(),
+        (set, None),
+        None,
+        limit(state.stored()),
+    )?;
+    remove(set, members, writer).map(drop)
+}
+
+/// Removes as many members of `sets` as fit in a commit. The last member of each set stays, so that
+/// the command still finds its key. `cursor` is the result of the step before.
+pub(super) fn shrink(
+    sets: impl Iterator<Item = SetKey>,
+    cursor: Option<&str>,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<Option<String>> {
+    let (mut budget, mut has_progressed) = (limit(MAX_CLEARED_MEMBERS), cursor.is_some());
+    for set in sets {
+        let state = state(&set, writer)?;
+        let after = cursor.filter(|cursor| cursor.starts_with(&set.prefix()));
+        let members = first_members(writer.batch.rows(), (&set, None), after, budget)?;
+        let last = members.last().map(|last| last.key().to_owned());
+        budget -= members.len();
+        let mut size = state.size();
+        for member in members {
+            has_progressed |= writer.write(&member, |edit| {
+                let is_in = state.contains(edit.entity);
+                if is_in && size <= 1 {
+                    return Ok((Vec::new(), false));
+                }
+                size -= u64::from(is_in);
+                Ok((set::remove(edit.entity, edit.dot), true))
+            })?;
+        }
+        if budget == 0 {
+            return Ok(last);
+        }
+    }
+    let stuck = || ServiceError::internal("the stored size of a set does not match its members");
+    has_progressed.then_some(None).ok_or_else(stuck)
+}
+
+fn limit(members: u64) -> usize {
+    usize::try_from(members).unwrap_or(usize::MAX)
 }

@@ -8,7 +8,8 @@
 use grapevine_api::{Message, MessageBody, RetentionBody};
 use grapevine_crdt::LwwMap;
 use grapevine_model::{
-    EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity, read_topic_key,
+    Channel, EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity,
+    read_topic_key,
 };
 use serde::{Deserialize, Serialize};
 
@@ -49,11 +50,31 @@ impl Service {
         })
     }
 
+    /// Returns the write that posts any bytes to the topic of `channel`.
+    pub fn publish(
+        &self,
+        channel: Channel<'_>,
+        author: String,
+        payload: &[u8],
+    ) -> Result<Write, ServiceError> {
+        let draft = MessageDraft::published(author, channel, payload)?;
+        let request = None;
+        Ok(Write {
+            id: self.next_message_id(&channel.topic())?,
+            command: Command::Topic(TopicCommand::Post { draft, request }),
+            preconditions: Preconditions::default(),
+        })
+    }
+
     /// Gives a post a new id, so that it sorts after the messages that its session has waited for.
     pub(super) fn renew_message_id(&self, write: &mut Write) -> Result<(), ServiceError> {
         if let Command::Topic(TopicCommand::Post { .. }) = write.command {
             let (topic, _) = message_id(&write.id)?;
             write.id = self.next_message_id(&topic)?;
+        } else if let Command::Transaction(writes) = &mut write.command {
+            for write in writes {
+                self.renew_message_id(write)?;
+            }
         }
         Ok(())
     }

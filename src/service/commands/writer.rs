@@ -1,10 +1,10 @@
 //! Makes the writes of one command.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_contacts::{Region, add_author, trash::Deletion};
 use grapevine_crdt::{Entity, Fence, FieldCell, FieldKey, Value};
-use grapevine_model::{Collection, EntityId, Grant, register_cell};
+use grapevine_model::{Collection, EntityId, Grant, register_cell, set::SetKey};
 use grapevine_store::{BatchWriter, Edit, Rows, read_entity};
 
 use super::{
@@ -46,7 +46,10 @@ pub(super) struct Writer<'c, 'b, 'a, 'w> {
     /// The approximate size of the entities that were read, in bytes.
     pub(super) read_bytes: usize,
     /// The number of members of the sets that were deleted.
-    pub(super) deleted_members: u64,
+    pub(super) cleared_members: u64,
+    /// The sets that had too many members to be deleted, each with the number of those that have
+    /// not expired.
+    pub(super) large_sets: BTreeMap<SetKey, u64>,
     /// The error for a deletion of expired data. Its write stays, because a renewal may arrive.
     pub(super) not_found: Option<ServiceError>,
     /// The contacts that the command has created or brought back.

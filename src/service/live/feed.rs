@@ -126,17 +126,6 @@ impl Feed {
         self.max_listeners - self.permits.available_permits()
     }
 
-    /// Returns the number of listeners of a topic.
-    #[must_use]
-    pub fn listeners_of(&self, topic: &Topic) -> usize {
-        let channels = lock(&self.channels);
-        let channel = channels.as_ref().and_then(|open| match &open.followers {
-            Some(followers) => followers.get(&Source::Messages(topic.clone())),
-            None => open.topics.get(topic),
-        });
-        channel.map_or(0, broadcast::Sender::receiver_count)
-    }
-
     /// Returns a permit for a listener. If all are taken, the feed looks for listeners whose
     /// connection is dead, so that a permit becomes free soon.
     pub(crate) fn try_acquire(&self, caller: &Caller) -> Result<ListenerPermit, ServiceError> {

@@ -13,4 +13,5 @@ pub(super) mod messages;
 pub(super) mod positions;
 pub(super) mod reading;
 mod sharded;
+pub(super) mod subscribers;
 pub(super) mod view;

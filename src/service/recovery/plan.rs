@@ -31,15 +31,17 @@ pub(crate) fn plan(
         (true, false) => Comparison::Different,
     };
     let comparison = match id.collection() {
-        Collection::Kv | Collection::Maps if !OrMap::new(backup).has_data() => return None,
+        Collection::Kv | Collection::Maps | Collection::Sets if !OrMap::new(backup).has_data() => {
+            return None;
+        }
         Collection::Kv => compare_values(backup, current, now_ms),
         Collection::Maps => compare_maps(backup, current, now_ms),
+        Collection::Sets => compare_members(backup, current, now_ms),
         _ if !backup.is_visible() => return None,
         Collection::Contacts => by_value(shows_same(backup, current)),
         Collection::Counters => {
             by_value(PnCounter::new(backup).value() == PnCounter::new(current).value())
         }
-        Collection::Sets => by_value(true),
         Collection::Topics => match read_topic_key(id.key())?.1 {
             TopicEntity::Settings => by_value(Retention::read(backup) == Retention::read(current)),
             TopicEntity::Message(_) | TopicEntity::Request => by_value(true),
@@ -68,6 +70,15 @@ fn compare_values(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison 
         (Some(_), None) => Comparison::Missing,
         (backup, current) if backup == current => Comparison::Equal,
         (Some(_), Some(_)) => Comparison::Different,
+    }
+}
+
+/// Both members have the deadlines of their sets among their cells.
+fn compare_members(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison {
+    match [backup, current].map(|member| OrMap::new(member).deadline(now_ms)) {
+        [None, _] => Comparison::Expired,
+        [Some(_), None] => Comparison::Missing,
+        [Some(_), Some(_)] => Comparison::Equal,
     }
 }
 

@@ -24,6 +24,7 @@ use crate::{
     commands::RecoverCommand,
     long_read,
     search::{merged_into, read_first_rows},
+    sets::with_lifetimes,
 };
 
 /// The maximum wait for a node that has just started to catch up.
@@ -186,6 +187,7 @@ fn plan_chunk(
         let _speculative = read_first_rows(view, IndexList::Merged);
         chunk
             .iter()
+            .filter(|it| with_lifetimes(view, &it.id, Entity::default()).is_ok())
             .filter(|it| view.entity(&it.id).is_ok())
             .count()
     })?;
@@ -194,7 +196,7 @@ fn plan_chunk(
     for EntityCells { id, fence, cells } in chunk {
         let mut backup = Entity::default();
         backup.merge_under(fence.as_ref(), cells);
-        let current = reader.entity(&id)?;
+        let current = with_lifetimes(view, &id, reader.entity(&id)?)?;
         let Some(mut outcome) = plan(&id, [&backup, &current], reader.now_ms, overwrite) else {
             continue;
         };

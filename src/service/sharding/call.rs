@@ -27,6 +27,7 @@ pub(crate) enum CallKind {
     Confirm = 5,
     Messages = 9,
     Capacity = 20,
+    Subscribers = 21,
 }
 
 /// A request that a replica runs for a coordinator.

@@ -1,12 +1,12 @@
 //! Reads selected entities of a backup in chunks, for a recovery.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::{Read, Seek},
 };
 
-use grapevine_crdt::{Timestamp, VersionVector};
-use grapevine_model::{EntityCells, Frontier, RecoveryFilter};
+use grapevine_crdt::{FieldCell, Timestamp, VersionVector};
+use grapevine_model::{EntityCells, Frontier, RecoveryFilter, set::SetKey};
 
 use super::{
     format::{BundleError, BundleHeader, BundleWriter, Section},
@@ -27,14 +27,20 @@ pub struct Selection<R> {
     header: BundleHeader,
     /// The number of selected entities in each pass.
     counts: [u64; RecoveryFilter::PASSES],
+    /// The cells with the deadlines of the selected sets.
+    lifetimes: BTreeMap<SetKey, Vec<FieldCell>>,
 }
 
 impl<R: Read + Seek> Selection<R> {
     /// Checks the backup `input`, and counts the entities that `filter` selects. Blocks.
     pub fn new(mut input: R, filter: RecoveryFilter) -> Result<Self, BundleError> {
         let mut counts = [0; RecoveryFilter::PASSES];
-        let header = each_entity(&mut input, &filter, &mut |pass, _| {
-            counts[pass] += 1;
+        let mut lifetimes = BTreeMap::new();
+        let header = each_entity(&mut input, &filter, &mut |pass, entity| {
+            match set_with_lifetimes(&entity) {
+                Some(set) => drop(lifetimes.insert(set, entity.cells)),
+                None => counts[pass] += 1,
+            }
             Ok(())
         })?;
         Ok(Self {
@@ -42,6 +48,7 @@ impl<R: Read + Seek> Selection<R> {
             filter,
             header,
             counts,
+            lifetimes,
         })
     }
 
@@ -56,7 +63,8 @@ impl<R: Read + Seek> Selection<R> {
     }
 
     /// Calls `visit` for each chunk. A chunk has whole entities of one pass, in the order of their
-    /// partitions. Blocks.
+    /// partitions. A member of a set also has the cells with the deadlines of its set, so that each
+    /// chunk can be recovered alone. Blocks.
     pub fn for_each_chunk<E: From<BundleError>>(
         mut self,
         mut visit: impl FnMut(Vec<EntityCells>) -> Result<(), E>,
@@ -64,8 +72,13 @@ impl<R: Read + Seek> Selection<R> {
         for current in (0..RecoveryFilter::PASSES).filter(|pass| self.counts[*pass] > 0) {
             self.input.rewind().map_err(BundleError::Io)?;
             let (mut chunk, mut bytes, mut failure) = (Vec::new(), 0, None);
-            let read = each_entity(&mut self.input, &self.filter, &mut |pass, entity| {
-                if pass == current {
+            let read = each_entity(&mut self.input, &self.filter, &mut |pass, mut entity| {
+                if pass == current && set_with_lifetimes(&entity).is_none() {
+                    let set = SetKey::from_id(&entity.id);
+                    let lifetimes = set.and_then(|set| self.lifetimes.get(&set));
+                    entity
+                        .cells
+                        .extend(lifetimes.into_iter().flatten().cloned());
                     let sizes = entity.cells.iter().map(|it| it.cell.value.size());
                     bytes += sizes.sum::<usize>();
                     chunk.push(entity);
@@ -87,6 +100,11 @@ impl<R: Read + Seek> Selection<R> {
         }
         Ok(())
     }
+}
+
+/// Returns the set whose deadlines are in `entity`, if it is such an entity.
+fn set_with_lifetimes(entity: &EntityCells) -> Option<SetKey> {
+    SetKey::from_id(&entity.id).filter(|set| set.id() == entity.id)
 }
 
 /// Encodes a chunk as a bundle that is good only for a recovery. An import refuses it for its

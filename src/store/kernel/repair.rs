@@ -10,7 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity, FieldCell};
-use grapevine_model::{EntityCells, EntityId, GarbageKind, PartitionId, PartitionState};
+use grapevine_model::{
+    EntityCells, EntityId, GarbageKind, Generations, GroupSize, PartitionId, PartitionState,
+};
 
 use super::{WriteBatch, replace::PreviousRows};
 use crate::{
@@ -81,6 +83,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             self.replace(partition, state, id, &old, &entity)?;
         }
         self.recompute_sums(partition, state)?;
+        self.recompute_sizes(partition)?;
         Ok(true)
     }
 
@@ -105,7 +108,6 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
                     let row = self.get(Table::Entities, &key)?.unwrap_or_default();
                     if layout::stored_hash(&row) != 0 {
                         self.put(Table::Entities, key, Some(layout::with_hash(&row, 0)));
-                        self.count_in_group(partition, id, [true, false])?;
                         changed = true;
                     }
                     continue;
@@ -123,6 +125,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             }
         }
         self.recompute_sums(partition, state)?;
+        changed |= self.recompute_sizes(partition)?;
         Ok(changed || before != *state)
     }
 
@@ -199,6 +202,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             deleted: self.deleted(&key)?,
             has_conflicts: self.get(Table::Conflicts, &key)?.is_some(),
             found_by: indexed.found_by.get(id).cloned().unwrap_or_default(),
+            // A damaged row does not say them, so the sizes are computed again afterwards.
+            generations: Generations::new(),
         })
     }
 
@@ -239,6 +244,32 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         state.remembered_bytes = remembered_bytes;
         state.unclaimed = unclaimed;
         Ok(())
+    }
+
+    /// Computes the sizes of the groups of a partition. Returns true if any was wrong.
+    fn recompute_sizes(&mut self, partition: PartitionId) -> Result<bool, StoreError> {
+        let mut sizes = BTreeMap::new();
+        self.for_each(Table::Entities, partition, &mut |key, row| {
+            if let Ok(id) = layout::parse_entity_key(key)
+                && layout::size_key(partition, &id).is_some()
+                && let Ok(stored) = layout::decode_entity(row)
+            {
+                layout::count_in(&mut sizes, &id, &stored);
+            }
+        })?;
+        self.for_each(
+            Table::Sizes,
+            partition,
+            &mut |key, row| match sizes.get(key) {
+                Some(size) if *size == layout::parse_size_value(row) => drop(sizes.remove(key)),
+                Some(_) => {}
+                None => drop(sizes.insert(Bytes::copy_from_slice(key), GroupSize::default())),
+            },
+        )?;
+        for (key, size) in &sizes {
+            self.put(Table::Sizes, key.clone(), layout::size_value(size)?);
+        }
+        Ok(!sizes.is_empty())
     }
 
     /// Returns the entities of a partition, in order.

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity};
 use grapevine_model::{
-    EntityId, GarbageKind, Layout, PartitionId, PartitionState, Schema, StoredLayout,
+    EntityId, GarbageKind, Generations, Layout, PartitionId, PartitionState, Schema, StoredLayout,
 };
 
 use super::WriteBatch;
@@ -27,6 +27,8 @@ pub(super) struct PreviousRows {
     pub(super) has_conflicts: bool,
     /// The rows of the entity in the search index.
     pub(super) found_by: BTreeSet<Bytes>,
+    /// The generations under which the entity counts in the size of its group.
+    pub(super) generations: Generations,
 }
 
 impl PreviousRows {
@@ -38,6 +40,7 @@ impl PreviousRows {
             deleted: GarbageKind::new(id, &stored.entity),
             has_conflicts: stored.entity.has_conflicts(),
             found_by: schema.index_rows(id, &stored.entity),
+            generations: layout::counted_generations(id, stored.hash, &stored.entity),
         }
     }
 }
@@ -84,8 +87,8 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         }
         let hash = layout::entity_hash(id, entity)?;
         state.digest = state.digest.wrapping_sub(old.hash).wrapping_add(hash);
-        // The hash of a hidden entity is 0.
-        self.count_in_group(partition, id, [old.hash != 0, hash != 0])?;
+        let generations = layout::counted_generations(id, hash, entity);
+        self.count_in_group(partition, id, &old.generations, generations)?;
         if partition == PartitionId::member_list() && *id == Layout::entity_id() {
             state.layout = StoredLayout::from_entity(entity);
         }
@@ -99,28 +102,25 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         Ok(row_bytes)
     }
 
-    /// Updates the size of the group of an entity that was visible or not before, and is so now.
-    pub(super) fn count_in_group(
+    /// Updates the size of the group of an entity whose generations may have changed.
+    fn count_in_group(
         &mut self,
         partition: PartitionId,
         id: &EntityId,
-        [before, now]: [bool; 2],
+        before: &Generations,
+        now: Generations,
     ) -> Result<(), StoreError> {
-        if before == now {
+        if *before == now {
             return Ok(());
         }
         let Some(key) = layout::size_key(partition, id) else {
             return Ok(());
         };
-        let old_size = self.get(Table::Sizes, &key)?;
-        let old_size = old_size.map_or(0, |row| layout::parse_bytes_value(&row));
-        let size = if now {
-            old_size + 1
-        } else {
-            old_size.saturating_sub(1)
-        };
-        let row = (size > 0).then(|| layout::bytes_value(size));
-        self.put(Table::Sizes, key, row);
+        let row = self.get(Table::Sizes, &key)?;
+        let mut size = layout::parse_size_value(&row.unwrap_or_default());
+        size.remove(before);
+        size.add(now);
+        self.put(Table::Sizes, key, layout::size_value(&size)?);
         Ok(())
     }
 

@@ -8,7 +8,9 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Timestamp};
-use grapevine_model::{EntityId, GarbageKind, HashedVector, PartitionId, Presence, Schema};
+use grapevine_model::{
+    EntityId, GarbageKind, GroupSize, HashedVector, PartitionId, Presence, Schema,
+};
 
 use crate::{Rows, State, StoreError, Table, layout};
 
@@ -33,7 +35,7 @@ struct Sums {
     conflicts: u64,
     latest: Timestamp,
     /// The visible entities of each group, by the key of its size.
-    sizes: BTreeMap<Bytes, u64>,
+    sizes: BTreeMap<Bytes, GroupSize>,
 }
 
 /// Checks all rows of one partition against each other and against `state`. Calls `find` for each
@@ -98,11 +100,6 @@ fn check_entity<R: Rows + ?Sized>(
     if id.partition() != partition {
         find(format!("{id} belongs to partition {}", id.partition()));
     }
-    if layout::stored_hash(row) != 0
-        && let Some(group) = layout::size_key(partition, &id)
-    {
-        *sums.sizes.entry(group).or_default() += 1;
-    }
     let stored = match layout::decode_entity(row) {
         Ok(stored) => stored,
         Err(error) => {
@@ -110,6 +107,7 @@ fn check_entity<R: Rows + ?Sized>(
             return Ok(());
         }
     };
+    layout::count_in(&mut sums.sizes, &id, &stored);
     let hash = layout::entity_hash(&id, &stored.entity)?;
     if stored.hash != hash {
         find(format!("the cells of {id} do not match its hash"));
@@ -268,7 +266,7 @@ fn check_sums<R: Rows + ?Sized>(
         false,
         &end,
         &mut |key, row| {
-            let right = sizes.remove(key) == Some(layout::parse_bytes_value(row));
+            let right = sizes.remove(key) == Some(layout::parse_size_value(row));
             wrong += usize::from(!right);
             ControlFlow::Continue(())
         },

@@ -4,7 +4,7 @@
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
 use grapevine_crdt::Entity;
-use grapevine_model::{Collection, EntityId, PartitionId, Partitioning};
+use grapevine_model::{Collection, EntityId, GroupSize, PartitionId, Partitioning};
 
 use crate::{Rows, StoreError, Table, Visit, layout, rows::require};
 
@@ -141,25 +141,17 @@ fn after_separator(separator: char) -> char {
     char::from_u32(u32::from(separator) + 1).expect("a separator is an ASCII character")
 }
 
-/// Returns the number of visible entities in the group of `id`, if the collection counts them.
-pub fn group_size<R: Rows + ?Sized>(rows: &R, id: &EntityId) -> Result<u64, StoreError> {
-    let group = id.collection().rules().partitioning.group_of(id.key());
-    group.map_or(Ok(0), |group| {
-        group_size_by_name(rows, id.partition(), id.collection(), group)
-    })
-}
-
-/// Like [`group_size`], for the group with the name `group`.
-pub fn group_size_by_name<R: Rows + ?Sized>(
+/// Returns the size of the group with the name `group`, if the collection counts its groups.
+pub fn group_size<R: Rows + ?Sized>(
     rows: &R,
     partition: PartitionId,
     collection: Collection,
     group: &str,
-) -> Result<u64, StoreError> {
+) -> Result<GroupSize, StoreError> {
     require(rows, partition)?;
     let key = layout::collection_key(partition, collection, group);
     let row = rows.get(Table::Sizes, &key)?;
-    Ok(row.map_or(0, |row| layout::parse_bytes_value(&row)))
+    Ok(row.map_or_else(GroupSize::default, |row| layout::parse_size_value(&row)))
 }
 
 fn first_key<R: Rows + ?Sized>(

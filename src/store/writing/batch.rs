@@ -96,6 +96,12 @@ impl BatchWriter<'_, '_> {
         result
     }
 
+    /// Undoes the writes that the current [`Self::atomically`] has made so far.
+    pub fn roll_back(&mut self) {
+        self.write_batch.end_unit(false);
+        self.write_batch.begin_unit();
+    }
+
     /// Makes one write, like [`Store::write`](crate::Store::write). It is durable when the whole
     /// batch is answered.
     pub fn write<T, E>(

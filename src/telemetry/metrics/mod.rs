@@ -13,4 +13,4 @@ mod exposition;
 mod process;
 
 pub use exposition::{Exposition, Labels, METRICS_CONTENT_TYPE, to_f64};
-pub use process::measure_process;
+pub use process::{measure_process, resident_bytes};

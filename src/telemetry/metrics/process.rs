@@ -45,6 +45,12 @@ pub fn measure_process(out: &mut Exposition) {
     }
 }
 
+/// Returns the resident memory of this process in bytes, if the system reports it.
+#[must_use]
+pub fn resident_bytes() -> Option<f64> {
+    kibibytes(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+}
+
 fn kibibytes(status: &str, name: &str) -> Option<f64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     let number: f64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;

@@ -288,6 +288,10 @@ async fn a_transaction_needs_one_partition_and_other_commands_do_not() {
         redis.request(&format!("MSET {a} 1 {b} 2 {a} 3")).await,
         "+OK\r\n"
     );
+    for command in ["MSETNX", "SINTER", "SUNION", "SDIFF"] {
+        let refused = redis.request(&format!("{command} {a} {a} {b} {b}")).await;
+        assert!(refused.starts_with("-CROSSSLOT"), "{command}: {refused}");
+    }
     let values = redis.request(&format!("MGET {b} {a}")).await;
     assert_eq!(values, "*2\r\n$1\r\n2\r\n$1\r\n3\r\n");
     assert_eq!(redis.request(&format!("DEL {a} none {b}")).await, ":2\r\n");

@@ -1,14 +1,19 @@
 //! Looks for a key in all collections, and says which type it has.
 
 use grapevine_crdt::{Entity, Timestamp};
-use grapevine_model::{Collection, EntityId, counter, kv::KeyValue, map::Map, set::SetKey};
-use grapevine_store::{Rows, group_size_by_name};
+use grapevine_model::{
+    Collection, EntityId, GroupSize, counter,
+    kv::KeyValue,
+    map::Map,
+    set::{SetKey, SetState},
+};
+use grapevine_store::{Rows, group_size};
 
 use super::{KeyType, at};
 use crate::{
     Reader, ServiceError,
     commands::{Writer, writer::bytes_of},
-    first_members,
+    sets::first_members,
 };
 
 /// What a command reads: a snapshot, or the batch that it is a part of.
@@ -21,12 +26,19 @@ pub(super) trait Source {
     fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError>;
 
     fn rows(&self) -> &impl Rows;
+
+    /// Counts bytes that were read through [`Self::rows`].
+    fn note_read(&mut self, bytes: usize);
 }
 
 /// Returns the time of a set: that of its first member in the order of the list. So it is the same
 /// on every node that has the same members.
-fn set_time(source: &mut impl Source, set: &SetKey) -> Result<Timestamp, ServiceError> {
-    let first = first_members(source.rows(), set, 1)?;
+fn set_time(
+    source: &mut impl Source,
+    set: &SetKey,
+    state: &SetState,
+) -> Result<Timestamp, ServiceError> {
+    let first = first_members(source.rows(), (set, Some(state)), None, 1)?;
     let first = first.first().map(|id| source.entity(id)).transpose()?;
     let times = first.iter().flat_map(Entity::cells);
     let latest = times.map(|(_, cell)| cell.rank.time()).max();
@@ -49,11 +61,15 @@ impl Source for Writer<'_, '_, '_, '_> {
     fn rows(&self) -> &impl Rows {
         self.batch.rows()
     }
+
+    fn note_read(&mut self, bytes: usize) {
+        self.read_bytes += bytes;
+    }
 }
 
 /// The approximate size limit for the entities that a command reads from a snapshot. Other clients
 /// wait meanwhile.
-const MAX_READ_BYTES: usize = 32 * 1_024 * 1_024;
+pub(super) const MAX_READ_BYTES: usize = 32 * 1_024 * 1_024;
 
 /// A snapshot, and the size of the entities that were read from it.
 pub(super) struct SnapshotSource<'a> {
@@ -90,6 +106,10 @@ impl Source for SnapshotSource<'_> {
     fn rows(&self) -> &impl Rows {
         &self.reader.view
     }
+
+    fn note_read(&mut self, bytes: usize) {
+        *self.read_bytes += bytes;
+    }
 }
 
 /// The entities of all collections under one key, without those that the client may not see.
@@ -101,10 +121,11 @@ pub(super) struct KeyEntities {
     now_ms: u64,
 }
 
-/// A set that has members.
+/// A set that has members. They may have expired.
+#[derive(Debug)]
 pub(super) struct SetSummary {
     pub(super) key: SetKey,
-    pub(super) size: u64,
+    pub(super) state: SetState,
     /// Its time, if there is also a value or a map.
     time: Timestamp,
 }
@@ -114,8 +135,7 @@ pub(super) struct SetSummary {
 pub(super) enum VisibleValue<'a> {
     Value(KeyValue<'a>),
     Map(Map<'a>),
-    /// A set, with its time.
-    Set(Timestamp),
+    Set(&'a SetSummary),
     Counter(i128),
     Nothing,
 }
@@ -154,21 +174,25 @@ impl KeyEntities {
         if sees(Collection::Counters) && needed != LookupScope::Visible {
             entities.counter = source.entity(&at(id, Collection::Counters))?;
         }
-        let mut size = 0;
+        let mut size = GroupSize::default();
         if sees(Collection::Sets) {
-            size = group_size_by_name(source.rows(), id.partition(), Collection::Sets, id.key())?;
+            size = group_size(source.rows(), id.partition(), Collection::Sets, id.key())?;
         }
-        let has_others = size > 0 || !entities.map.is_empty() || !entities.counter.is_empty();
+        let has_others =
+            !size.is_empty() || !entities.map.is_empty() || !entities.counter.is_empty();
         if sees(Collection::Kv) && (has_others || needed != LookupScope::Others) {
             entities.value = source.entity(id)?;
         }
-        if size > 0 {
+        if !size.is_empty() {
             let key = SetKey::new(id.key())?;
+            let state = SetState::new(size, source.entity(&key.id())?, entities.now_ms);
             let time = match entities.visible() {
-                VisibleValue::Nothing => Timestamp::ZERO,
-                _ => set_time(source, &key)?,
+                VisibleValue::Value(_) | VisibleValue::Map(_) if state.size() > 0 => {
+                    set_time(source, &key, &state)?
+                }
+                _ => Timestamp::ZERO,
             };
-            entities.set = Some(SetSummary { key, size, time });
+            entities.set = Some(SetSummary { key, state, time });
         }
         if sees(Collection::Counters)
             && needed == LookupScope::Visible
@@ -185,7 +209,10 @@ impl KeyEntities {
         let all = [
             KeyValue::read(&self.value, self.now_ms).map(VisibleValue::Value),
             Map::read(&self.map, self.now_ms).map(VisibleValue::Map),
-            self.set.as_ref().map(|set| VisibleValue::Set(set.time)),
+            self.set
+                .as_ref()
+                .filter(|set| set.state.size() > 0)
+                .map(VisibleValue::Set),
         ];
         let latest = all.into_iter().flatten().reduce(|one, other| {
             if one.time() > other.time() {
@@ -214,7 +241,7 @@ impl VisibleValue<'_> {
         match self {
             Self::Value(value) => value.updated,
             Self::Map(map) => map.updated(),
-            Self::Set(time) => *time,
+            Self::Set(set) => set.time,
             Self::Counter(_) | Self::Nothing => Timestamp::ZERO,
         }
     }
@@ -244,6 +271,13 @@ impl VisibleValue<'_> {
         }
     }
 
+    pub(super) const fn set(&self) -> Option<&SetSummary> {
+        match self {
+            Self::Set(set) => Some(*set),
+            Self::Value(_) | Self::Map(_) | Self::Counter(_) | Self::Nothing => None,
+        }
+    }
+
     /// Returns the text, the bytes or the number of a string.
     pub(super) fn bytes(&self) -> Vec<u8> {
         match self {
@@ -254,11 +288,12 @@ impl VisibleValue<'_> {
     }
 
     /// Returns when the key expires.
-    pub(super) const fn expires_ms(&self) -> Option<u64> {
+    pub(super) fn expires_ms(&self) -> Option<u64> {
         match self {
             Self::Value(value) => value.expires_ms,
             Self::Map(map) => map.expires_ms,
-            Self::Set(_) | Self::Counter(_) | Self::Nothing => None,
+            Self::Set(set) => set.state.expires_ms(),
+            Self::Counter(_) | Self::Nothing => None,
         }
     }
 }

@@ -1,26 +1,27 @@
 //! Changes of a key.
 
+use std::collections::BTreeMap;
+
 use grapevine_crdt::{CounterError, OrMap};
 use grapevine_model::{
     Collection, Direction, EntityId, counter,
-    kv::{self, AddError, DEFAULT_CONTENT_TYPE, EncodedValue, InvalidValue},
-    map, set,
+    kv::{self, AddError, DEFAULT_CONTENT_TYPE, EncodedValue, InvalidValue, MAX_VALUE_BYTES},
+    map::{self, FieldValue},
+    set::SetKey,
 };
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType, at,
     lookup::{KeyEntities, LookupScope, VisibleValue},
+    members::random_members,
 };
 use crate::{
     ServiceError,
     commands::{Writer, kv::delete, maps::write_of, sets},
-    first_members,
 };
 
 /// The content type of a value that is a text. All others are bytes.
 const TEXT: &str = "text/plain; charset=utf-8";
-/// The maximum number of members of sets that a command can delete, all sets together.
-const MAX_DELETED_MEMBERS: u64 = 10_000;
 
 type Result<T> = core::result::Result<T, ServiceError>;
 
@@ -38,10 +39,16 @@ impl KeyOperation {
     /// Returns the type that the key must have, if it exists.
     const fn expected_type(&self) -> Option<KeyType> {
         match self {
-            Self::Append(_) | Self::Add(_) => Some(KeyType::String),
-            Self::ChangeFields(_) | Self::AddToField(..) => Some(KeyType::Hash),
-            Self::AddMembers(..) | Self::RemoveMembers(..) => Some(KeyType::Set),
+            Self::Append(_) | Self::Overwrite(..) | Self::Add(_) => Some(KeyType::String),
+            Self::ChangeFields(_) | Self::CreateField(..) | Self::AddToField(..) => {
+                Some(KeyType::Hash)
+            }
+            Self::AddMembers(..) | Self::RemoveMembers(..) | Self::PopMembers(..) => {
+                Some(KeyType::Set)
+            }
             Self::Read(_)
+            | Self::RequireAbsent
+            | Self::Resume(_)
             | Self::Set { .. }
             | Self::Replace { .. }
             | Self::Delete
@@ -50,12 +57,12 @@ impl KeyOperation {
     }
 
     pub(super) fn run(
-        self,
+        &self,
         id: &EntityId,
         writer: &mut Writer<'_, '_, '_, '_>,
     ) -> Result<KeyReply> {
         let needed = match self {
-            Self::Read(_) => LookupScope::Visible,
+            Self::Read(_) | Self::RequireAbsent => LookupScope::Visible,
             Self::Set { exists: None, .. } | Self::Add(_) => LookupScope::Others,
             _ => LookupScope::All,
         };
@@ -66,27 +73,28 @@ impl KeyOperation {
             return Ok(KeyReply::WrongType);
         }
         let is_refused = |exists: Option<bool>| exists.is_some_and(|it| it != key_type.is_some());
+        let replace = |bytes: &[u8], writer: &mut Writer<'_, '_, '_, '_>| {
+            put(id, encode(bytes, visible.expires_ms())?, &entities, writer)?;
+            Ok(KeyReply::count(bytes.len()))
+        };
         match self {
-            Self::Read(query) => query.evaluate(&entities, writer),
-            Self::Set { exists, .. } | Self::Replace { exists, .. } if is_refused(exists) => {
+            Self::Read(query) => query.evaluate(id, &entities, writer),
+            Self::RequireAbsent => Ok(key_type.map_or(KeyReply::Done, |_| KeyReply::Nothing)),
+            Self::Set { exists, .. } | Self::Replace { exists, .. } if is_refused(*exists) => {
                 Ok(KeyReply::Nothing)
             }
             Self::Set { encoded, .. } => {
-                put(id, encoded, &entities, writer)?;
-                Ok(KeyReply::Done)
+                put(id, encoded.clone(), &entities, writer).map(|()| KeyReply::Done)
             }
-            Self::Replace { bytes, .. } => {
-                let encoded = encode(&bytes, visible.expires_ms())?;
-                put(id, encoded, &entities, writer)?;
-                Ok(KeyReply::Done)
+            Self::Replace { bytes, .. } => replace(bytes, writer).map(|_| KeyReply::Done),
+            Self::Append(more) => replace(&[&visible.bytes()[..], more].concat(), writer),
+            Self::Overwrite(_, part) if part.is_empty() => {
+                Ok(KeyReply::count(visible.bytes().len()))
             }
-            Self::Append(more) => {
-                let bytes = [&visible.bytes()[..], &more].concat();
-                let encoded = encode(&bytes, visible.expires_ms())?;
-                put(id, encoded, &entities, writer)?;
-                Ok(KeyReply::count(bytes.len()))
+            Self::Overwrite(offset, part) => {
+                replace(&overwritten(visible.bytes(), *offset, part)?, writer)
             }
-            Self::Add(by) => add(id, by, &entities, writer),
+            Self::Add(by) => add(id, *by, &entities, writer),
             Self::Delete => {
                 entities.clear(id, None, writer)?;
                 Ok(key_type.map_or(KeyReply::Nothing, |_| KeyReply::Done))
@@ -94,61 +102,121 @@ impl KeyOperation {
             Self::Expire {
                 expires_ms,
                 only_if,
-            } => {
-                if key_type.is_none() || !only_if.holds(visible.expires_ms(), expires_ms) {
-                    let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
-                    let can_expire =
-                        matches!(visible, VisibleValue::Value(_) | VisibleValue::Map(_));
-                    if is_persist
-                        && can_expire
-                        && entities.value.fence().or(entities.map.fence()).is_none()
-                    {
-                        // A part of the key may expire, or another node may set a lifetime now.
-                        expire(id, None, &entities, writer)?;
-                    }
-                    return Ok(KeyReply::Nothing);
-                }
-                expire(id, expires_ms, &entities, writer)
+            } => expire_if(id, (*expires_ms, *only_if), &entities, writer),
+            Self::ChangeFields(changes) => change_fields(id, changes, &entities, writer),
+            Self::CreateField(name, _) if matches!(&visible, VisibleValue::Map(map) if map.get(name).is_some()) => {
+                Ok(KeyReply::Number(0))
             }
-            Self::ChangeFields(changes) => {
-                let now_ms = entities.now_ms();
-                let (count, deletes_nothing) = writer.write(&at(id, Collection::Maps), |edit| {
-                    let write = write_of(edit, now_ms);
-                    let is_changed = |(name, value): &(&String, &Option<_>)| {
-                        write.get(name).is_some() != value.is_some()
-                    };
-                    let count = changes.iter().filter(is_changed).count();
-                    let deletes_nothing = count == 0 && changes.values().all(Option::is_none);
-                    Ok((write.change(&changes), (count, deletes_nothing)))
-                })?;
-                if !deletes_nothing {
-                    entities.clear(id, Some(KeyType::Hash), writer)?;
-                }
-                Ok(KeyReply::count(count))
+            Self::CreateField(name, value) => {
+                map::check_field(name)?;
+                let changes = [(name.clone(), Some(FieldValue::Bytes(value.to_vec())))];
+                change_fields(id, &changes.into(), &entities, writer)
             }
-            Self::AddToField(name, by) => {
-                map::check_field(&name)?;
-                let now_ms = entities.now_ms();
-                let reply = writer.write(&at(id, Collection::Maps), |edit| {
-                    Ok(match write_of(edit, now_ms).add(&name, by) {
-                        Ok((cells, number)) => (cells, KeyReply::Number(number)),
-                        Err(error) => (Vec::new(), KeyReply::NotAdded(error)),
-                    })
-                })?;
-                if matches!(reply, KeyReply::Number(_)) {
-                    entities.clear(id, Some(KeyType::Hash), writer)?;
-                }
-                Ok(reply)
-            }
+            Self::AddToField(name, by) => add_to_field(id, (name, *by), &entities, writer),
             Self::AddMembers(set, members) => {
                 entities.clear(id, Some(KeyType::Set), writer)?;
-                sets::change(&set, &members, true, writer).map(KeyReply::count)
+                sets::add(set, members, writer).map(KeyReply::count)
             }
             Self::RemoveMembers(set, members) => {
-                sets::change(&set, &members, false, writer).map(KeyReply::count)
+                let members = members.iter().map(|member| set.member_id(member));
+                sets::remove(set, members, writer).map(KeyReply::count)
             }
+            Self::PopMembers(set, count) => pop(set, *count, &visible, writer),
+            Self::Resume(_) => Err(ServiceError::internal("a cursor is no operation")),
         }
     }
+}
+
+/// Returns `bytes` with `part` at `offset`.
+fn overwritten(mut bytes: Vec<u8>, offset: usize, part: &[u8]) -> Result<Vec<u8>> {
+    let end = offset.saturating_add(part.len());
+    if end > MAX_VALUE_BYTES {
+        return Err(InvalidValue::TooLarge.into());
+    }
+    bytes.resize(end.max(bytes.len()), 0);
+    bytes[offset..end].copy_from_slice(part);
+    Ok(bytes)
+}
+
+/// Removes random members, and returns them.
+fn pop(
+    set: &SetKey,
+    count: u64,
+    visible: &VisibleValue<'_>,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<KeyReply> {
+    let count = count.min(visible.set().map_or(0, |set| set.state.size()));
+    if count > sets::MAX_CLEARED_MEMBERS {
+        let max = sets::MAX_CLEARED_MEMBERS;
+        let detail = format!("a command can pop at most {max} members");
+        return Err(ServiceError::too_large(None, detail));
+    }
+    let members = random_members(visible.set(), count.cast_signed(), writer)?;
+    sets::remove(set, members.iter().map(|it| set.member_id(it)), writer)?;
+    Ok(KeyReply::Members(members))
+}
+
+/// Changes when a key expires, if it exists and the condition holds.
+fn expire_if(
+    id: &EntityId,
+    (expires_ms, only_if): (Option<u64>, ExpiryCondition),
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<KeyReply> {
+    let visible = entities.visible();
+    if only_if.holds(visible.expires_ms(), expires_ms) {
+        return expire(id, expires_ms, entities, writer);
+    }
+    let is_persist = expires_ms.is_none() && only_if == ExpiryCondition::Expires;
+    let is_counter = matches!(visible, VisibleValue::Counter(_));
+    if is_persist && !is_counter && entities.value.fence().or(entities.map.fence()).is_none() {
+        // A part of the key may expire, or another node may set a lifetime now.
+        expire(id, None, entities, writer)?;
+    }
+    Ok(KeyReply::Nothing)
+}
+
+/// Sets or deletes fields. The result is the number of those that it creates or deletes.
+fn change_fields(
+    id: &EntityId,
+    changes: &BTreeMap<String, Option<FieldValue>>,
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<KeyReply> {
+    let now_ms = entities.now_ms();
+    let (count, deletes_nothing) = writer.write(&at(id, Collection::Maps), |edit| {
+        let write = write_of(edit, now_ms);
+        let is_changed =
+            |(name, value): &(&String, &Option<_>)| write.get(name).is_some() != value.is_some();
+        let count = changes.iter().filter(is_changed).count();
+        let deletes_nothing = count == 0 && changes.values().all(Option::is_none);
+        Ok((write.change(changes), (count, deletes_nothing)))
+    })?;
+    if !deletes_nothing {
+        entities.clear(id, Some(KeyType::Hash), writer)?;
+    }
+    Ok(KeyReply::count(count))
+}
+
+/// Adds to the number in a field.
+fn add_to_field(
+    id: &EntityId,
+    (name, by): (&str, i64),
+    entities: &KeyEntities,
+    writer: &mut Writer<'_, '_, '_, '_>,
+) -> Result<KeyReply> {
+    map::check_field(name)?;
+    let now_ms = entities.now_ms();
+    let reply = writer.write(&at(id, Collection::Maps), |edit| {
+        Ok(match write_of(edit, now_ms).add(name, by) {
+            Ok((cells, number)) => (cells, KeyReply::Number(number)),
+            Err(error) => (Vec::new(), KeyReply::NotAdded(error)),
+        })
+    })?;
+    if matches!(reply, KeyReply::Number(_)) {
+        entities.clear(id, Some(KeyType::Hash), writer)?;
+    }
+    Ok(reply)
 }
 
 /// Stores an encoded value, and removes what the other collections hold under the key.
@@ -232,10 +300,7 @@ fn expire(
             let cells = write_of(edit, now_ms).expire(expires_ms);
             Ok((cells, ()))
         })?,
-        VisibleValue::Set(_) => {
-            let detail = "a set cannot expire; delete it, or remove its members";
-            return Err(ServiceError::conflict(None, detail));
-        }
+        VisibleValue::Set(set) => sets::expire(&set.key, expires_ms, writer)?,
         // A counter never expires, so it becomes a number that does.
         visible @ VisibleValue::Counter(_) => {
             put(id, encode(&visible.bytes(), expires_ms)?, entities, writer)?;
@@ -253,14 +318,6 @@ impl KeyEntities {
         retained: Option<KeyType>,
         writer: &mut Writer<'_, '_, '_, '_>,
     ) -> Result<()> {
-        let set = self.set.as_ref().filter(|_| retained != Some(KeyType::Set));
-        writer.deleted_members += set.map_or(0, |set| set.size);
-        if writer.deleted_members > MAX_DELETED_MEMBERS {
-            let detail = format!(
-                "a command can delete sets of at most {MAX_DELETED_MEMBERS} members together; remove some members first"
-            );
-            return Err(ServiceError::too_large(None, detail));
-        }
         // A deletion of the key also counts against a value that has not arrived yet.
         let deletes_unknown = retained.is_none()
             && self.value.fence().is_none()
@@ -283,10 +340,8 @@ impl KeyEntities {
                 Ok((write_of(edit, self.now_ms()).delete(), ()))
             })?;
         }
-        if let Some(set) = set {
-            for member in first_members(writer.batch.rows(), &set.key, usize::MAX)? {
-                writer.write(&member, |edit| Ok((set::remove(edit.entity, edit.dot), ())))?;
-            }
+        if let Some(set) = self.set.as_ref().filter(|_| retained != Some(KeyType::Set)) {
+            sets::clear(&set.key, &set.state, writer)?;
         }
         Ok(())
     }
@@ -301,6 +356,7 @@ impl ExpiryCondition {
             Self::Expires => current.is_some(),
             Self::Later => new_at > current_at,
             Self::Earlier => new_at < current_at,
+            Self::ExpiresAndEarlier => current.is_some() && new_at < current_at,
         }
     }
 }

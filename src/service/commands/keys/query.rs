@@ -1,13 +1,14 @@
 //! Reads of a key.
 
 use bytes::Bytes;
-use grapevine_model::{Collection, map::Map, set::SetKey};
-use grapevine_store::group_size;
+use grapevine_model::{Collection, EntityId, map::Map};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    KeyReply, KeyType, check_returned,
+    KeyReply, KeyType, SetOperation, check_returned,
     lookup::{KeyEntities, Source, VisibleValue},
+    members::random_members,
+    random::{choose, sample},
 };
 use crate::ServiceError;
 
@@ -18,16 +19,27 @@ pub enum KeyQuery {
     Value,
     /// The length of the value in bytes: [`KeyReply::Number`].
     Length,
+    /// The bytes of the value from one offset to another, both included: [`KeyReply::Value`]. A
+    /// negative offset counts from the end.
+    Range(i64, i64),
     /// The values of these fields: [`KeyReply::Values`].
     Values(Vec<String>),
     /// All fields: [`KeyReply::Fields`].
     Fields,
     /// The number of fields: [`KeyReply::Number`].
     FieldCount,
+    /// So many random fields: [`KeyReply::Fields`]. With a negative number, they can repeat.
+    RandomFields(i64),
     /// Whether these members are in the set: [`KeyReply::AreMembers`].
-    AreMembers(SetKey, Vec<Bytes>),
+    AreMembers(Vec<Bytes>),
     /// The number of members: [`KeyReply::Number`].
-    MemberCount(SetKey),
+    MemberCount,
+    /// So many random members: [`KeyReply::Members`]. With a negative number, they can repeat.
+    RandomMembers(i64),
+    /// The set, combined with those under these keys: [`KeyReply::Members`].
+    Combined(SetOperation, Vec<EntityId>),
+    /// The time at which the key expires: [`KeyReply::Deadline`].
+    Deadline,
     /// The time that is left to the key: [`KeyReply::Ttl`].
     Ttl,
     /// The type of the value: [`KeyReply::Type`].
@@ -38,27 +50,32 @@ impl KeyQuery {
     /// Returns the type that the key must have, if it exists.
     const fn expected_type(&self) -> Option<KeyType> {
         match self {
-            Self::Value | Self::Length => Some(KeyType::String),
-            Self::Values(_) | Self::Fields | Self::FieldCount => Some(KeyType::Hash),
-            Self::AreMembers(..) | Self::MemberCount(_) => Some(KeyType::Set),
-            Self::Ttl | Self::Type => None,
+            Self::Value | Self::Length | Self::Range(..) => Some(KeyType::String),
+            Self::Values(_) | Self::Fields | Self::FieldCount | Self::RandomFields(_) => {
+                Some(KeyType::Hash)
+            }
+            Self::AreMembers(_)
+            | Self::MemberCount
+            | Self::RandomMembers(_)
+            | Self::Combined(..) => Some(KeyType::Set),
+            Self::Deadline | Self::Ttl | Self::Type => None,
         }
     }
 
     /// Returns the collection that an access token must allow. `only` is the one that it is limited
     /// to.
     pub(super) const fn collection(&self, only: Collection) -> Collection {
-        match self {
-            Self::Values(_) | Self::Fields | Self::FieldCount => Collection::Maps,
-            Self::AreMembers(..) | Self::MemberCount(_) => Collection::Sets,
-            Self::Value | Self::Length if matches!(only, Collection::Counters) => only,
-            Self::Value | Self::Length => Collection::Kv,
-            Self::Ttl | Self::Type => only,
+        match self.expected_type() {
+            Some(KeyType::Hash) => Collection::Maps,
+            Some(KeyType::Set) => Collection::Sets,
+            Some(KeyType::String) if !matches!(only, Collection::Counters) => Collection::Kv,
+            Some(KeyType::String) | None => only,
         }
     }
 
     pub(super) fn evaluate(
         &self,
+        id: &EntityId,
         entities: &KeyEntities,
         source: &mut impl Source,
     ) -> Result<KeyReply, ServiceError> {
@@ -90,17 +107,32 @@ impl KeyQuery {
                 KeyReply::Fields(fields.collect())
             }
             Self::FieldCount => KeyReply::count(map.map_or(0, Map::len)),
-            Self::AreMembers(set, members) => {
-                let is_in = |member: &Bytes| {
-                    let entity = source.entity(&set.member_id(member))?;
-                    Ok::<_, ServiceError>(entity.is_visible())
+            Self::RandomFields(count) => KeyReply::Fields(random_fields(map, *count)?),
+            Self::AreMembers(members) => {
+                let is_in = |member: &Bytes| match visible.set() {
+                    Some(set) => Ok(set
+                        .state
+                        .contains(&source.entity(&set.key.member_id(member))?)),
+                    None => Ok::<_, ServiceError>(false),
                 };
                 KeyReply::AreMembers(members.iter().map(is_in).collect::<Result<_, _>>()?)
             }
-            Self::MemberCount(set) => KeyReply::count(group_size(source.rows(), &set.id())?),
-            Self::Value | Self::Length | Self::Ttl | Self::Type if key_type.is_none() => {
+            Self::MemberCount => KeyReply::count(visible.set().map_or(0, |set| set.state.size())),
+            Self::RandomMembers(count) => {
+                KeyReply::Members(random_members(visible.set(), *count, source)?)
+            }
+            Self::Combined(operation, others) => {
+                operation.evaluate([id].into_iter().chain(others), source)?
+            }
+            Self::Range(start, end) => {
+                KeyReply::Value(range(&visible.bytes(), *start, *end).to_vec())
+            }
+            Self::Value | Self::Length | Self::Deadline | Self::Ttl | Self::Type
+                if key_type.is_none() =>
+            {
                 KeyReply::Nothing
             }
+            Self::Deadline => KeyReply::Deadline(visible.expires_ms()),
             Self::Value => KeyReply::Value(visible.bytes()),
             Self::Length => KeyReply::count(visible.bytes().len()),
             Self::Ttl => {
@@ -110,4 +142,39 @@ impl KeyQuery {
             Self::Type => key_type.map_or(KeyReply::Nothing, KeyReply::Type),
         })
     }
+}
+
+/// Returns a part of a value by the rules of `GETRANGE` in Redis 7.0.
+fn range(bytes: &[u8], start: i64, end: i64) -> &[u8] {
+    if end < start && start < 0 {
+        return &[];
+    }
+    let [start, end] = [start, end].map(|offset| {
+        let distance = usize::try_from(offset.unsigned_abs()).unwrap_or(usize::MAX);
+        match offset {
+            0.. => distance,
+            _ => bytes.len().saturating_sub(distance),
+        }
+    });
+    let end = end.saturating_add(1).min(bytes.len());
+    bytes.get(start..end).unwrap_or_default()
+}
+
+fn random_fields(
+    map: Option<&Map<'_>>,
+    count: i64,
+) -> Result<Vec<(String, Vec<u8>)>, ServiceError> {
+    let fields: Vec<_> = map.into_iter().flat_map(Map::fields).collect();
+    let size = fields.len() as u64;
+    let sample = |count| {
+        let fields = sample(fields, count).into_iter();
+        Ok(fields
+            .map(|(name, it)| (name.to_owned(), it.into_bytes()))
+            .collect())
+    };
+    choose(
+        (size, count),
+        sample,
+        |(name, value): &(String, Vec<u8>)| name.len() + value.len(),
+    )
 }

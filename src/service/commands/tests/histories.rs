@@ -34,7 +34,14 @@ fn requests(data_type: DataType) -> Vec<Request> {
             Delete,
             Expire(LONG_MS),
         ],
-        DataType::Set => vec![Set(P), Remove(P), Delete],
+        DataType::Set => vec![
+            Set(P),
+            Set(Q),
+            Remove(P),
+            Delete,
+            Expire(SHORT_MS),
+            Expire(NEVER),
+        ],
         DataType::Counter => vec![Add(""), Remove(""), Delete],
         DataType::Contact => vec![Put(P, NEVER), Set(P), Remove(P), Delete],
     }
@@ -90,7 +97,10 @@ fn random_step(data_type: DataType) -> impl Strategy<Value = Step> {
             ],
             vec![Set(P), Set(Q), Remove(P), Delete],
         ),
-        DataType::Set => (vec![Set(P), Set(Q)], vec![Set(Q), Set(P), Remove(P)]),
+        DataType::Set => (
+            vec![Set(P), Set(Q), Remove(Q), Expire(LONG_MS)],
+            vec![Set(Q), Set(P), Remove(P)],
+        ),
         DataType::Counter => (vec![Add("")], vec![Add("")]),
         DataType::Contact => (vec![Set(Q), Remove(Q)], vec![]),
     };
@@ -128,7 +138,9 @@ fn check_collected(cluster: &mut Cluster) {
         Step::Sync,
         Step::CollectGarbage(1),
     ]);
-    for entity in NAMES.map(|name| cluster.nodes[1].entity(name)) {
+    let node = &cluster.nodes[1];
+    for id in node.ids() {
+        let entity = node.batch.entity(&id).expect("the row is valid");
         assert!(entity.is_empty(), "{entity:?}");
     }
 }
@@ -146,6 +158,10 @@ fn check_random_history(data_type: DataType, steps: &[Step]) {
     ]);
     if cluster.nodes[0].visible(cluster.now_ms).is_some() {
         cluster.run(&[run(0, Delete)]);
+    }
+    if data_type == DataType::Set {
+        // The deadlines of a set are removed one step after its members.
+        cluster.run(&[Step::Sync, Step::CleanUp(1)]);
     }
     if data_type != DataType::Counter {
         check_collected(&mut cluster);

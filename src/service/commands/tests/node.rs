@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 use super::reference::{DataType, EventSet, NEVER, Name, Operation, Visible};
 use crate::{
     Command, ContactCommand, CounterCommand, ExpiryCondition, KeyOperation, KeyReply, KeysCommand,
-    KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCommand, Write,
-    commands::writer::Context,
+    KvCommand, MapCommand, Preconditions, Reply, ServiceError, SetCleanUp, SetCommand, Write,
+    commands::writer::Context, sets::read_set,
 };
 
 pub(super) const KEY: &str = "k";
@@ -80,6 +80,15 @@ impl Node {
             DataType::Counter => id(Collection::Counters),
             DataType::Contact => id(Collection::Contacts),
         }
+    }
+
+    /// Returns the ids of all entities that the key can have.
+    pub(super) fn ids(&self) -> Vec<EntityId> {
+        let lifetimes = (self.data_type == DataType::Set).then(|| set_key().id());
+        lifetimes
+            .into_iter()
+            .chain(NAMES.map(|name| self.id(name)))
+            .collect()
     }
 
     pub(super) fn entity(&self, name: Name) -> Entity {
@@ -189,6 +198,14 @@ impl Node {
     /// Removes what had expired by `before_ms`. Returns true if there was anything.
     pub(super) fn clean_up(&mut self, stable: &VersionVector, before_ms: u64) -> bool {
         let replica = ReplicaId::from_bytes([self.replica; 16]);
+        if self.data_type == DataType::Set {
+            let mut clean_up = SetCleanUp::new(set_key(), stable.clone(), before_ms);
+            let before = self.vector().clone();
+            BatchWriter::scope(&mut self.batch, replica, before_ms, |batch| {
+                while !clean_up.step(batch, &mut 1).expect("the rows are valid") {}
+            });
+            return *self.vector() != before;
+        }
         let written = self.batch.write(&self.id(""), replica, before_ms, |edit| {
             Ok::<_, Infallible>(
                 OrMap::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time),
@@ -200,7 +217,7 @@ impl Node {
     pub(super) fn collect_garbage(&mut self, stable: VersionVector) {
         let claim = Claim::Collect {
             stable,
-            ids: NAMES.map(|name| self.id(name)).into(),
+            ids: self.ids(),
         };
         let op = Op {
             partition: self.id("").partition(),
@@ -236,13 +253,16 @@ impl Node {
                 visible.deadline = map.expires_ms;
             }
             DataType::Set => {
+                let state = read_set(&self.batch, &set_key(), now_ms).expect("the rows are valid");
                 let members = NAMES
                     .into_iter()
-                    .filter(|name| self.entity(name).is_visible());
+                    .filter(|name| state.contains(&self.entity(name)));
                 visible
                     .values
                     .extend(members.map(|name| (name.to_owned(), String::new())));
+                assert_eq!(state.size(), visible.values.len() as u64);
                 visible.values.first_key_value()?;
+                visible.deadline = state.expires_ms();
             }
             DataType::Counter => {
                 let counter = entity.is_visible().then(|| counter::read(KEY, &entity))?;

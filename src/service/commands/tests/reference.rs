@@ -46,6 +46,8 @@ pub(super) struct Event {
     pub(super) timestamp: u64,
     /// The timestamp at which the node got it. For an offline edit, it is later than `timestamp`.
     pub(super) arrival: u64,
+    /// The clock of the node at that time.
+    pub(super) arrival_ms: u64,
     /// The writer's clock.
     pub(super) now_ms: u64,
     pub(super) observed: EventSet,
@@ -96,17 +98,23 @@ impl History {
     /// Appends an event. Its effect depends only on what it had observed.
     pub(super) fn push(&mut self, event: &Event) {
         let id = self.events.len();
-        let live = self.live(&event.observed, event.now_ms);
+        // An offline addition joins the set that its node has when the edit arrives.
+        let arrived = event
+            .offline
+            .as_ref()
+            .filter(|_| self.data_type == DataType::Set);
+        let (view, now_ms) = match arrived {
+            Some((known, _)) => (known, event.arrival_ms),
+            None => (&event.observed, event.now_ms),
+        };
+        let live = self.live(view, now_ms);
         let generations: EventSet = live.iter().map(|write| write.generation).collect();
         // Rule 6.
-        let stored = self
-            .live(&event.observed, 0)
-            .into_iter()
-            .map(|write| write.generation);
+        let stored = self.live(view, 0).into_iter().map(|write| write.generation);
         let latest = stored.max_by_key(|generation| {
             let first = &self.events[*generation];
             (
-                self.deadline(*generation, &event.observed),
+                self.deadline(*generation, view),
                 first.arrival,
                 first.replica,
             )
@@ -115,7 +123,8 @@ impl History {
             let is_renewed = |(known, _): &(EventSet, bool)| {
                 self.deadline(*generation, &(known | &event.observed)) > event.now_ms
             };
-            generations.contains(generation) || event.offline.as_ref().is_some_and(is_renewed)
+            generations.contains(generation)
+                || (arrived.is_none() && event.offline.as_ref().is_some_and(is_renewed))
         });
         self.events.push(event.clone());
         let write = |name, value: Option<&String>, increment, generation| Write {
@@ -126,7 +135,10 @@ impl History {
             generation,
             cancelled_by: EventSet::new(),
         };
-        if joined.is_none() && matches!(event.operation, Operation::Set(..) | Operation::Add(..)) {
+        if joined.is_none()
+            && arrived.is_none()
+            && matches!(event.operation, Operation::Set(..) | Operation::Add(..))
+        {
             let observed = self
                 .writes
                 .iter_mut()

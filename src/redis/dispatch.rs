@@ -1,0 +1,201 @@
+//! Checks each command, and decides where it runs: in the pipeline, in a transaction, or alone.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use grapevine_model::Role;
+
+use super::{
+    client::{Client, wrong_arguments},
+    pipeline::{CommandIndex, Pipeline},
+    reply::{Protocol, RedisError, Reply},
+    sets,
+    table::{Access, Alone, COMMANDS, Command, Run, find},
+};
+
+/// The commands that a client may send with RESP2 while it is subscribed.
+const SUBSCRIBED: [&str; 7] = [
+    "subscribe",
+    "unsubscribe",
+    "psubscribe",
+    "punsubscribe",
+    "ping",
+    "quit",
+    "reset",
+];
+/// The commands that run at once in a transaction, not at its end.
+const AT_ONCE: [&str; 6] = ["exec", "discard", "multi", "watch", "quit", "reset"];
+
+/// A command that runs alone, after those before it.
+type RunsAlone = (CommandIndex, Vec<Bytes>);
+
+/// Adds a command to `pipeline`, or returns it if it runs alone.
+pub(super) fn take(
+    client: &mut Client,
+    arguments: Vec<Bytes>,
+    pipeline: &mut Pipeline,
+) -> Option<RunsAlone> {
+    let Some(index) = find(&arguments[0]) else {
+        fail_transaction(client);
+        pipeline.push_reply(None, Reply::Error(unknown(&arguments)));
+        return None;
+    };
+    let command = &COMMANDS[index];
+    if let Err(error) = check(client, command, arguments.len()) {
+        fail_transaction(client);
+        pipeline.push_reply(Some(index), Reply::Error(error));
+        return None;
+    }
+    if client.transaction.is_some() && !AT_ONCE.contains(&command.name) {
+        let reply = queue(client, index, &arguments).inspect_err(|_| fail_transaction(client));
+        pipeline.push_reply(Some(index), reply.into());
+        return None;
+    }
+    add(client, index, arguments, pipeline)
+}
+
+/// Adds a command to the transaction, unless it is refused. The errors that Redis would return when
+/// it runs the command come at `EXEC`.
+fn queue(
+    client: &mut Client,
+    index: CommandIndex,
+    arguments: &[Bytes],
+) -> Result<Reply, RedisError> {
+    let command = &COMMANDS[index];
+    match command.run {
+        Run::Data(plan) => match plan(client, arguments) {
+            Err(error) if error.is_refusal => return Err(error),
+            Ok(_) | Err(_) => {}
+        },
+        Run::Own(_) | Run::Alone(Alone::Members | Alone::Info | Alone::PubSub) => {}
+        Run::OwnAfterOthers(_) | Run::Alone(_) => {
+            return Err(format!("ERR {} cannot be part of a transaction", command.name).into());
+        }
+    }
+    let max_bytes = client.shared.limits.commands.command_bytes;
+    let transaction = client.transaction.as_mut().ok_or(RedisError::SYNTAX)?;
+    transaction.queue(index, arguments, max_bytes)
+}
+
+/// Adds a command that the client may use to `pipeline`, or returns it if it runs alone.
+fn add(
+    client: &mut Client,
+    index: CommandIndex,
+    arguments: Vec<Bytes>,
+    pipeline: &mut Pipeline,
+) -> Option<RunsAlone> {
+    match COMMANDS[index].run {
+        Run::Data(plan) => pipeline.push_result(index, plan(client, &arguments)),
+        Run::Own(run) => pipeline.push_reply(Some(index), run(client, &arguments).into()),
+        Run::OwnAfterOthers(_) | Run::Alone(_) => return Some((index, arguments)),
+    }
+    None
+}
+
+/// Runs a command that runs alone. `pipeline` is empty.
+pub(super) async fn alone(
+    client: &mut Client,
+    index: CommandIndex,
+    arguments: &[Bytes],
+    pipeline: &mut Pipeline,
+) -> Reply {
+    let shared = Arc::clone(&client.shared);
+    let _permit = match COMMANDS[index].run {
+        Run::Alone(
+            Alone::Keys | Alone::DbSize | Alone::Members | Alone::HashScan | Alone::PubSub,
+        ) => shared.long_replies.acquire().await.ok(),
+        _ => None,
+    };
+    let reply = match COMMANDS[index].run {
+        Run::OwnAfterOthers(run) | Run::Own(run) => run(client, arguments),
+        Run::Alone(Alone::Scan) => client.scan(arguments).await,
+        Run::Alone(Alone::Keys) => client.keys(arguments).await,
+        Run::Alone(Alone::DbSize) => client.dbsize().await,
+        Run::Alone(Alone::HashScan) => client.hscan(arguments).await,
+        Run::Alone(Alone::SetScan) => client.sscan(arguments).await,
+        Run::Alone(Alone::Members) => client.smembers(arguments).await,
+        Run::Alone(Alone::Flush) => client.flush(arguments).await,
+        Run::Alone(Alone::Info) => Ok(client.info(arguments).await),
+        Run::Alone(Alone::PubSub) => client.pubsub(arguments).await,
+        Run::Alone(Alone::Exec) => exec(client, pipeline).await,
+        Run::Alone(Alone::Wait) => client.wait(arguments).await,
+        Run::Alone(Alone::Subscribe) => client.subscribe(arguments, false).await,
+        Run::Alone(Alone::PatternSubscribe) => client.subscribe(arguments, true).await,
+        Run::Data(_) => Err(RedisError::SYNTAX),
+    };
+    reply.into()
+}
+
+/// `EXEC`: runs the commands since `MULTI` in one commit, with nothing in between.
+async fn exec(client: &mut Client, pipeline: &mut Pipeline) -> Result<Reply, RedisError> {
+    let transaction = client.transaction.take();
+    let mut transaction = transaction.ok_or(RedisError::new("ERR EXEC without MULTI"))?;
+    for (index, arguments) in transaction.finish()? {
+        let Some((index, arguments)) = add(client, index, arguments, pipeline) else {
+            continue;
+        };
+        // `INFO` and `PUBSUB` describe the node before the transaction.
+        match COMMANDS[index].run {
+            Run::Alone(Alone::Info) => {
+                pipeline.push_reply(Some(index), client.info(&arguments).await);
+            }
+            Run::Alone(Alone::PubSub) => {
+                pipeline.push_reply(Some(index), client.pubsub(&arguments).await.into());
+            }
+            _ => pipeline.push_result(index, sets::combine(client, &arguments)),
+        }
+    }
+    let pipeline = std::mem::take(pipeline);
+    let replies = pipeline.run_transaction(&client.service, client.caller()?);
+    let replies = replies.await?.into_iter().map(|(_, reply)| reply);
+    Ok(Reply::Array(replies.collect()))
+}
+
+fn fail_transaction(client: &mut Client) {
+    if let Some(transaction) = &mut client.transaction {
+        transaction.fail();
+    }
+}
+
+/// Refuses a command with a wrong number of arguments, or that the client may not use now.
+fn check(client: &Client, command: &Command, arguments: usize) -> Result<(), RedisError> {
+    let name = command.name;
+    if !command.accepts_arity(arguments) {
+        return Err(wrong_arguments(name));
+    }
+    let role = match command.access {
+        Access::Open => None,
+        Access::Nothing | Access::Read => Some(Role::Read),
+        Access::Add => Some(Role::Add),
+        Access::Write => Some(Role::Write),
+    };
+    if let Some(role) = role {
+        client.caller()?.require(role)?;
+    }
+    let is_subscribed = client.protocol == Protocol::Resp2 && !client.subscriptions.is_empty();
+    if is_subscribed && !SUBSCRIBED.contains(&name) {
+        let text = format!(
+            "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+        );
+        return Err(text.into());
+    }
+    Ok(())
+}
+
+/// Returns the error for a command that does not exist, as Redis words it.
+fn unknown(arguments: &[Bytes]) -> RedisError {
+    const MAX_BYTES: usize = 128;
+    let truncate = |bytes: &[u8], max_bytes: usize| {
+        String::from_utf8_lossy(&bytes[..bytes.len().min(max_bytes)]).into_owned()
+    };
+    let mut given = String::new();
+    for argument in &arguments[1..] {
+        if given.len() >= MAX_BYTES {
+            break;
+        }
+        let argument = truncate(argument, MAX_BYTES - given.len());
+        given.extend(["'", &argument, "' "]);
+    }
+    let name = truncate(&arguments[0], MAX_BYTES);
+    format!("ERR unknown command '{name}', with args beginning with: {given}").into()
+}

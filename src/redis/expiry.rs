@@ -1,0 +1,175 @@
+//! Commands that read or change the time at which a key expires.
+
+use bytes::Bytes;
+use grapevine_service::{ExpiryCondition, KeyOperation, KeyQuery, KeyReply, MAX_TTL_S};
+
+use super::{
+    client::Client,
+    decoder::integer,
+    keys::{PlanResult, Replies, count, first, one, two, value},
+    reply::{RedisError, Reply},
+};
+
+/// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`.
+pub(super) fn getex(client: &Client, arguments: &[Bytes]) -> PlanResult {
+    let expire = match &arguments[2..] {
+        [] => return one(&arguments[1], value(), first),
+        [option] if option.eq_ignore_ascii_case(b"persist") => PERSIST,
+        [unit, amount] => {
+            let unit = Unit::read(unit).ok_or(RedisError::SYNTAX)?;
+            let expires_ms = unit.limit(amount, client.now_ms(), "getex")?;
+            KeyOperation::Expire {
+                expires_ms: Some(expires_ms),
+                only_if: ExpiryCondition::Always,
+            }
+        }
+        _ => return Err(RedisError::SYNTAX),
+    };
+    two(&arguments[1], [value(), expire], first)
+}
+
+/// `EXPIRE key seconds [NX | XX | GT | LT]`, and its forms with milliseconds and with a time.
+pub(super) fn expire(client: &Client, arguments: &[Bytes]) -> PlanResult {
+    let name = arguments[0].to_ascii_lowercase();
+    let (name, unit) = match name.as_slice() {
+        b"expire" => ("expire", Unit::Seconds),
+        b"pexpire" => ("pexpire", Unit::Milliseconds),
+        b"expireat" => ("expireat", Unit::AtSecond),
+        _ => ("pexpireat", Unit::AtMillisecond),
+    };
+    let only_if = condition(&arguments[3..])?;
+    let expires_ms = unit.time(&arguments[2], client.now_ms(), name)?;
+    let operation = KeyOperation::Expire {
+        expires_ms: Some(expires_ms),
+        only_if,
+    };
+    one(&arguments[1], operation, count)
+}
+
+/// Reads the options of `EXPIRE`.
+fn condition(options: &[Bytes]) -> Result<ExpiryCondition, RedisError> {
+    let mut given = [false; 4];
+    for option in options {
+        let is_it = |name: &&str| option.eq_ignore_ascii_case(name.as_bytes());
+        let Some(index) = ["nx", "xx", "gt", "lt"].iter().position(is_it) else {
+            let option = String::from_utf8_lossy(option);
+            return Err(format!("ERR Unsupported option {option}").into());
+        };
+        given[index] = true;
+    }
+    match given {
+        [false, false, false, false] => Ok(ExpiryCondition::Always),
+        [true, false, false, false] => Ok(ExpiryCondition::Never),
+        [false, true, false, false] => Ok(ExpiryCondition::Expires),
+        [false, _, true, false] => Ok(ExpiryCondition::Later),
+        [false, false, false, true] => Ok(ExpiryCondition::Earlier),
+        [false, true, false, true] => Ok(ExpiryCondition::ExpiresAndEarlier),
+        [true, ..] => Err(RedisError::new(
+            "ERR NX and XX, GT or LT options at the same time are not compatible",
+        )),
+        [false, _, true, true] => Err(RedisError::new(
+            "ERR GT and LT options at the same time are not compatible",
+        )),
+    }
+}
+
+const PERSIST: KeyOperation = KeyOperation::Expire {
+    expires_ms: None,
+    only_if: ExpiryCondition::Expires,
+};
+
+pub(super) fn persist(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    one(&arguments[1], PERSIST, count)
+}
+
+/// `TTL`, `PTTL`, `EXPIRETIME` and `PEXPIRETIME`.
+pub(super) fn ttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
+    let name = arguments[0].to_ascii_lowercase();
+    let query = if name.ends_with(b"ttl") {
+        KeyQuery::Ttl
+    } else {
+        KeyQuery::Deadline
+    };
+    let render = if name.starts_with(b"p") {
+        milliseconds
+    } else {
+        seconds
+    };
+    one(&arguments[1], KeyOperation::Read(query), render)
+}
+
+/// How a command says when a key expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unit {
+    Seconds,
+    Milliseconds,
+    AtSecond,
+    AtMillisecond,
+}
+
+impl Unit {
+    pub(super) fn read(option: &[u8]) -> Option<Self> {
+        match option.to_ascii_lowercase().as_slice() {
+            b"ex" => Some(Self::Seconds),
+            b"px" => Some(Self::Milliseconds),
+            b"exat" => Some(Self::AtSecond),
+            b"pxat" => Some(Self::AtMillisecond),
+            _ => None,
+        }
+    }
+
+    /// Returns the time that `amount` means, in milliseconds since 1970. It may be in the past.
+    fn time(self, amount: &[u8], now_ms: u64, command: &str) -> Result<u64, RedisError> {
+        let amount = integer(amount).ok_or(RedisError::NO_INTEGER)?;
+        let ms = match self {
+            Self::Seconds | Self::AtSecond => amount.checked_mul(1_000),
+            Self::Milliseconds | Self::AtMillisecond => Some(amount),
+        };
+        let now = i64::try_from(now_ms).unwrap_or(i64::MAX);
+        let time = match self {
+            Self::Seconds | Self::Milliseconds => ms.and_then(|ms| now.checked_add(ms)),
+            Self::AtSecond | Self::AtMillisecond => ms,
+        };
+        let time = time.map(|time| u64::try_from(time).unwrap_or(0));
+        let latest = now_ms.saturating_add(MAX_TTL_S * 1_000);
+        match time {
+            Some(time) if time <= latest => Ok(time),
+            Some(_) => Err(invalid_time(command).into_refusal()),
+            None => Err(invalid_time(command)),
+        }
+    }
+
+    /// The same for a new value, which must not begin with a TTL of zero or less.
+    pub(super) fn limit(
+        self,
+        amount: &[u8],
+        now_ms: u64,
+        command: &str,
+    ) -> Result<u64, RedisError> {
+        match integer(amount) {
+            Some(..=0) => Err(invalid_time(command)),
+            _ => self.time(amount, now_ms, command),
+        }
+    }
+}
+
+fn invalid_time(command: &str) -> RedisError {
+    format!("ERR invalid expire time in '{command}' command").into()
+}
+
+/// The reply with a time in milliseconds: -1 if the key never expires, -2 if there is none.
+fn milliseconds(mut replies: Replies) -> Reply {
+    match replies.next() {
+        Some(KeyReply::Ttl(ms) | KeyReply::Deadline(ms)) => {
+            ms.map_or(Reply::Integer(-1), Reply::count)
+        }
+        _ => Reply::Integer(-2),
+    }
+}
+
+fn seconds(replies: Replies) -> Reply {
+    match milliseconds(replies) {
+        Reply::Integer(ms @ 0..) => Reply::Integer(ms.saturating_add(500) / 1_000),
+        other => other,
+    }
+}

@@ -1,0 +1,146 @@
+//! Counts the clients that are subscribed to channels and patterns.
+//!
+//! Each node counts its own. Libraries use the numbers to know how many replies a message will get,
+//! so a request for them asks all members.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join_all};
+use grapevine_model::{Channel, Role};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Caller, Service, ServiceError,
+    sharding::{Call, CallKind},
+};
+
+/// The subscribers of a member that does not respond in this time are left out.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The subject of a subscription.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    /// One channel.
+    Channel(Bytes),
+    /// All channels that match a pattern.
+    Pattern(Bytes),
+}
+
+/// The number of subscribers of each subject that has any.
+type Counts = BTreeMap<Subject, u64>;
+
+/// The subscribers of one node.
+#[derive(Clone, Debug, Default)]
+pub struct Subscribers(Arc<Mutex<Counts>>);
+
+/// A subscription. It counts until this is dropped.
+#[derive(Debug)]
+pub struct SubscriberGuard(Subscribers, Subject);
+
+impl Subscribers {
+    /// Counts a subscription.
+    #[must_use]
+    pub fn add(&self, subject: Subject) -> SubscriberGuard {
+        *self.lock().entry(subject.clone()).or_default() += 1;
+        SubscriberGuard(self.clone(), subject)
+    }
+
+    /// Returns the number of subscriptions that get a message in `channel`. `matches` gets each
+    /// pattern.
+    pub fn receivers(&self, channel: &Bytes, matches: impl Fn(&[u8]) -> bool) -> u64 {
+        let counts = self.lock();
+        let patterns = counts.range(Subject::Pattern(Bytes::new())..);
+        let patterns = patterns.filter(|(it, _)| matches!(it, Subject::Pattern(it) if matches(it)));
+        let direct = counts.get(&Subject::Channel(channel.clone()));
+        patterns.map(|(_, count)| count).chain(direct).sum()
+    }
+
+    /// Returns the numbers of channels and of patterns that have subscribers.
+    #[must_use]
+    pub fn subjects(&self) -> (usize, usize) {
+        let counts = self.lock();
+        let patterns = counts.range(Subject::Pattern(Bytes::new())..).count();
+        (counts.len() - patterns, patterns)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Counts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for SubscriberGuard {
+    fn drop(&mut self) {
+        let Self(subscribers, subject) = self;
+        let mut counts = subscribers.lock();
+        match counts.get_mut(subject) {
+            Some(count @ 2..) => *count -= 1,
+            Some(_) | None => drop(counts.remove(subject)),
+        }
+    }
+}
+
+/// Asks a member for its subscribers: of these subjects, or of all.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SubscribersCall(Option<BTreeSet<Subject>>);
+
+impl Call for SubscribersCall {
+    const KIND: CallKind = CallKind::Subscribers;
+    type Response = Counts;
+
+    async fn run(self, service: &Service) -> Result<Counts, ServiceError> {
+        Ok(self.read(&service.subscribers))
+    }
+}
+
+impl SubscribersCall {
+    fn read(&self, subscribers: &Subscribers) -> Counts {
+        let counts = subscribers.lock();
+        let Self(Some(subjects)) = self else {
+            return counts.clone();
+        };
+        let count = |subject: &Subject| Some((subject.clone(), *counts.get(subject)?));
+        subjects.iter().filter_map(count).collect()
+    }
+}
+
+impl Service {
+    /// Returns the subscribers of this node.
+    #[must_use]
+    pub const fn subscribers(&self) -> &Subscribers {
+        &self.subscribers
+    }
+
+    /// Counts the subscribers on all members that respond: of the subjects `only`, or of all.
+    /// Channels that `caller` may not read are left out.
+    pub fn count_subscribers<'a>(
+        &'a self,
+        caller: &'a Caller,
+        only: Option<BTreeSet<Subject>>,
+    ) -> BoxFuture<'a, Result<BTreeMap<Subject, u64>, ServiceError>> {
+        Box::pin(async move {
+            caller.require(Role::Read)?;
+            caller.check_sees_cluster()?;
+            let (call, ours) = (SubscribersCall(only), self.store.identity().store_id);
+            let statuses = self.cluster.members().await;
+            let is_alive = |name: &str| statuses.iter().any(|it| it.alive && it.name == name);
+            let mut members = self.member_entries().await?;
+            members.retain(|store, member| *store != ours && is_alive(&member.name));
+            let calls = members.keys().map(|it| self.call(*it, &call, CALL_TIMEOUT));
+            let mut counts = call.read(&self.subscribers);
+            for (subject, count) in join_all(calls).await.into_iter().flatten().flatten() {
+                *counts.entry(subject).or_default() += count;
+            }
+            counts.retain(|subject, _| match subject {
+                Subject::Channel(name) => Channel::new(name)
+                    .is_ok_and(|channel| caller.may_see(&channel.topic().settings_id())),
+                Subject::Pattern(_) => true,
+            });
+            Ok(counts)
+        })
+    }
+}

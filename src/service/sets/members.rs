@@ -1,0 +1,86 @@
+//! Reads the rows of one set.
+
+use std::ops::ControlFlow;
+
+use grapevine_crdt::{Entity, VersionVector};
+use grapevine_model::{
+    Collection, EntityId,
+    set::{SetKey, SetState},
+};
+use grapevine_store::{EntityRow, Range, Rows, StoreError, group_size, list_range, read_entity};
+
+/// Returns the size and the deadlines of a set at `now_ms`.
+pub(crate) fn read_set<R: Rows + ?Sized>(
+    rows: &R,
+    set: &SetKey,
+    now_ms: u64,
+) -> Result<SetState, StoreError> {
+    let id = set.id();
+    let size = group_size(rows, id.partition(), Collection::Sets, set.text())?;
+    let lifetimes = read_entity(rows, &id)?.unwrap_or_default();
+    Ok(SetState::new(size, lifetimes, now_ms))
+}
+
+/// Adds the deadlines of its set to a member, so that it can be read as an
+/// [`OrMap`](grapevine_crdt::OrMap). Any other entity stays as it is.
+pub(crate) fn with_lifetimes(
+    rows: &impl Rows,
+    id: &EntityId,
+    mut entity: Entity,
+) -> Result<Entity, StoreError> {
+    if let Some(set) = SetKey::from_id(id)
+        && let Some(lifetimes) = read_entity(rows, &set.id())?
+    {
+        entity.merge_under(None, lifetimes.delta(&VersionVector::default()));
+    }
+    Ok(entity)
+}
+
+/// Calls `visit` for the members of a set after the key `after`, until it breaks. That includes
+/// removed and expired ones.
+pub(crate) fn list_members<R: Rows + ?Sized>(
+    rows: &R,
+    set: &SetKey,
+    after: Option<&str>,
+    visit: &mut dyn FnMut(EntityId, EntityRow<'_>) -> ControlFlow<()>,
+) -> Result<(), StoreError> {
+    let id = set.id();
+    let range = Range {
+        partition: id.partition(),
+        collection: Collection::Sets,
+        from: after.unwrap_or(id.key()),
+        exclusive: true,
+        to: &format!("{}\u{1}", set.text()),
+    };
+    list_range(rows, &range, visit)
+}
+
+/// Returns the first `limit` members of a set after the key `after`. With `state`, expired members
+/// are left out.
+pub(crate) fn first_members(
+    rows: &impl Rows,
+    (set, state): (&SetKey, Option<&SetState>),
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<EntityId>, StoreError> {
+    let partly_expired = state.filter(|state| state.size() < state.stored());
+    let (mut members, mut result) = (Vec::new(), Ok(()));
+    if limit == 0 {
+        return Ok(members);
+    }
+    list_members(rows, set, after, &mut |id, row| {
+        if row.is_hidden() {
+            return ControlFlow::Continue(());
+        }
+        match partly_expired.map_or(Ok(true), |state| row.read().map(|it| state.contains(&it))) {
+            Ok(is_live) => members.extend(is_live.then_some(id)),
+            Err(error) => result = Err(error),
+        }
+        if members.len() < limit && result.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    result.map(|()| members)
+}

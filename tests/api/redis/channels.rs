@@ -1,0 +1,94 @@
+//! Channels with any name, and the numbers of their subscribers.
+
+use super::{FREE, connect, world};
+use crate::support::{
+    nodes::{self, Site, all_equal, sees_alive},
+    redis::RedisClient,
+    responses::{expect, send},
+    wait::until,
+};
+
+#[tokio::test]
+async fn channels_that_share_a_topic_keep_their_messages_apart() {
+    let world = world().await;
+    let mut publisher = connect(&world).await;
+    let long = "x".repeat(200);
+    for (quoted, name, other) in [
+        ("a/b".to_owned(), "a/b".to_owned(), "a%2Fb".to_owned()),
+        (
+            "\"\\xff\\n\"".to_owned(),
+            "\u{ff}\n".to_owned(),
+            "%FF%0A".to_owned(),
+        ),
+        (format!("{long}1"), format!("{long}1"), format!("{long}2")),
+    ] {
+        let (mut direct, mut by_pattern) = (connect(&world).await, connect(&world).await);
+        direct.request(&format!("SUBSCRIBE {quoted}")).await;
+        by_pattern.request(&format!("PSUBSCRIBE {quoted}")).await;
+        assert_eq!(
+            publisher.request(&format!("PUBLISH {other} no")).await,
+            ":0\r\n"
+        );
+        for (message, bytes) in [("\"\\x00\\xfe\"", "$2\r\n\0\u{fe}"), ("\"\"", "$0\r\n")] {
+            let receivers = publisher
+                .request(&format!("PUBLISH {quoted} {message}"))
+                .await;
+            assert_eq!(receivers, ":2\r\n");
+            for subscriber in [&mut direct, &mut by_pattern] {
+                let received = subscriber.read_reply().await;
+                assert!(
+                    received.ends_with(&format!("\r\n{name}\r\n{bytes}\r\n")),
+                    "{received:?}"
+                );
+            }
+        }
+    }
+    let listed = world.request(0, "", "GET", "/v1/topics/a%252Fb/messages");
+    let message = &expect(send(listed).await, 200).await["items"][1];
+    assert_eq!(
+        [&message["channel"], &message["encoding"], &message["body"]],
+        ["a/b", "base64", "AP4="]
+    );
+    world.close().await;
+}
+
+#[tokio::test]
+async fn pubsub_counts_the_subscribers_of_all_nodes() {
+    let site = Site::new();
+    let start = async |name: &str, seeds: &[&grapevine_node::Node]| {
+        let mut config = site.config(name, seeds);
+        config.redis = Some(FREE);
+        nodes::start(config).await
+    };
+    let ann = start("ann", &[]).await;
+    let bob = start("bob", &[&ann]).await;
+    sees_alive(&ann, &["ann", "bob"]).await;
+    all_equal(&[&ann, &bob]).await;
+    let [here, there] = [&ann, &bob].map(|it| it.redis_addr().expect("it serves Redis clients"));
+    let (mut near, mut far) = (
+        RedisClient::connect(here).await,
+        RedisClient::connect(there).await,
+    );
+    near.request("SUBSCRIBE news").await;
+    for command in ["SUBSCRIBE news", "SUBSCRIBE sport", "PSUBSCRIBE n*"] {
+        far.request(command).await;
+    }
+    // A busy member can miss the time limit of one request.
+    let replies = async |command: &str, expected: &str| {
+        until(command, async || {
+            let reply = RedisClient::connect(here).await.request(command).await;
+            (reply == expected).then_some(()).ok_or(reply)
+        })
+        .await;
+    };
+    replies(
+        "PUBSUB NUMSUB news x",
+        "*4\r\n$4\r\nnews\r\n:2\r\n$1\r\nx\r\n:0\r\n",
+    )
+    .await;
+    replies("PUBSUB CHANNELS s*", "*1\r\n$5\r\nsport\r\n").await;
+    replies("PUBSUB NUMPAT", ":1\r\n").await;
+    drop(far);
+    replies("PUBSUB CHANNELS", "*1\r\n$4\r\nnews\r\n").await;
+    nodes::close(vec![ann, bob]).await;
+}
