@@ -50,7 +50,8 @@ pub use or_map::{
 };
 pub use outside::{OutsideEdit, Verdict};
 pub use pn_counter::{
-    CounterError, MAX_COUNT, MAX_REQUESTS, MAX_TALLIES, MAX_WRITER_BYTES, PnCounter, TallyCount,
+    CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_REQUESTS, MAX_TALLIES, MAX_WRITER_BYTES,
+    PnCounter, TallyCount,
 };
 pub use request::{Direction, KeyedCount, RequestKey};
 pub use version_vector::VersionVector;

@@ -13,8 +13,8 @@
 //! [`KeyedCount`].
 
 use crate::{
-    CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, KeyedCount, Rank, RequestKey,
-    Timestamp, Value, field::CounterPart,
+    CausalContext, Cell, Direction, Dot, Entity, Field, FieldCell, FieldKey, KeyedCount, Rank,
+    RequestKey, Timestamp, Value, field::CounterPart,
 };
 
 /// The greatest distance from 0 to which a write can move a counter, in either direction.
@@ -36,9 +36,12 @@ const PRUNE_THRESHOLD: usize = MAX_REQUESTS / 4;
 /// members of the cluster must receive the first before the second replaces it. Otherwise no record
 /// would ever go.
 const PRUNE_PERIOD_MS: u64 = 5 * 60 * 1_000;
-/// The maximum number of external writers that a replica accepts for one counter. Writers that
-/// other replicas accept at the same time are added to these.
+/// The maximum number of external writers that a replica accepts for one counter, since it was last
+/// deleted. Writers that other replicas accept at the same time are added to these.
 pub const MAX_TALLIES: usize = 1_024;
+/// The number of deleted external counts at which a counter accepts no unknown writers. Their
+/// baselines stay, so that a repeated count does not count again.
+pub const MAX_DELETED_TALLIES: usize = 8 * MAX_TALLIES;
 /// The maximum length of the name of an external writer, in bytes.
 pub const MAX_WRITER_BYTES: usize = 128;
 
@@ -58,6 +61,8 @@ pub enum CounterError {
     ForgottenRequest,
     /// The counter already has [`MAX_TALLIES`] external writers.
     TooManyTallies,
+    /// The counter has the baselines of [`MAX_DELETED_TALLIES`] deleted external counts.
+    TooManyDeletedTallies,
 }
 
 impl core::fmt::Display for CounterError {
@@ -85,6 +90,11 @@ impl core::fmt::Display for CounterError {
             Self::TooManyTallies => write!(
                 f,
                 "the counter has tallies of {MAX_TALLIES} writers, and takes no further ones"
+            ),
+            Self::TooManyDeletedTallies => write!(
+                f,
+                "the counter remembers {MAX_DELETED_TALLIES} deleted tallies, and takes no new \
+                 writers; use another counter"
             ),
         }
     }
@@ -290,14 +300,34 @@ impl<'a> PnCounter<'a> {
         dot: Dot,
     ) -> Result<Option<FieldCell>, CounterError> {
         let key = FieldKey::Tally(writer.to_owned());
-        if self.entity.field(&key).is_some() {
-            if count <= self.stored_count(&key) {
-                return Ok(None);
+        let stored = self.entity.field(&key).map(Field::winner);
+        if stored.is_some_and(|stored| count <= stored.rank.get()) {
+            return Ok(None);
+        }
+        let removed = self.entity.removed();
+        if stored.is_none_or(|stored| removed.covers(stored.dot)) {
+            let (current, deleted) = self.count_tallies(&removed);
+            if current >= MAX_TALLIES {
+                return Err(CounterError::TooManyTallies);
             }
-        } else if self.tallies().count() >= MAX_TALLIES {
-            return Err(CounterError::TooManyTallies);
+            if stored.is_none() && deleted >= MAX_DELETED_TALLIES {
+                return Err(CounterError::TooManyDeletedTallies);
+            }
         }
         self.change(key, count, dot).map(Some)
+    }
+
+    /// Returns the numbers of external counts that `removed` does not cover, and that it covers.
+    fn count_tallies(self, removed: &CausalContext) -> (usize, usize) {
+        let fields = self.entity.fields();
+        let tallies = fields.filter(|(key, _)| tally_writer(key).is_some());
+        tallies.fold((0, 0), |(current, deleted), (_, field)| {
+            if removed.covers(field.winner().dot) {
+                (current, deleted + 1)
+            } else {
+                (current + 1, deleted)
+            }
+        })
     }
 
     /// Returns the cells of the write `dot` that resets all counts that are stored here.

@@ -305,7 +305,7 @@ impl From<CounterError> for ServiceError {
             CounterError::KeyReused
             | CounterError::TooManyRequests
             | CounterError::ForgottenRequest => IDEMPOTENCY_KEY,
-            CounterError::TooManyTallies => "writer",
+            CounterError::TooManyTallies | CounterError::TooManyDeletedTallies => "writer",
             _ => "by",
         };
         Self::conflict(Some(field), error.to_string())

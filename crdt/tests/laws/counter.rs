@@ -1,8 +1,9 @@
 //! A counter counts each request once, and a reset removes only what it had seen.
 
 use grapevine_crdt::{
-    CounterError, Direction, Dot, Entity, FieldCell, FieldKey, KeyedCount, LwwMap, MAX_REQUESTS,
-    MAX_TALLIES, PnCounter, RequestKey, Seq, Timestamp, Value, VersionVector,
+    CounterError, Direction, Dot, Entity, FieldCell, FieldKey, KeyedCount, LwwMap,
+    MAX_DELETED_TALLIES, MAX_REQUESTS, MAX_TALLIES, PnCounter, RequestKey, Seq, Timestamp, Value,
+    VersionVector,
 };
 use proptest::prelude::*;
 
@@ -447,6 +448,38 @@ fn a_counter_takes_a_bounded_number_of_external_writers() {
     let refused = PnCounter::new(&entity).raise_tally("one more", 1, next);
     assert_eq!(refused, Err(CounterError::TooManyTallies));
     assert!(tell(&mut entity, "kiosk 7", 2, next));
+}
+
+#[test]
+fn deleted_external_counts_have_a_limit_of_their_own_and_keep_their_baselines() {
+    let (mut entity, mut seq) = (Entity::default(), 0);
+    let mut next = || {
+        seq += 1;
+        dot(1, seq)
+    };
+    let raise = |entity: &Entity, writer: &str, count, dot| {
+        PnCounter::new(entity).raise_tally(writer, count, dot)
+    };
+    for round in 0..MAX_DELETED_TALLIES / MAX_TALLIES {
+        assert!(tell(&mut entity, &format!("first {round}"), 5, next()));
+        for number in 1..MAX_TALLIES {
+            let cell = raise(&Entity::default(), &format!("{round} {number}"), 5, next());
+            entity.merge_cell(cell.expect("an empty counter").expect("a new count"));
+        }
+        if round > 0 {
+            let returning = raise(&entity, "first 0", 6, next());
+            assert_eq!(returning, Err(CounterError::TooManyTallies));
+        }
+        let deletion = next();
+        let mut cells = PnCounter::new(&entity).reset(deletion);
+        cells.extend(grapevine_crdt::LwwMap::new(&entity).remove(deletion));
+        take(&mut entity, cells);
+    }
+    let refused = raise(&entity, "one more", 1, next());
+    assert_eq!(refused, Err(CounterError::TooManyDeletedTallies));
+    assert_eq!(raise(&entity, "first 0", 5, next()), Ok(None));
+    assert!(tell(&mut entity, "first 0", 7, next()));
+    assert_eq!(PnCounter::new(&entity).value(), 2);
 }
 
 #[test]
