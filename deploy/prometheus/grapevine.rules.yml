@@ -146,6 +146,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has a write that has waited for a replica for {{ $value | humanizeDuration }}"
+      - alert: GrapevineCertificateExpires
+        expr: grapevine_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires within a week, or has expired"
       - alert: GrapevineFewDescriptors
         expr: process_open_fds{job="grapevine"} / process_max_fds{job="grapevine"} > 0.8
         for: 10m

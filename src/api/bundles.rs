@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// The header with the key of one sealed file, for a node that does not have its secret.
+pub const FILE_KEY_HEADER: &str = "grapevine-file-key";
+
 /// What to export in a bundle.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExportBody {

@@ -67,6 +67,11 @@ pub struct Member {
     pub http: String,
     /// Its address for peers.
     pub peer: String,
+    /// The version of its program; empty if it is not on the member list yet.
+    pub version: String,
+    /// The fingerprints of its cluster secrets, as it last reported them. It sends with the first.
+    /// `none` stands for no secret.
+    pub secret_fingerprints: Vec<String>,
     /// True if connections lead to the member, directly or through other members.
     pub alive: bool,
     /// True if it has the same data as the responding node, by digest. With a layout, only the

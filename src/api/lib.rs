@@ -33,7 +33,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use batch::{BatchBody, BatchResults, WriteBody, WriteResult};
-pub use bundles::{BundleImported, BundleToken, ExportBody};
+pub use bundles::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
 pub use cluster::{
     Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
     LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
@@ -70,7 +70,7 @@ pub use recovery::{
 };
 pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry};
 pub use summary::{ContactsSummary, GroupSize};
-pub use tokens::{NewToken, Ticket, TokenDraft, TokenInfo};
+pub use tokens::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo};
 pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
 pub use trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
 pub use write_concern::{InvalidWriteConcern, WriteConcern};

@@ -17,6 +17,8 @@ pub struct RecoveryOptions {
     pub overwrite: bool,
     /// If true, reports the result without writing.
     pub dry_run: bool,
+    /// If true, a node with a cluster secret also accepts a file without a seal.
+    pub foreign: bool,
 }
 
 /// The outcome of a recovery for one key.

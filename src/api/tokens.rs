@@ -53,6 +53,17 @@ pub struct TokenInfo {
     /// When it expires, if it does (RFC 3339).
     #[schema(required)]
     pub expires_at: Option<String>,
+    /// True if all tokens were revoked, and no admin has confirmed this one since. It is refused.
+    pub suspended: bool,
+}
+
+/// The exceptions when all access tokens are revoked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RevokeAllBody {
+    /// The ids of the tokens that stay valid.
+    #[serde(default)]
+    pub keep: Vec<String>,
 }
 
 /// A ticket: it opens live streams for a short time, as part of their URL.

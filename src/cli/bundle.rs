@@ -16,6 +16,8 @@ use tokio::{fs::File, task::spawn_blocking};
 
 use super::{
     nodes::{AccessArgs, DEFAULT_NODE, SHARED},
+    recover::Recover,
+    secret_file::{FileAccess, SecretFile},
     terminal::{
         output::{Output, Summary},
         partial::beside,
@@ -28,7 +30,8 @@ use super::{
 /// First, run `bundle token` on the node that needs data. Then run `bundle export --since` with
 /// that token on the node that has the data. Carry the file to the first node, and run
 /// `bundle import` there. You can import a file twice, and files in any order. A damaged file is
-/// refused.
+/// refused. With a cluster secret, bundles are encrypted, and only nodes with that secret import
+/// them.
 #[derive(Debug, Args)]
 pub(super) struct Bundle {
     #[command(subcommand)]
@@ -48,6 +51,8 @@ enum Action {
     /// Import a file into a node
     ///
     /// An import never undoes a deletion. `recover` brings deleted data back from a backup.
+    ///
+    /// A file that only --secret-file opens brings its data, but no access tokens and members.
     #[command(
         after_help = "Example:\n  grapevine bundle import for-the-ship --node http://ship:7801"
     )]
@@ -106,6 +111,12 @@ struct Import {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
+    secret: SecretFile,
+    /// Import a full bundle of another cluster, or one without a seal, as `recover` does: the data
+    /// that is missing here, and never tokens or members
+    #[arg(long)]
+    foreign: bool,
+    #[command(flatten)]
     summary: Summary,
 }
 
@@ -141,6 +152,9 @@ impl Export {
 /// Describes a file that a node has written. Warns if the node has only a part of the data.
 pub(super) fn contents(file: &bundle::ImportStats) -> Value {
     let mut result = json!({ "partitions": file.partitions, "entities": file.entities });
+    if let Some(fingerprint) = file.sealed_with {
+        result["sealed_with"] = fingerprint.to_string().into();
+    }
     if file.listed.len() < PARTITIONS {
         let user_data = file
             .listed
@@ -158,9 +172,21 @@ pub(super) fn contents(file: &bundle::ImportStats) -> Value {
 impl Import {
     /// Checks the file before sending it.
     async fn run(self) -> anyhow::Result<()> {
+        if self.foreign {
+            let json = self.summary.is_json();
+            let recovery = Recover::foreign(self.file, self.secret, self.node, json);
+            return recovery.run().await;
+        }
         let node = self.node.client()?;
         verify(&self.file).await?;
-        let result = node.bundles().import(&self.file).await?;
+        let key = match self.secret.access(&self.file)? {
+            FileAccess::Key(key) => Some(key.to_hex()),
+            FileAccess::Unsealed | FileAccess::ByNode => None,
+        };
+        let result = node
+            .bundles()
+            .import_with_key(&self.file, key.as_deref())
+            .await?;
         if !result.skipped.is_empty() {
             eprintln!(
                 "grapevine: this node lacks the skipped partitions; import the file on their \

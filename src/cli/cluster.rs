@@ -28,6 +28,10 @@ const MAX_WAIT: Duration = Duration::from_secs(60);
 /// How often the command counts the live members.
 const MEMBERS_PERIOD: Duration = Duration::from_millis(100);
 
+/// The limit of `cluster forget`.
+const FORGET_NOTE: &str = "a removed member can rejoin while it has the cluster secret; if it was \
+    stolen, change the secret and run `grapevine token revoke-all`";
+
 /// Show the cluster, wait for it, shard it, and remove members
 #[derive(Debug, Args)]
 pub(super) struct Cluster {
@@ -61,7 +65,9 @@ enum Action {
     Rebalance(layout::Rebalance),
     /// Remove a member that will not come back, so that garbage collection does not wait for it
     ///
-    /// If several members have the same name, removes those that are not alive.
+    /// If several members have the same name, removes those that are not alive. A removed member
+    /// rejoins if it comes back. To lock out a stolen machine, change the cluster secret and run
+    /// `token revoke-all`.
     #[command(after_help = "Example:\n  grapevine cluster forget ship")]
     Forget {
         /// Name of the member, or its replica id from `cluster members --json`
@@ -180,6 +186,7 @@ impl Cluster {
                         format!("removed {} ({replica})", printable(&member))
                     })?;
                 }
+                eprintln!("grapevine: {FORGET_NOTE}");
             }
             Action::Leave { seconds } => {
                 // With several nodes it would be unclear which one leaves.
@@ -425,7 +432,7 @@ fn yes_no(yes: bool) -> String {
 
 fn members(members: &[Member]) -> String {
     let mut table = table([
-        "NAME", "ALIVE", "AGREES", "LAG", "HEARD", "CLOCK", "HTTP", "PEER",
+        "NAME", "ALIVE", "AGREES", "LAG", "HEARD", "CLOCK", "HTTP", "PEER", "VERSION", "SECRETS",
     ]);
     for member in members {
         table.add_row([
@@ -441,6 +448,8 @@ fn members(members: &[Member]) -> String {
             ),
             printable(&member.http),
             printable(&member.peer),
+            printable(&member.version),
+            printable(&member.secret_fingerprints.join(",")),
         ]);
     }
     rendered(&table)
@@ -498,7 +507,8 @@ mod tests {
                 "name": name, "replica": "", "http": "", "peer": "", "alive": true, "agrees": false,
                 "lag": 3, "last_heard_ms": 0, "clock_offset_ms": null, "route": route, "via": via,
                 "received_bytes": 1_500_000, "sent_bytes": 20, "missing": 700,
-                "remaining_ms": 130_000, "stalled": stalled,
+                "remaining_ms": 130_000, "stalled": stalled, "version": "",
+                "secret_fingerprints": [],
             });
             serde_json::from_value(member).expect("a member")
         };

@@ -1,20 +1,22 @@
 //! `grapevine recover`: writes data of a backup into a running cluster.
 //!
-//! The command reads the file itself, and sends only the selected entities, in chunks.
+//! The command reads the file itself, and sends only the selected entities, in chunks. If only the
+//! node can decrypt the file, it sends all of it.
 
 use std::{fs::File, io::BufReader, path::PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
-use grapevine_client::{Client, RecoveryCounts, RecoveryKey, RecoveryOptions};
+use grapevine_client::{Client, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryReport};
 use grapevine_model::RecoveryFilter;
-use grapevine_store::bundle::{Selection, encode_chunk};
+use grapevine_store::bundle::{BundleFile, FileKeys, Selection, encode_chunk};
 use indicatif::ProgressBar;
 use serde_json::json;
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use super::{
     bundle::Node,
+    secret_file::{FileAccess, SecretFile},
     terminal::{
         output::{Output, printable},
         progress,
@@ -32,6 +34,7 @@ use super::{
     after_help = "Examples:\n  grapevine recover monday.backup --dry-run\n  \
     grapevine recover monday.backup --collection kv,maps --prefix orders/ --overwrite"
 )]
+#[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Recover {
     /// Backup, or a bundle that was exported without --since
     #[arg(value_name = "FILE")]
@@ -48,6 +51,11 @@ pub(super) struct Recover {
     /// List what would happen, and write nothing
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    secret: SecretFile,
+    /// Also accept a file that is not sealed with a cluster secret
+    #[arg(long)]
+    foreign: bool,
     /// Print each listed key and the totals as lines of JSON
     #[arg(long)]
     json: bool,
@@ -56,21 +64,51 @@ pub(super) struct Recover {
 }
 
 impl Recover {
+    /// Returns the command for `bundle import --foreign`.
+    pub(super) const fn foreign(file: PathBuf, secret: SecretFile, node: Node, json: bool) -> Self {
+        Self {
+            file,
+            collection: Vec::new(),
+            prefix: None,
+            overwrite: false,
+            dry_run: false,
+            secret,
+            foreign: true,
+            json,
+            node,
+        }
+    }
+
     /// Runs the command.
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
+        let access = self.secret.access(&self.file)?;
         let options = RecoveryOptions {
             collections: self.collection,
             prefix: self.prefix.unwrap_or_default(),
             overwrite: self.overwrite,
             dry_run: self.dry_run,
+            // The chunks have no seal. The command has checked that of their file.
+            foreign: self.foreign || matches!(access, FileAccess::Key(_)),
         };
         let filter = RecoveryFilter::new(&options.collections, &options.prefix)?;
         let (path, json) = (self.file, self.json);
+        let mut keys = FileKeys::default();
+        match access {
+            FileAccess::Unsealed => {}
+            FileAccess::Key(key) => (keys.file_key, keys.needs_seal) = (Some(key), true),
+            FileAccess::ByNode => {
+                let report = client.bundles().recover_file(&path, &options).await?;
+                let mut output = Output::new(json);
+                print_keys(&report, &options, &mut output)?;
+                return print_totals(report.counts, &options, &mut output);
+            }
+        }
         let recovering = move || {
             let file = File::open(&path);
             let file = file.with_context(|| format!("cannot read {}", path.display()))?;
-            let selection = Selection::new(BufReader::new(file), filter)
+            let selection = BundleFile::open(BufReader::new(file), &keys)
+                .and_then(|file| Selection::new(file, filter))
                 .with_context(|| format!("{} is not a valid backup", path.display()))?;
             let bar = progress::items("recovering", selection.count());
             let mut output = Output::new(json);
@@ -82,10 +120,10 @@ impl Recover {
     }
 }
 
-/// Sends the chunks, and prints the skipped keys. A dry run also prints the keys that differ.
+/// Sends the chunks, and prints their keys.
 fn send(
     client: &Client,
-    selection: Selection<BufReader<File>>,
+    selection: Selection<BundleFile<BufReader<File>>>,
     options: &RecoveryOptions,
     bar: &ProgressBar,
     output: &mut Output,
@@ -97,15 +135,22 @@ fn send(
         let report = Handle::current().block_on(client.bundles().recover(backup, options))?;
         counts += report.counts;
         bar.inc(chunk.len() as u64);
-        let differing = report.differing.iter().filter(|_| options.dry_run);
-        bar.suspend(|| {
-            for key in differing.chain(&report.skipped) {
-                output.emit(key, line)?;
-            }
-            output.flush()
-        })
+        bar.suspend(|| print_keys(&report, options, output))
     })?;
     Ok(counts)
+}
+
+/// Prints the skipped keys. A dry run also prints the keys that differ.
+fn print_keys(
+    report: &RecoveryReport,
+    options: &RecoveryOptions,
+    output: &mut Output,
+) -> anyhow::Result<()> {
+    let differing = report.differing.iter().filter(|_| options.dry_run);
+    for key in differing.chain(&report.skipped) {
+        output.emit(key, line)?;
+    }
+    output.flush()
 }
 
 fn line(key: &RecoveryKey) -> String {
@@ -138,7 +183,9 @@ fn print_totals(
     })?;
     output.flush()?;
     if kept > 0 {
-        eprintln!("grapevine: kept keys differ from the backup; --overwrite replaces them");
+        eprintln!(
+            "grapevine: kept keys differ from the backup; `recover --overwrite` replaces them"
+        );
     }
     if options.dry_run {
         eprintln!("grapevine: this was a dry run; nothing was written");

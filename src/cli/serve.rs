@@ -19,7 +19,8 @@ use super::{flags::SettingFlags, listen::ListenAddress, terminal::stop::Stop};
 /// Ctrl-C or SIGTERM stops it.
 ///
 /// A node that does not listen on loopback refuses clients without an access token. Create the
-/// first token before the first start, with `grapevine token bootstrap --data DIR`.
+/// first token before the first start, with `grapevine token bootstrap --data DIR`, or give it
+/// with --first-token-file.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  grapevine serve --name ship --data ship",

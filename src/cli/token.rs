@@ -8,11 +8,11 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
-use grapevine_client::{NewToken, TokenDraft};
+use grapevine_client::{Client, ClientError, NewToken, TokenDraft, TokenInfo};
 use grapevine_contacts::SCHEMA;
 use grapevine_model as model;
-use grapevine_model::{Bearer, Collection, Grant, GrantDraft, Limit};
-use grapevine_service::access::{GrantError, Grants};
+use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit};
+use grapevine_service::access::{GrantError, Grants, random_token};
 use grapevine_store::{Store, StoreError, StoreOptions};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Value, json};
@@ -49,6 +49,11 @@ enum Action {
         after_help = "Examples:\n  grapevine token bootstrap --out admin.token\n  grapevine token bootstrap --data /var/lib/grapevine --out admin.token"
     )]
     Bootstrap(Bootstrap),
+    /// Make a random token for the setting `first_token_file`, without a node
+    ///
+    /// Give the same file to all nodes of a new cluster. The token is then its first admin token.
+    #[command(after_help = "Example:\n  grapevine token generate --out admin.token")]
+    Generate(Out),
     /// Create a token and print it once
     #[command(
         after_help = "Examples:\n  grapevine token new --role read --name dashboard\n  \
@@ -70,6 +75,36 @@ enum Action {
         #[arg(required = true, value_name = "ID")]
         ids: Vec<String>,
     },
+    /// Revoke all tokens, also unknown ones, and print a new admin token once
+    ///
+    /// Use it after a machine with the cluster secret was stolen, when every node has only the new
+    /// secret. `token list` then shows the old tokens as suspended.
+    #[command(after_help = "Example:\n  \
+            grapevine token revoke-all --keep 0123456789abcdef --out new.token")]
+    RevokeAll(RevokeAll),
+    /// Make suspended tokens valid again, after `revoke-all`
+    #[command(after_help = "Example:\n  grapevine token confirm 0123456789abcdef")]
+    Confirm {
+        /// Ids of the tokens, from your own records
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+struct RevokeAll {
+    /// Ids of the tokens that stay valid, separated by commas
+    #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = token_id)]
+    keep: Vec<GrantId>,
+    /// Data directory of a stopped node. Use it if no admin token works
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    #[command(flatten)]
+    out: Out,
+}
+
+fn token_id(text: &str) -> Result<GrantId, &'static str> {
+    GrantId::parse(text).ok_or("the id of a token has 16 digits of 0-9 and a-f")
 }
 
 #[derive(Debug, Args)]
@@ -154,54 +189,50 @@ impl Token {
                 .await;
             }
             Action::Bootstrap(Bootstrap { data: None, out }) => {
-                let target = out.open()?;
-                let created = self.nodes.client()?.tokens().create_first().await;
-                output_token(
-                    &mut output,
-                    target,
-                    created
-                        .map_err(Into::into)
-                        .map(|created| (json!(created.info), created.token)),
-                )?;
+                let create = async |client: Client| client.tokens().create_first().await;
+                create_online(&self.nodes, &out, &mut output, create).await?;
+            }
+            Action::Generate(out) => {
+                let token = random_token()?;
+                let generated = (json!({ "id": token.id().to_string() }), token.to_text());
+                output_token(&mut output, out.open()?, Ok(generated))?;
             }
             Action::New(new) if new.data.is_some() => return new.create_offline(output).await,
             Action::New(new) => {
-                let target = new.out.open()?;
-                let client = self.nodes.client()?;
-                let created: anyhow::Result<NewToken> = client
-                    .tokens()
-                    .create(&new.draft())
-                    .await
-                    .map_err(Into::into);
-                output_token(
-                    &mut output,
-                    target,
-                    created.map(|created| (json!(created.info), created.token)),
-                )?;
+                let create = async |client: Client| client.tokens().create(&new.draft()).await;
+                create_online(&self.nodes, &new.out, &mut output, create).await?;
             }
             Action::List { limit } => {
                 let list = self.nodes.client()?.tokens().list();
                 let header = ["ID", "NAME", "ROLE", "ONLY", "MADE", "UNTIL"];
-                list_limit::print(&mut output, list, &limit, header, |token| {
-                    let only = token
-                        .collection
-                        .as_deref()
-                        .map(|collection| match &token.key {
-                            Some(key) => format!("{collection}/{key}"),
-                            None => {
-                                format!("{collection}/{}*", token.prefix.as_deref().unwrap_or(""))
-                            }
-                        });
-                    [
-                        token.id.clone(),
-                        printable(&token.name),
-                        token.role.clone(),
-                        only.as_deref().map_or_else(|| "-".to_owned(), printable),
-                        token.created_at.clone(),
-                        token.expires_at.clone().unwrap_or_else(|| "-".to_owned()),
-                    ]
+                list_limit::print(&mut output, list, &limit, header, row).await?;
+            }
+            Action::RevokeAll(RevokeAll {
+                keep,
+                data: Some(data),
+                out,
+            }) => {
+                return create_offline(&data, &out, output, async |grants| {
+                    let keep = keep.into_iter().collect();
+                    grants.revoke_all(keep, SystemClock.unix_ms()).await
                 })
-                .await?;
+                .await;
+            }
+            Action::RevokeAll(RevokeAll {
+                keep,
+                data: None,
+                out,
+            }) => {
+                let keep = keep.iter().map(ToString::to_string).collect();
+                let create = async |client: Client| client.tokens().revoke_all(keep).await;
+                create_online(&self.nodes, &out, &mut output, create).await?;
+            }
+            Action::Confirm { ids } => {
+                let client = self.nodes.client()?;
+                for id in ids {
+                    let token = client.tokens().confirm(&id).await?;
+                    output.emit(&token, |token| row(token)[..3].join("  "))?;
+                }
             }
             Action::Revoke { ids } => {
                 let client = self.nodes.client()?;
@@ -216,6 +247,26 @@ impl Token {
         output.flush()?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Returns a token as a row of the list.
+fn row(token: &TokenInfo) -> [String; 6] {
+    let only = token
+        .collection
+        .as_deref()
+        .map(|collection| match &token.key {
+            Some(key) => format!("{collection}/{key}"),
+            None => format!("{collection}/{}*", token.prefix.as_deref().unwrap_or("")),
+        });
+    let until = token.expires_at.as_deref().unwrap_or("-");
+    [
+        token.id.clone(),
+        printable(&token.name),
+        token.role.clone(),
+        only.as_deref().map_or_else(|| "-".to_owned(), printable),
+        token.created_at.clone(),
+        if token.suspended { "suspended" } else { until }.to_owned(),
+    ]
 }
 
 impl New {
@@ -301,6 +352,20 @@ fn output_token(
         output.emit(&info, |_| token)?;
     }
     output.flush()
+}
+
+/// Lets a running node create a token.
+async fn create_online(
+    nodes: &NodeArgs,
+    out: &Out,
+    output: &mut Output,
+    create: impl AsyncFnOnce(Client) -> Result<NewToken, ClientError>,
+) -> anyhow::Result<()> {
+    let client = nodes.client()?;
+    let target = out.open()?;
+    let created = create(client).await.map_err(Into::into);
+    let created = created.map(|created| (json!(created.info), created.token));
+    output_token(output, target, created)
 }
 
 /// Creates a token in the store of a stopped node.

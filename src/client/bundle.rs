@@ -3,8 +3,10 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use grapevine_api::{BundleImported, BundleToken, ExportBody, RecoveryOptions, RecoveryReport};
-use hyper::Method;
+use grapevine_api::{
+    BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER, RecoveryOptions, RecoveryReport,
+};
+use hyper::{Method, header::HeaderName};
 use tokio::fs::File;
 
 use super::{body::Payload, call::Call, client::Client, error::ClientError};
@@ -76,13 +78,33 @@ impl Bundles<'_> {
         backup: impl Into<Bytes>,
         options: &RecoveryOptions,
     ) -> Result<RecoveryReport, ClientError> {
+        self.send_backup(Payload::Bytes(backup.into()), options)
+            .await
+    }
+
+    /// Like [`Self::recover`], from a file.
+    pub async fn recover_file(
+        &self,
+        file: &Path,
+        options: &RecoveryOptions,
+    ) -> Result<RecoveryReport, ClientError> {
+        self.send_backup(Payload::File(file.to_owned()), options)
+            .await
+    }
+
+    async fn send_backup(
+        &self,
+        backup: Payload,
+        options: &RecoveryOptions,
+    ) -> Result<RecoveryReport, ClientError> {
         let collections = Some(options.collections.join(",")).filter(|names| !names.is_empty());
         let mut call = Call::new(Method::POST, "/v1/recover".to_owned())
-            .body(MEDIA_TYPE, Payload::Bytes(backup.into()))?
+            .body(MEDIA_TYPE, backup)?
             .optional("collection", collections.as_deref())
             .parameter("prefix", &options.prefix)
             .parameter("overwrite", &options.overwrite.to_string())
-            .parameter("dry_run", &options.dry_run.to_string());
+            .parameter("dry_run", &options.dry_run.to_string())
+            .parameter("foreign", &options.foreign.to_string());
         call.timeout = Some(IMPORT_TIMEOUT);
         self.0.send(call).await?.json()
     }
@@ -90,9 +112,22 @@ impl Bundles<'_> {
     /// Imports a file into the node and returns its response. Importing the same file again changes
     /// nothing.
     pub async fn import(&self, file: &Path) -> Result<BundleImported, ClientError> {
+        self.import_with_key(file, None).await
+    }
+
+    /// Like [`Self::import`]. With the `key` of a file whose secret the node does not have, it
+    /// imports the data, but no access tokens and members.
+    pub async fn import_with_key(
+        &self,
+        file: &Path,
+        key: Option<&str>,
+    ) -> Result<BundleImported, ClientError> {
         let mut call = Call::new(Method::POST, "/v1/bundle".to_owned())
             .repeatable()
             .body(MEDIA_TYPE, Payload::File(file.to_owned()))?;
+        if let Some(key) = key {
+            call = call.header(HeaderName::from_static(FILE_KEY_HEADER), key)?;
+        }
         call.timeout = Some(IMPORT_TIMEOUT);
         self.0.send(call).await?.json()
     }

@@ -198,6 +198,11 @@ impl Client {
         Ok(self.send(Call::get("/ping")).await?.node)
     }
 
+    /// Checks that a node responds and that its store works.
+    pub async fn check_health(&self) -> Result<(), ClientError> {
+        self.send(Call::get("/healthz")).await.map(drop)
+    }
+
     /// Sends `call` until a node answers with success, and returns the response.
     pub(super) async fn send(&self, call: Call) -> Result<BufferedResponse, ClientError> {
         let mut retry = self.retry(&call);

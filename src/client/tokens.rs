@@ -1,6 +1,6 @@
 //! The operations on access tokens, for admins.
 
-use grapevine_api::{NewToken, TokenDraft, TokenInfo};
+use grapevine_api::{NewToken, RevokeAllBody, TokenDraft, TokenInfo};
 use hyper::Method;
 
 use super::{
@@ -33,6 +33,21 @@ impl Tokens<'_> {
     /// Creates the first token of a cluster. This works only while the cluster has no token.
     pub async fn create_first(&self) -> Result<NewToken, ClientError> {
         let call = Call::new(Method::POST, "/v1/tokens/first".to_owned());
+        self.0.send(call).await?.json()
+    }
+
+    /// Revokes all tokens except those with the ids `keep`, and returns a new admin token. This
+    /// also covers tokens that the node does not know yet.
+    pub async fn revoke_all(&self, keep: Vec<String>) -> Result<NewToken, ClientError> {
+        let call = Call::new(Method::POST, "/v1/tokens/revoke-all".to_owned());
+        let call = call.json(&RevokeAllBody { keep })?;
+        self.0.send(call).await?.json()
+    }
+
+    /// Makes a token valid again after [`Self::revoke_all`].
+    pub async fn confirm(&self, id: &str) -> Result<TokenInfo, ClientError> {
+        let path = format!("/v1/tokens/{}/confirm", escaped(id));
+        let call = Call::new(Method::POST, path).repeatable();
         self.0.send(call).await?.json()
     }
 

@@ -9,7 +9,7 @@ use std::{
 
 use grapevine_store::{
     Store, StoreError,
-    bundle::{Admission, BundleError, BundleHeader, ImportStats, Importer},
+    bundle::{Admission, BundleError, BundleFile, BundleHeader, ImportStats, Importer},
 };
 use grapevine_sync::{
     Report,
@@ -66,12 +66,14 @@ impl BundleLink {
     }
 
     /// Imports a bundle. If this node was evicted and may rejoin from the bundle, it is a member
-    /// again afterwards.
+    /// again afterwards. A file that is not trusted brings only data: no access tokens, members or
+    /// reports.
     pub fn import(
         &self,
         importer: &Importer,
-        input: impl Read + Seek,
+        input: BundleFile<impl Read + Seek>,
     ) -> Result<ImportStats, BundleError> {
+        let is_trusted = input.is_trusted();
         let _importing = self.driver.as_ref().map(Driver::importing);
         let us = self.store.identity().store_id;
         let mut membership: Option<BundleMembership> = None;
@@ -83,12 +85,15 @@ impl BundleLink {
             };
             let ours = self.member_list().read()?.known_evictions();
             match ours.relation(us, &theirs.evictions, header.store) {
-                BundleRelation::Normal => Ok(Admission::Merge),
-                BundleRelation::ImporterRejoins(evictions) => {
+                BundleRelation::Normal if is_trusted => Ok(Admission::Merge),
+                BundleRelation::Normal => Ok(Admission::DataOnly),
+                BundleRelation::ImporterRejoins(evictions) if is_trusted => {
                     returned = Some(evictions);
                     Ok(Admission::Rejoin)
                 }
-                BundleRelation::ImporterWaits => Err(BundleError::ReaderEvicted),
+                BundleRelation::ImporterRejoins(_) | BundleRelation::ImporterWaits => {
+                    Err(BundleError::ReaderEvicted)
+                }
                 BundleRelation::ExporterRejoins => Err(BundleError::WriterEvicted),
             }
         })?;
@@ -101,7 +106,9 @@ impl BundleLink {
                 })?;
             tracing::info!(from = stats.from, "this node was evicted and has rejoined");
         }
-        if let (Some(driver), Some(membership)) = (&self.driver, membership) {
+        if let (Some(driver), Some(membership)) = (&self.driver, membership)
+            && is_trusted
+        {
             let members = self.member_list().read()?.incarnations();
             let reports = membership.into_reports(&self.store.snapshot().state().cut(), &members);
             Handle::current().block_on(driver.import_reports(reports));

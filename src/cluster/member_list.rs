@@ -41,7 +41,7 @@ pub(crate) const MAX_MEMBERS: usize = 10_000;
 pub const MAX_EVICTIONS: usize = 1_000;
 
 const FIELD: &str = "member";
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 /// Prefix of the register that records an eviction. The evicted store, the evicting store and the
 /// time (16 hexadecimal digits) follow, separated by `/`. Each eviction has its own register, so a
 /// node can only clear an eviction that it has seen.
@@ -67,10 +67,14 @@ pub struct Member {
     pub weight: u16,
     /// The id of its store. All incarnations share it.
     pub store_id: Uuid,
+    /// The version of its program.
+    pub version: String,
+    /// The fingerprints of its cluster secrets. It sends with the first; `none` is no secret.
+    pub secret_fingerprints: Vec<String>,
 }
 
 impl Member {
-    /// Returns the entry of this node.
+    /// Returns the entry of this node, without fingerprints.
     #[must_use]
     pub fn new(local: &LocalPeer, store_id: Uuid) -> Self {
         Self {
@@ -81,7 +85,15 @@ impl Member {
             zone: local.zone.clone(),
             weight: local.weight,
             store_id,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            secret_fingerprints: Vec::new(),
         }
+    }
+
+    /// Reads an entry from its entity. Returns `None` if it was removed or cannot be read.
+    #[must_use]
+    pub fn read(entity: &Entity) -> Option<Self> {
+        codec::decode_versioned(FORMAT, bytes_of(entity)?).ok()
     }
 }
 

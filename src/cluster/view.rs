@@ -41,6 +41,11 @@ pub struct MemberStatus {
     pub http: String,
     /// The address at which it listens for peers (`host:port`).
     pub peer: String,
+    /// The version of its program; empty if it is not on the member list yet.
+    pub version: String,
+    /// The fingerprints of its cluster secrets, as it last reported them. It sends with the first.
+    /// `none` stands for no secret.
+    pub secret_fingerprints: Vec<String>,
     /// True if connections lead to it, directly or through other members. The answering node is
     /// always alive.
     pub alive: bool,

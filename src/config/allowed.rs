@@ -3,19 +3,21 @@
 
 use core::{fmt::Display, ops::RangeInclusive, str::FromStr};
 use std::{
-    net::{IpAddr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
     sync::Arc,
 };
 
 use grapevine_contacts::{Region, SortLocale};
 use grapevine_model::WriteConcern;
-use grapevine_secret::Secret;
 use ipnet::IpNet;
 use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 
-use super::{ConfigError, Origin, error::redact};
+use super::{
+    ConfigError, Origin,
+    error::{is_secret, redact},
+};
 
 /// The most characters of the name of a node or a cluster.
 pub(crate) const MAX_NAME_CHARS: usize = 63;
@@ -107,11 +109,11 @@ pub(super) fn name() -> CheckedParser<String> {
     })
 }
 
-/// The path of a `kind` of file. The cluster secret itself is refused, because a path is shown in
+/// The path of a `kind` of file. A secret or a token itself is refused, because a path is shown in
 /// messages.
 pub(super) fn path(kind: &str) -> CheckedParser<PathBuf> {
     allowed(format!("the path of a {kind}"), |text| {
-        (!text.is_empty() && !Secret::is_like(text)).then(|| text.into())
+        (!text.is_empty() && !is_secret(text)).then(|| text.into())
     })
 }
 
@@ -119,7 +121,7 @@ pub(super) fn path(kind: &str) -> CheckedParser<PathBuf> {
 pub(super) fn address() -> CheckedParser<SocketAddr> {
     allowed(
         "an IP address and a port from 0 to 65535, such as 127.0.0.1:7801 or [::1]:7801 (port 0: any free port)",
-        |text| text.parse().ok(),
+        socket_address,
     )
 }
 
@@ -128,7 +130,7 @@ pub(super) fn reachable() -> CheckedParser<SocketAddr> {
     allowed(
         "an IP address other than 0.0.0.0 and [::], and a port from 0 to 65535, such as 192.0.2.7:7901 (port 0: the port on which the node listens)",
         |text| {
-            let address: SocketAddr = text.parse().ok()?;
+            let address = socket_address(text)?;
             (!address.ip().is_unspecified()).then_some(address)
         },
     )
@@ -139,7 +141,7 @@ pub(super) fn reachable_host() -> CheckedParser<String> {
     allowed(
         "a DNS name or an IP address other than 0.0.0.0 and [::], and a port from 0 to 65535, such as ann.example:7901 (port 0: the port on which the node listens)",
         |text| {
-            if let Ok(address) = text.parse::<SocketAddr>() {
+            if let Some(address) = socket_address(text) {
                 return (!address.ip().is_unspecified()).then(|| address.to_string());
             }
             let (host, port) = text.rsplit_once(':')?;
@@ -155,7 +157,10 @@ pub(super) fn seed() -> CheckedParser<String> {
     let description = format!(
         "up to {MAX_LIST_VALUES} addresses host:port, with an IP address or a DNS name and a port from 1 to 65535"
     );
-    text(description, is_host_and_port)
+    allowed(description, |text| {
+        let text = socket_address(text).map_or_else(|| text.to_owned(), |it| it.to_string());
+        is_host_and_port(&text).then_some(text)
+    })
 }
 
 /// One of several origins of web pages, as a browser sends them.
@@ -212,6 +217,17 @@ pub(crate) fn log_filter(text: &str) -> Option<EnvFilter> {
     };
     text.split(',').all(level).then_some(())?;
     EnvFilter::builder().parse(text).ok()
+}
+
+/// Parses an address. An IPv4 address may have brackets too, so that one template such as
+/// `[$(POD_IP)]:7901` works for both families.
+fn socket_address(text: &str) -> Option<SocketAddr> {
+    text.parse().ok().or_else(|| {
+        let (ip, port) = text.strip_prefix('[')?.split_once("]:")?;
+        format!("{}:{port}", ip.parse::<Ipv4Addr>().ok()?)
+            .parse()
+            .ok()
+    })
 }
 
 fn is_origin(text: &str) -> bool {

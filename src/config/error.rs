@@ -3,6 +3,7 @@
 use core::fmt;
 use std::{io, net::SocketAddr, path::PathBuf};
 
+use grapevine_model::Bearer;
 use grapevine_secret::{Secret, SecretError, SecretFileError};
 
 /// The variable with the cluster secret. It is not a setting, because a flag or a settings file
@@ -12,13 +13,14 @@ pub(super) const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
 /// Stands for a value that must not be shown.
 pub(super) const REDACTED: &str = "(not shown)";
 
-/// Returns a value for a message, unless it is a cluster secret at the wrong place.
+/// Returns a value for a message, unless it is a cluster secret or a token at the wrong place.
 pub(super) fn redact(value: &str) -> &str {
-    if Secret::is_like(value) {
-        REDACTED
-    } else {
-        value
-    }
+    if is_secret(value) { REDACTED } else { value }
+}
+
+/// Returns true if a text contains something like a cluster secret or an access token.
+pub(super) fn is_secret(text: &str) -> bool {
+    Secret::is_like(text) || Bearer::is_like(text)
 }
 
 /// The source of a value.

@@ -256,6 +256,11 @@ settings! {
     #[arg(skip)]
     #[serde(skip)]
     cluster_secrets: Secrets;
+    /// File with the first admin token, from `grapevine token generate`; it is added if the cluster
+    /// never had a token
+    #[arg(long, help_heading = "Security", value_name = "FILE")]
+    #[serde(skip)]
+    first_token_file: Option<PathBuf>, allow path("file");
     /// Allow addresses other than loopback without any protection
     #[arg(long, help_heading = "Security", value_name = "BOOL")]
     #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]

@@ -10,7 +10,7 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::Response,
 };
-use grapevine_api::{BundleImported, BundleToken, ExportBody};
+use grapevine_api::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
 use grapevine_service::ServiceError;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -39,7 +39,20 @@ pub(super) struct BundleQuery {
     since: Option<String>,
 }
 
+/// The key for a file whose secret the node does not have.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[allow(dead_code, reason = "it describes a header")]
+struct FileKeyHeader {
+    /// The key of this file, which `grapevine bundle import --secret-file` derives from an older
+    /// cluster secret. The node then leaves out the access tokens and members of the file.
+    #[param(rename = "Grapevine-File-Key", pattern = "^[0-9a-fA-F]{64}$")]
+    key: Option<String>,
+}
+
 /// Export a bundle
+///
+/// With a cluster secret, the file is encrypted and authenticated.
 #[utoipa::path(
     get, path = "/v1/bundle", tag = "bundles", operation_id = "exportBundle",
     params(BundleQuery),
@@ -97,6 +110,7 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
 /// changes nothing. A node that was evicted rejoins from a bundle that was exported without a token.
 #[utoipa::path(
     post, path = "/v1/bundle", tag = "bundles", operation_id = "importBundle",
+    params(FileKeyHeader),
     request_body(
         content(("application/vnd.grapevine.bundle")),
         description = "A bundle that another node exported"
@@ -109,7 +123,8 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
         ),
         (
             status = 409,
-            description = "The bundle belongs to another cluster, has times far in the future, \
+            description = "The bundle is not sealed with a secret of this node, belongs to \
+                another cluster, has times far in the future, \
                 needs data that this node does not hold, or one of the two nodes was evicted and \
                 cannot rejoin from it"
         )
@@ -117,7 +132,9 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
 )]
 pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
     let body = request.take_body();
-    let import = request.state.begin_bundle_import(&request.caller)?;
+    let key = request.headers().get(FILE_KEY_HEADER);
+    let key = key.map(|key| key.to_str().unwrap_or_default());
+    let import = request.state.begin_bundle_import(&request.caller, key)?;
     let file = spool(&request.state.spool, body, "bundle", MAX_BUNDLE_BYTES).await?;
     json(StatusCode::OK, &import.run(file).await?)
 }
@@ -125,7 +142,8 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
 /// Download a backup of this node
 ///
 /// The backup has everything that this node holds at this moment. Writes go on meanwhile. A node
-/// makes one backup at a time.
+/// makes one backup at a time. With a cluster secret, the file is encrypted, and a restore needs
+/// that secret.
 #[utoipa::path(
     get, path = "/v1/backup", tag = "bundles", operation_id = "backUp",
     responses((

@@ -32,6 +32,9 @@ pub(super) struct RecoveryQuery {
     /// Report the result, but write nothing.
     #[param(value_type = Option<bool>, example = true)]
     dry_run: Option<String>,
+    /// Also accept a file that is not sealed with a cluster secret.
+    #[param(value_type = Option<bool>, example = false)]
+    foreign: Option<String>,
 }
 
 /// Recover data from a backup
@@ -45,7 +48,11 @@ pub(super) struct RecoveryQuery {
     request_body(content(("application/vnd.grapevine.bundle")), description = "A backup"),
     responses(
         (status = 200, description = "What was recovered", body = RecoveryReport),
-        (status = 409, description = "The bundle was exported with a token, and is no backup")
+        (
+            status = 409,
+            description = "The file is not sealed with a secret of this node. Or it was exported \
+                with a token, and is no backup"
+        )
     )
 )]
 pub(super) async fn post(mut request: ApiRequest<RecoveryQuery>) -> ApiResult {
@@ -57,6 +64,7 @@ pub(super) async fn post(mut request: ApiRequest<RecoveryQuery>) -> ApiResult {
         prefix: query.prefix.unwrap_or_default(),
         overwrite: flag("overwrite", query.overwrite.as_deref())?,
         dry_run: flag("dry_run", query.dry_run.as_deref())?,
+        foreign: flag("foreign", query.foreign.as_deref())?,
     };
     let recovery = state.begin_recovery(&request.caller, options)?;
     let file = spool(&state.spool, body, "backup", MAX_BUNDLE_BYTES).await?;

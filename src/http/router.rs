@@ -117,6 +117,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
         .routes(routes!(leases::stream))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::create_first))
+        .routes(routes!(tokens::revoke_all))
+        .routes(routes!(tokens::confirm))
         .routes(routes!(tokens::get_own))
         .routes(routes!(tokens::create_ticket))
         .routes(routes!(tokens::get, tokens::revoke))

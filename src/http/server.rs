@@ -83,6 +83,9 @@ const CONVERGENCE: &str = "/v1/cluster/convergence";
 const LEAVE: &str = "/v1/cluster/leave";
 const BUNDLE: &str = "/v1/bundle";
 const RECOVER: &str = "/v1/recover";
+/// The paths that a TLS port also serves without TLS. They need no token, and the health checks of
+/// containers know neither the certificate nor its name.
+const PROBES: [&str; 2] = ["/healthz", "/readyz"];
 const CONTACTS_IMPORT: &str = "/v1/contacts/import";
 const COUNTERS: &str = "/v1/counters/";
 const LEASES: &str = "/v1/leases/";
@@ -164,19 +167,29 @@ async fn connection(
             serve_connection(stream, handler, closing, headers_within).await;
         }
         Some(NegotiatedStream::WithoutTls(stream)) => {
-            serve_connection(stream, use_https, closing, headers_within).await;
+            let handler = move |request: Request<Incoming>| {
+                let is_probe = PROBES.contains(&request.uri().path());
+                let response = is_probe.then(|| Box::pin(handler(request)));
+                async move {
+                    match response {
+                        Some(response) => response.await,
+                        None => Ok(use_https()),
+                    }
+                }
+            };
+            serve_connection(stream, handler, closing, headers_within).await;
         }
         None => {}
     }
 }
 
 /// Answers a plain HTTP request on a TLS port.
-async fn use_https(_request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+fn use_https() -> Response<Body> {
     let detail = "this port speaks HTTP over TLS: use https:// instead of http://";
     let mut response = Problem::new(ProblemKind::MalformedRequest, detail).into_response();
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(header::CONNECTION, close);
-    Ok(response)
+    response
 }
 
 async fn serve_connection<S, A, F>(
@@ -356,6 +369,8 @@ impl ConnectionContext {
             self.permit.mark_idle();
             &self.anonymous_response_memory
         };
+        // A write may have revoked its own token, and its response has the next one.
+        let caller = caller.filter(|_| is_safe || !is_small(&response));
         let metered = reserve_memory(response_memory, response, caller, &self.permit).await;
         metered.unwrap_or_else(|error| {
             let kind = if is_safe {

@@ -2,7 +2,7 @@
 //! token.
 
 use axum::http::StatusCode;
-use grapevine_api::{NewToken, Nothing, Page, Ticket, TokenDraft, TokenInfo};
+use grapevine_api::{NewToken, Nothing, Page, RevokeAllBody, Ticket, TokenDraft, TokenInfo};
 use grapevine_model::{Collection, GrantId};
 use utoipa::IntoParams;
 
@@ -94,7 +94,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
             example = json!({
                 "id": "0123456789abcdef", "name": "kiosk", "role": "write",
                 "collection": "counters", "prefix": "visits/", "key": null,
-                "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null
+                "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null, "suspended": false
             })
         ),
         (status = 404, description = "")
@@ -116,7 +116,7 @@ pub(super) async fn get(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiR
             example = json!({
                 "id": "0123456789abcdef", "name": "kiosk", "role": "read", "collection": "counters",
                 "prefix": null, "key": null, "created_at": "2025-06-01T12:00:00.000Z",
-                "expires_at": null
+                "expires_at": null, "suspended": false
             })
         ),
         (status = 404, description = "The request has no token, and needs none")
@@ -152,6 +152,50 @@ pub(super) async fn revoke(PathOf(id): PathOf<String>, request: ApiRequest) -> A
     let id = token_id(&id)?;
     request.state.revoke_token(&request.caller, id).await?;
     Ok(empty(StatusCode::NO_CONTENT))
+}
+
+/// Revoke all access tokens, and create a new admin token
+///
+/// All tokens except those in `keep` are suspended, also those that this node does not know yet.
+/// All live streams end. Use it after the cluster secret was stolen and changed.
+#[utoipa::path(
+    post, path = "/v1/tokens/revoke-all", tag = "access", operation_id = "revokeAllTokens",
+    request_body(content = RevokeAllBody, example = json!({"keep": ["0123456789abcdef"]})),
+    responses(
+        (
+            status = 201,
+            description = "The new admin token. `token` is shown only in this response",
+            body = NewToken,
+            headers(("Location" = String, description = "The path of the token"))
+        ),
+        (status = 404, description = "A token in `keep` does not exist; nothing was revoked"),
+        (status = 409, description = "The cluster has neither tokens nor a cluster secret")
+    )
+)]
+pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
+    check(&request)?;
+    let body: RevokeAllBody = request.json().await?;
+    created(
+        &request
+            .state
+            .revoke_all_tokens(&request.caller, body)
+            .await?,
+    )
+}
+
+/// Make a suspended access token valid again
+#[utoipa::path(
+    post, path = "/v1/tokens/{id}/confirm", tag = "access", operation_id = "confirmToken",
+    params(TokenPath),
+    responses(
+        (status = 200, description = "The token, without its secret", body = TokenInfo),
+        (status = 404, description = "")
+    )
+)]
+pub(super) async fn confirm(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {
+    let id = token_id(&id)?;
+    let token = request.state.confirm_token(&request.caller, id).await?;
+    json(StatusCode::OK, &token)
 }
 
 fn token_id(id: &str) -> Result<GrantId, Problem> {

@@ -49,6 +49,13 @@ impl Bearer {
         (length == SECRET_BYTES).then_some(Self { id, secret: bytes })
     }
 
+    /// Returns true if a text contains something like a token, so that it must not be repeated in
+    /// messages.
+    #[must_use]
+    pub fn is_like(text: &str) -> bool {
+        text.contains(PREFIX)
+    }
+
     /// Returns the id of the token's grant.
     #[must_use]
     pub const fn id(&self) -> GrantId {

@@ -5,26 +5,44 @@
 //! tombstone in the register revokes it. Another entity, with a key that no grant can have, holds
 //! the mark that access is *closed*. It is written with the first grant and never deleted, so that
 //! revoking every token does not open the node to everybody.
+//!
+//! After the first [`TokenEpoch`], a grant is *suspended* unless a second register confirms it,
+//! with a hash of the epoch and of the grant. So a confirmation undoes no revocation, and does not
+//! cover another grant with the same id.
 
 use core::fmt;
 
 use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
+use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Bearer, Collection, CollectionRules, EntityId, GrantId, MAX_KEY_BYTES, Partitioning,
-    register::Register,
+    TokenEpoch, register::Register,
 };
 use crate::PartitionId;
 
 /// The maximum length of the name of a grant, in characters.
 pub(crate) const MAX_GRANT_NAME_CHARS: usize = 128;
 
+/// The name of the first token of a cluster. Its revocation is never garbage-collected, because
+/// nodes with an empty disk may add it again from a file.
+pub const FIRST_TOKEN_NAME: &str = "first";
+
 /// The rules of the collection of access tokens.
 pub(super) const RULES: CollectionRules = CollectionRules::system("tokens", PartitionId::tokens());
 
 const GRANT: Register = Register {
     name: "grant",
+    format: 1,
+};
+const CONFIRMATION: Register = Register {
+    name: "confirmation",
+    format: 1,
+};
+/// The permanent mark of a revoked first token.
+const REVOKED: Register = Register {
+    name: "revoked",
     format: 1,
 };
 /// This key sorts before every grant id.
@@ -206,6 +224,9 @@ pub struct Grant {
     created_ms: u64,
     expires_ms: Option<u64>,
     hash: [u8; 32],
+    /// It has its own register.
+    #[serde(skip)]
+    confirmation: Option<[u8; 32]>,
 }
 
 impl Grant {
@@ -238,6 +259,7 @@ impl Grant {
             created_ms,
             expires_ms,
             hash: bearer.hash(),
+            confirmation: None,
         })
     }
 
@@ -245,10 +267,11 @@ impl Grant {
     /// or cannot be read.
     #[must_use]
     pub fn read(id: GrantId, entity: &Entity) -> Option<Self> {
-        if !entity.is_visible() {
+        if !entity.is_visible() || REVOKED.bytes(entity).is_some() {
             return None;
         }
-        let stored: Self = GRANT.read(entity)?;
+        let mut stored: Self = GRANT.read(entity)?;
+        stored.confirmation = CONFIRMATION.read(entity);
         // Another version may have written a limited admin. Such a grant gives no rights here.
         (stored.role != Role::Admin || stored.limit.is_none()).then_some(Self { id, ..stored })
     }
@@ -269,7 +292,35 @@ impl Grant {
     /// if it has no grant.
     #[must_use]
     pub fn revoke(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
-        GRANT.remove(entity, dot, time)
+        let mut cells = GRANT.remove(entity, dot, time);
+        cells.extend(CONFIRMATION.remove(entity, dot, time));
+        let grant: Option<Self> = GRANT.read(entity);
+        if grant.is_some_and(|grant| grant.name == FIRST_TOKEN_NAME) {
+            cells.push(REVOKED.put(&(), dot, time));
+        }
+        cells
+    }
+
+    /// Returns true if the grant gives no rights in `epoch`.
+    #[must_use]
+    pub fn is_suspended(&self, epoch: TokenEpoch) -> bool {
+        let required = self.confirmation_in(epoch);
+        required.is_some() && required != self.confirmation
+    }
+
+    /// Returns the cell of the write `dot` at `time` that confirms the grant in `epoch`; `None` if
+    /// it is not suspended.
+    #[must_use]
+    pub fn confirm(&self, epoch: TokenEpoch, dot: Dot, time: Timestamp) -> Option<FieldCell> {
+        let required = self.confirmation_in(epoch)?;
+        (Some(required) != self.confirmation).then(|| CONFIRMATION.put(&required, dot, time))
+    }
+
+    fn confirmation_in(&self, epoch: TokenEpoch) -> Option<[u8; 32]> {
+        let mut hasher = blake3::Hasher::new_keyed(&epoch.0?);
+        hasher.update(self.id.to_string().as_bytes());
+        hasher.update(&codec::encode(self).expect("a grant is far smaller than the limit"));
+        Some(hasher.finalize().into())
     }
 
     /// Returns the id.
@@ -357,6 +408,7 @@ mod tests {
     use grapevine_crdt::{ReplicaId, Seq};
 
     use super::*;
+    use crate::merged;
 
     fn dot(seq: u64) -> Dot {
         Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(seq))
@@ -390,6 +442,27 @@ mod tests {
         }
         assert_eq!(Grant::read(created.id(), &entity), None);
         assert_eq!(Grant::revoke(&entity, dot(3), Timestamp::from_u64(3)), []);
+    }
+
+    #[test]
+    fn a_confirmation_covers_one_grant_in_one_epoch_and_undoes_no_revocation() {
+        let (epoch, time) = (TokenEpoch(Some([1; 32])), Timestamp::from_u64);
+        let created = grant(Role::Read, None).expect("the draft is valid");
+        assert!(created.is_suspended(epoch) && !created.is_suspended(TokenEpoch::default()));
+        let is_suspended = |entity: &Entity, epoch| {
+            Grant::read(created.id(), entity).map(|grant| grant.is_suspended(epoch))
+        };
+        let stored = merged(&Entity::default(), &[created.put(dot(1), time(1))]);
+        let confirmation = [created.confirm(epoch, dot(4), time(4)).expect("a cell")];
+        let confirmed = merged(&stored, &confirmation);
+        assert_eq!(is_suspended(&confirmed, epoch), Some(false));
+        let later = TokenEpoch(Some([2; 32]));
+        assert_eq!(is_suspended(&confirmed, later), Some(true));
+        let forged = grant(Role::Admin, None).expect("the draft is valid");
+        let forged = merged(&confirmed, &[forged.put(dot(2), time(2))]);
+        assert_eq!(is_suspended(&forged, epoch), Some(true));
+        let revoked = merged(&confirmed, &Grant::revoke(&stored, dot(3), time(3)));
+        assert_eq!(is_suspended(&revoked, epoch), None);
     }
 
     #[test]

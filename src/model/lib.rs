@@ -33,6 +33,7 @@ mod register;
 mod replication;
 mod schema;
 pub mod set;
+mod token_epoch;
 mod topic;
 
 pub use address::{EntityId, InvalidKey, MAX_KEY_BYTES};
@@ -45,7 +46,9 @@ pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Pa
 pub use counter::{CountKey, Counter, Direction, Tally};
 pub use expiry_index::ExpiryRow;
 pub use garbage_kind::GarbageKind;
-pub use grant::{Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed};
+pub use grant::{
+    FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed,
+};
 pub use grant_id::GrantId;
 pub use grapevine_api::WriteConcern;
 pub use grapevine_api::session::token_text::InvalidToken;
@@ -86,4 +89,5 @@ pub use replication::{
     Root,
 };
 pub use schema::{Hooks, IndexRules, Schema};
+pub use token_epoch::TokenEpoch;
 pub use topic::{InvalidTopic, Retention, Topic, TopicEntity, read_topic_key};

@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::membership::KnownMembers;
+use super::{first_token::FirstToken, membership::KnownMembers};
 
 /// How often this is checked.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
@@ -35,6 +35,8 @@ pub(super) struct CatchUp {
     pub(super) known: watch::Receiver<Arc<KnownMembers>>,
     /// True if the settings name seeds.
     pub(super) has_seeds: bool,
+    /// With this token, the node has not caught up until it has a token.
+    pub(super) first_token: Option<FirstToken>,
 }
 
 impl CatchUp {
@@ -69,6 +71,13 @@ impl CatchUp {
             return Some(format!(
                 "no replica of {unheard} partitions has responded yet"
             ));
+        }
+        if let Some(token) = &self.first_token {
+            let mut current = vec![self.driver.local().peer.clone()];
+            current.extend(up().filter_map(|it| Some(it.info.as_ref()?.peer.clone())));
+            if let Some(reason) = token.try_add(&current, uptime >= AWAITED_FOR).await {
+                return Some(reason);
+            }
         }
         if uptime >= AWAITED_FOR {
             return None;

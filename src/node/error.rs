@@ -56,6 +56,14 @@ pub enum NodeError {
          starts without)"
     )]
     PeersUnguarded,
+    /// The setting `first_token_file` cannot be used.
+    #[error("cannot use the first token in {}: {reason}", path.display())]
+    FirstToken {
+        /// The file.
+        path: PathBuf,
+        /// The cause. It does not repeat the content.
+        reason: String,
+    },
     /// The store cannot be opened.
     #[error("{0}")]
     Store(StoreError),

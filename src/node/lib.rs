@@ -10,6 +10,8 @@
 //! * `tcp_fallback` carries gossip messages that are too large for a datagram.
 //! * `leases` connects the leases with sync.
 //! * `secret_file` reads the cluster secrets again when their file changes.
+//! * `first_token` adds the first admin token from a file.
+//! * `peer_audit` logs the tokens and members that arrive from other nodes.
 //! * `view` reports the state of the cluster, `metrics` the metrics, and `census` the number of
 //!   entities.
 //! * `catching_up` tells when a node that was away is up to date.
@@ -25,12 +27,14 @@ mod checkpoints;
 mod embedded;
 mod error;
 mod expiry;
+mod first_token;
 mod group_names;
 mod handle;
 mod leases;
 mod leaving;
 mod membership;
 mod metrics;
+mod peer_audit;
 mod retention;
 mod running;
 mod secret_file;

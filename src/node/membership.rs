@@ -15,6 +15,7 @@ use grapevine_cluster::{
 };
 use grapevine_crdt::{ReplicaId, VersionVector};
 use grapevine_model::{PartitionId, Root, root_term};
+use grapevine_secret::Keyring;
 use grapevine_store::{Store, StoreError};
 use grapevine_sync::engine::EvictedStores;
 use grapevine_util::{clock::WallClock, warnings::Warnings};
@@ -61,6 +62,7 @@ pub(super) struct Membership {
     pub(super) ourselves: Member,
     pub(super) replica: ReplicaId,
     pub(super) seeds: Vec<String>,
+    pub(super) keyring: Keyring,
     pub(super) store: Store,
     pub(super) member_list: MemberList,
     pub(super) gossip: Arc<Gossip>,
@@ -148,6 +150,7 @@ impl Membership {
             known.take(read_member_list(&self.member_list).await?);
         }
         self.follow_network(&known);
+        self.ourselves.secret_fingerprints = self.keyring.fingerprints();
         self.set_addresses(&known).await;
         let known = Arc::new(known);
         self.known.send_replace(Arc::clone(&known));

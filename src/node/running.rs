@@ -22,7 +22,7 @@ use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
 use grapevine_sync::engine::EngineConfig;
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::{
-    net::UdpSocket,
+    net::{TcpListener, UdpSocket},
     sync::watch,
     task::{JoinHandle, spawn_blocking},
 };
@@ -37,16 +37,18 @@ use super::{
     census::{Census, LastCount},
     checkpoints::{self, CheckpointWorker},
     expiry::Expiry,
+    first_token::FirstToken,
     group_names::GroupNameWorker,
     leases,
     leaving::LeaveState,
     membership::{KnownMembers, Membership, read_member_list},
+    peer_audit::PeerAudit,
     retention::TopicRetention,
     secret_file::SecretFile,
     tcp_fallback::tcp_fallback,
     trimming::TrimWorker,
     view::{ExportMetrics, View},
-    worker::WorkerHandle,
+    worker::{Worker as _, WorkerHandle},
 };
 
 /// The parts that every running node has, whether it serves clients or is embedded.
@@ -66,6 +68,8 @@ pub struct NodeCore {
     /// Serves the calls of other coordinators.
     calls: JoinHandle<()>,
     checkpoints: Arc<Checkpoints>,
+    /// Logs the tokens and members that arrive, unless the audit log is off.
+    audit: Option<PeerAudit>,
     /// The background loops: they trim conflicts, apply the limits of topics, delete expired
     /// key-values, count entities, write checkpoints and update the names of groups.
     loops: Vec<WorkerHandle>,
@@ -161,6 +165,11 @@ impl NodeCore {
         }
         self.leasing.shutdown().await;
         self.driver.shutdown().await;
+        if let Some(audit) = self.audit
+            && let Err(error) = audit.round().await
+        {
+            tracing::warn!(%error, "{}", audit.failure());
+        }
         self.gossip.shutdown().await;
         self.store.close().await;
     }
@@ -174,19 +183,17 @@ impl NodeCore {
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
+        let first_token = FirstToken::open(config, &store, &clock).await?;
         let hints = open_hints(config).await?;
         let local = local_peer(config, &advertiser);
         let (tcp, udp) = addresses.sockets.unzip();
-        let listener = tcp.map(TcpTransport::new).transpose();
-        let listener = listener.map_err(|source| NodeError::Listen {
-            what: "peer",
-            address: addresses.peer_addr,
-            source,
-        })?;
-        let member = Member::new(&local, store.identity().store_id);
+        let listener = peer_listener(tcp, addresses.peer_addr)?;
+        let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
+        let mut member = Member::new(&local, store.identity().store_id);
+        member.secret_fingerprints = keyring.fingerprints();
         let member_list = MemberList::new(store.clone());
         let replica = enter(&member_list, &member).await?;
-        let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
+        let audit = PeerAudit::open(config, &store).await?;
         let driver = Driver::start(
             driver_config(config, local.clone(), keyring.clone()),
             store.clone(),
@@ -204,6 +211,7 @@ impl NodeCore {
             ourselves: member,
             replica,
             seeds: config.seeds.clone(),
+            keyring: keyring.clone(),
             store: store.clone(),
             member_list: member_list.clone(),
             gossip: Arc::clone(&gossip),
@@ -225,6 +233,7 @@ impl NodeCore {
             driver: driver.clone(),
             known,
             has_seeds: !config.seeds.is_empty(),
+            first_token,
         };
         let view = view(
             local,
@@ -250,6 +259,7 @@ impl NodeCore {
         };
         let service = Arc::new(Service::new(store.clone(), Arc::clone(&cluster), options));
         let group_names = WorkerHandle::start(GroupNameWorker::new(store.clone(), service.clone()));
+        let loops = loops.into_iter().chain([group_names]);
         let calls = tokio::spawn(Arc::clone(&service).serve_calls(membership_stopping.clone()));
         Ok(Self {
             name,
@@ -265,7 +275,10 @@ impl NodeCore {
             secrets,
             calls,
             checkpoints,
-            loops: loops.into_iter().chain([group_names]).collect(),
+            loops: loops
+                .chain(audit.clone().map(WorkerHandle::start))
+                .collect(),
+            audit,
         })
     }
 }
@@ -303,6 +316,18 @@ fn view(
         redis,
         catching_up: catch_up.start(stopping),
     }
+}
+
+fn peer_listener(
+    tcp: Option<TcpListener>,
+    address: SocketAddr,
+) -> Result<Option<TcpTransport>, NodeError> {
+    let listener = tcp.map(TcpTransport::new).transpose();
+    listener.map_err(|source| NodeError::Listen {
+        what: "peer",
+        address,
+        source,
+    })
 }
 
 /// Starts the background loops.

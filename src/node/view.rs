@@ -262,8 +262,12 @@ impl View {
     fn compose(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
         for (replica, member) in &known.member_list {
-            let entry = || silent(*replica, &member.name, &member.http, &member.peer);
-            members.entry(*replica).or_insert_with(entry);
+            let status = MemberStatus {
+                version: member.version.clone(),
+                secret_fingerprints: member.secret_fingerprints.clone(),
+                ..silent(*replica, &member.name, &member.http, &member.peer)
+            };
+            members.insert(*replica, status);
         }
         for info in reports.iter().filter_map(|report| report.info.as_ref()) {
             let entry = || silent(info.replica, &info.name, &info.http, &info.peer);
@@ -307,7 +311,10 @@ impl View {
             let LocalPeer {
                 name, http, peer, ..
             } = &*self.driver.local();
+            let listed = members.remove(&replica);
             let ourselves = MemberStatus {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                secret_fingerprints: listed.map(|it| it.secret_fingerprints).unwrap_or_default(),
                 alive: true,
                 agrees: true,
                 lag: Some(0),
@@ -331,6 +338,8 @@ fn silent(replica: ReplicaId, name: &str, http: &str, peer: &str) -> MemberStatu
         replica,
         http: http.to_owned(),
         peer: peer.to_owned(),
+        version: String::new(),
+        secret_fingerprints: Vec::new(),
         alive: false,
         agrees: false,
         lag: None,

@@ -271,6 +271,8 @@ pub(super) mod tests {
                 replica,
                 http: String::new(),
                 peer: String::new(),
+                version: String::new(),
+                secret_fingerprints: Vec::new(),
                 alive: true,
                 agrees: true,
                 lag: None,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{Fingerprint, SecretKeys, Secrets};
+use super::{Fingerprint, SecretKeys, Secrets, secrets::NONE};
 
 /// The current keys of a node. The first is used to send; `None` stands for messages without a
 /// secret. There is at least one entry. Cheap to clone; all clones change together.
@@ -40,6 +40,16 @@ impl Keyring {
     #[must_use]
     pub fn keys(&self) -> Arc<[Option<SecretKeys>]> {
         Arc::clone(&self.0.borrow())
+    }
+
+    /// Returns the fingerprints of the current secrets, in order; `none` stands for no secret.
+    #[must_use]
+    pub fn fingerprints(&self) -> Vec<String> {
+        let text = |keys: &Option<SecretKeys>| match keys {
+            Some(keys) => keys.fingerprint.to_string(),
+            None => NONE.to_owned(),
+        };
+        self.keys().iter().map(text).collect()
     }
 
     /// Returns the keys if they changed since the last call on this clone.

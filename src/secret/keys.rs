@@ -2,7 +2,8 @@
 //!
 //! The derivation is `derive_key` of BLAKE3 (section 2.3 of its specification), a KDF like HKDF.
 //! The context names the use. The key material is the secret (32 bytes), followed by the name of
-//! the cluster. All secrets have the same length, so no two pairs give the same material.
+//! the cluster. All secrets have the same length, so no two pairs give the same material. The
+//! key of files leaves the name out, because a restore learns it only from the file.
 
 use core::fmt;
 
@@ -12,6 +13,7 @@ use super::{Fingerprint, Secret};
 
 const GOSSIP_CONTEXT: &str = "grapevine 2026 gossip datagrams v1";
 const TICKET_CONTEXT: &str = "grapevine 2026 tickets v1";
+const FILE_CONTEXT: &str = "grapevine 2026 sealed files v1";
 const PEER_CONTEXT: &str = "grapevine 2026 peer connections v1";
 
 /// A key of 32 bytes. `Debug` does not show it.
@@ -29,6 +31,8 @@ pub struct SecretKeys {
     pub peer: Key,
     /// The key that signs tickets for live streams.
     pub tickets: Key,
+    /// The key from which each bundle and backup gets its own.
+    pub files: Key,
 }
 
 impl Key {
@@ -36,6 +40,25 @@ impl Key {
     #[must_use]
     pub fn bytes(&self) -> &[u8; 32] {
         &self.0
+    }
+
+    /// Derives a key that reveals nothing about this one.
+    #[must_use]
+    pub fn derive(&self, salt: &[u8]) -> Self {
+        Self(Zeroizing::new(blake3::keyed_hash(&self.0, salt).into()))
+    }
+
+    /// Returns the key as 64 hexadecimal digits.
+    #[must_use]
+    pub fn to_hex(&self) -> String {
+        blake3::Hash::from_bytes(*self.0).to_string()
+    }
+
+    /// Parses 64 hexadecimal digits.
+    #[must_use]
+    pub fn from_hex(text: &str) -> Option<Self> {
+        let bytes = blake3::Hash::from_hex(text).ok()?;
+        Some(Self(Zeroizing::new(bytes.into())))
     }
 }
 
@@ -46,6 +69,7 @@ impl SecretKeys {
             gossip: key(GOSSIP_CONTEXT, secret, cluster),
             peer: key(PEER_CONTEXT, secret, cluster),
             tickets: key(TICKET_CONTEXT, secret, cluster),
+            files: key(FILE_CONTEXT, secret, ""),
         }
     }
 }
@@ -85,6 +109,10 @@ mod tests {
         assert_eq!(
             hex(keys.peer.bytes()),
             "c4012bf15ae0a7d0e2af1cf19639e485647ec9bae47bba997cec4d898f444e9e"
+        );
+        assert_eq!(
+            keys.files.to_hex(),
+            "511691f9a876910e00e47669b894f086caba08061a0724e18662648139969724"
         );
     }
 

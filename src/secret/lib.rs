@@ -1,6 +1,6 @@
 //! The secret that the nodes of a cluster share, and the keys that are derived from it.
 //!
-//! Anyone with the secret can join the cluster: it seals gossip and the connections between peers.
+//! Anyone with the secret can join the cluster: it seals gossip, peer connections and bundles.
 //! [`Secret`] is one secret and its text form. [`Secrets`] has the one or two secrets that a node
 //! was given. [`SecretKeys`] has the keys of one secret for one cluster. [`Keyring`] has the
 //! current keys of a running node, which may change.

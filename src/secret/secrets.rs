@@ -15,7 +15,7 @@ use super::{Secret, SecretError, SecretKeys};
 pub(crate) const MAX_SECRETS: usize = 2;
 
 /// Stands for "no secret". A running cluster without a secret uses it to get its first.
-const NONE: &str = "none";
+pub(super) const NONE: &str = "none";
 
 /// The maximum size of a file with secrets.
 pub(crate) const MAX_SECRET_FILE_BYTES: u64 = 4_096;

@@ -119,6 +119,20 @@ impl Secret {
     }
 }
 
+impl Fingerprint {
+    /// Creates a fingerprint from its bytes, in the order of its digits.
+    #[must_use]
+    pub const fn from_bytes(bytes: [u8; 4]) -> Self {
+        Self(u32::from_be_bytes(bytes))
+    }
+
+    /// Returns the bytes, in the order of its digits.
+    #[must_use]
+    pub const fn to_bytes(self) -> [u8; 4] {
+        self.0.to_be_bytes()
+    }
+}
+
 /// Compares in constant time.
 impl PartialEq for Secret {
     fn eq(&self, other: &Self) -> bool {

@@ -11,6 +11,7 @@ mod request_memory;
 mod response_memory;
 mod socket;
 mod tls;
+mod validity;
 
 pub use accept::DrainTimes;
 pub use accept::{IncomingConnection, NegotiatedStream, Server, max_connections};

@@ -5,6 +5,9 @@
 //! a new certificate with the old key, while only one of them is replaced) are logged once and
 //! change nothing. Open connections keep their certificate.
 //!
+//! A certificate that has expired, or is not valid yet, does not replace a valid one. It waits
+//! until it is valid.
+//!
 //! Invariant: no message contains a private key.
 
 use std::{
@@ -17,6 +20,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use grapevine_secret::warn_if_shared;
+use grapevine_util::clock::{SystemClock, WallClock as _};
 use rustls::{
     ServerConfig,
     crypto::{CryptoProvider, ring},
@@ -31,6 +35,8 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::either::Either;
+
+use super::validity::Validity;
 
 /// How often the files are read.
 const POLL_PERIOD: Duration = Duration::from_secs(2);
@@ -73,7 +79,7 @@ pub enum TlsError {
 }
 
 /// The content of both files.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 struct Files {
     cert: Vec<u8>,
     key: Vec<u8>,
@@ -87,15 +93,23 @@ pub struct Tls {
     certificate: Arc<Certificate>,
     /// The content of the files when they were last read.
     seen: Mutex<Files>,
+    /// The certificate in the files, if it is not in use yet.
+    pending: Mutex<Option<Chain>>,
     handshake_within: Duration,
 }
 
+/// A certificate chain with its key.
+struct Chain {
+    certified: Arc<CertifiedKey>,
+    validity: Validity,
+}
+
 /// The certificate of the next connection.
-struct Certificate(ArcSwap<CertifiedKey>);
+struct Certificate(ArcSwap<Chain>);
 
 impl ResolvesServerCert for Certificate {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.load_full())
+        Some(Arc::clone(&self.0.load().certified))
     }
 }
 
@@ -111,8 +125,12 @@ impl Tls {
         let provider = Arc::new(ring::default_provider());
         let files = Files::read(cert, key)?;
         warn_if_shared(key);
-        let certified = files.certified(cert, key, &provider)?;
-        let certificate = Arc::new(Certificate(ArcSwap::from_pointee(certified)));
+        let chain = files.chain(cert, key, &provider)?;
+        if let Some(problem) = chain.validity.problem(now_s()) {
+            let certificate = cert.display();
+            tracing::warn!(%certificate, "the certificate {problem}; clients will refuse it");
+        }
+        let certificate = Arc::new(Certificate(ArcSwap::from_pointee(chain)));
         let config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(TlsError::Unusable)?
@@ -125,8 +143,16 @@ impl Tls {
             acceptor: TlsAcceptor::from(Arc::new(config)),
             certificate,
             seen: Mutex::new(files),
+            pending: Mutex::default(),
             handshake_within: HANDSHAKE_WITHIN,
         })
+    }
+
+    /// Returns the time at which the certificate in use, or one of its intermediates, expires, in
+    /// seconds since 1970-01-01T00:00:00Z.
+    #[must_use]
+    pub fn expiry_s(&self) -> u64 {
+        u64::try_from(self.certificate.0.load().validity.not_after_s).unwrap_or_default()
     }
 
     /// Does the TLS handshake, within its time limit. If the client does not speak TLS, returns the
@@ -153,7 +179,7 @@ impl Tls {
         loop {
             sleep(POLL_PERIOD).await;
             let tls = self.clone();
-            let reloaded = tokio::task::spawn_blocking(move || tls.reload());
+            let reloaded = tokio::task::spawn_blocking(move || tls.reload(now_s()));
             match reloaded.await {
                 Ok(Ok(true)) => tracing::info!(
                     certificate = %self.cert.display(),
@@ -168,30 +194,51 @@ impl Tls {
         }
     }
 
-    /// Reads the files again. Returns true if there is a new certificate. Returns an error only
+    /// Reads the files again. Returns true if a new certificate is in use. Returns an error only
     /// once for each change.
-    fn reload(&self) -> Result<bool, TlsError> {
-        let mut seen = self.seen.lock().expect(NOT_POISONED);
-        let files = match Files::read(&self.cert, &self.key) {
-            Ok(files) => files,
-            Err(error) => {
-                let gone = Files {
-                    cert: Vec::new(),
-                    key: Vec::new(),
-                };
-                let is_new = *seen != gone;
-                *seen = gone;
-                return if is_new { Err(error) } else { Ok(false) };
-            }
-        };
-        if files == *seen {
-            return Ok(false);
+    fn reload(&self, now_s: i64) -> Result<bool, TlsError> {
+        let mut pending = self.pending.lock().expect(NOT_POISONED);
+        let changed = self.read_changed().transpose();
+        let is_new = changed.is_some();
+        if let Some(chain) = changed {
+            *pending = None;
+            *pending = Some(chain?);
         }
-        *seen = files.clone();
-        let provider = self.acceptor.config().crypto_provider().clone();
-        let certified = files.certified(&self.cert, &self.key, &provider)?;
-        self.certificate.0.store(Arc::new(certified));
+        let Some(new) = pending.as_ref().map(|chain| chain.validity) else {
+            return Ok(false);
+        };
+        if let Some(problem) = new.problem(now_s) {
+            let current = self.certificate.0.load().validity;
+            let keeps = current.problem(now_s).is_none() || new.not_after_s < current.not_after_s;
+            if is_new {
+                let result = if keeps {
+                    "the previous one stays in use"
+                } else {
+                    "clients will refuse it"
+                };
+                let certificate = self.cert.display();
+                tracing::warn!(%certificate, "the new certificate {problem}; {result}");
+            }
+            if keeps {
+                return Ok(false);
+            }
+        }
+        let chain = pending.take().expect("a chain is pending");
+        self.certificate.0.store(Arc::new(chain));
         Ok(true)
+    }
+
+    /// Returns the certificate in the files, if they have changed.
+    fn read_changed(&self) -> Result<Option<Chain>, TlsError> {
+        let mut seen = self.seen.lock().expect(NOT_POISONED);
+        let files = Files::read(&self.cert, &self.key);
+        let content = files.as_ref().cloned().unwrap_or_default();
+        if content == *seen {
+            return Ok(None);
+        }
+        *seen = content;
+        let provider = self.acceptor.config().crypto_provider();
+        files?.chain(&self.cert, &self.key, provider).map(Some)
     }
 }
 
@@ -218,12 +265,7 @@ impl Files {
     }
 
     /// Returns the certificate with its key, if they belong together.
-    fn certified(
-        &self,
-        cert: &Path,
-        key: &Path,
-        provider: &CryptoProvider,
-    ) -> Result<CertifiedKey, TlsError> {
+    fn chain(&self, cert: &Path, key: &Path, provider: &CryptoProvider) -> Result<Chain, TlsError> {
         let not_pem = |path: &Path, what| TlsError::NotPem {
             path: path.to_owned(),
             what,
@@ -234,8 +276,17 @@ impl Files {
         let chain = chain.ok_or_else(|| not_pem(cert, "certificates"))?;
         let secret =
             PrivateKeyDer::from_pem_slice(&self.key).map_err(|_| not_pem(key, "a private key"))?;
-        CertifiedKey::from_der(chain, secret, provider).map_err(TlsError::Unusable)
+        let validity = Validity::from_chain(&chain).ok_or_else(|| not_pem(cert, "certificates"))?;
+        let certified = CertifiedKey::from_der(chain, secret, provider);
+        Ok(Chain {
+            certified: Arc::new(certified.map_err(TlsError::Unusable)?),
+            validity,
+        })
     }
+}
+
+fn now_s() -> i64 {
+    i64::try_from(SystemClock.unix_ms() / 1_000).unwrap_or(i64::MAX)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
@@ -249,91 +300,4 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use rcgen::{CertificateParams, KeyPair};
-    use tempfile::TempDir;
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    /// Makes a certificate and its key, in PEM.
-    fn generate_certificate() -> (String, String) {
-        let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a valid name");
-        let key = KeyPair::generate().expect("a key can be generated");
-        let cert = params
-            .self_signed(&key)
-            .expect("the certificate can be signed");
-        (cert.pem(), key.serialize_pem())
-    }
-
-    fn opened(directory: &TempDir) -> Tls {
-        let (cert, key) = generate_certificate();
-        let paths = ["cert", "key"].map(|name| directory.path().join(name));
-        fs::write(&paths[0], cert).expect("the file can be written");
-        fs::write(&paths[1], key).expect("the file can be written");
-        Tls::open(&paths[0], &paths[1]).expect("the certificate matches the key")
-    }
-
-    #[test]
-    fn an_unusable_certificate_is_reported_once_and_changes_nothing() {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let tls = opened(&directory);
-        let served = || tls.certificate.0.load_full().cert.clone();
-        let before = served();
-        assert!(matches!(tls.reload(), Ok(false)));
-        let (cert, key) = generate_certificate();
-        for broken in [cert.as_str(), "nonsense", ""] {
-            fs::write(&tls.cert, broken).expect("the file can be written");
-            tls.reload()
-                .expect_err("the certificate does not match the key");
-            assert!(
-                matches!(tls.reload(), Ok(false)),
-                "the error was reported before"
-            );
-            assert_eq!(served(), before);
-        }
-        fs::remove_file(&tls.cert).expect("the file exists");
-        tls.reload().expect_err("the file is missing");
-        assert!(
-            matches!(tls.reload(), Ok(false)),
-            "the error was reported before"
-        );
-        assert_eq!(served(), before);
-        fs::write(&tls.cert, &cert).expect("the file can be written");
-        tls.reload().expect_err("the key is still the old one");
-        fs::write(&tls.key, &key).expect("the file can be written");
-        assert!(matches!(tls.reload(), Ok(true)));
-        assert_ne!(served(), before);
-    }
-
-    #[tokio::test]
-    async fn a_client_that_starts_no_tls_handshake_is_disconnected() {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let mut tls = opened(&directory);
-        tls.handshake_within = Duration::from_millis(50);
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("the socket is bound");
-        let _silent = TcpStream::connect(address)
-            .await
-            .expect("the listener is open");
-        let (stream, _) = listener.accept().await.expect("the client has connected");
-        let refused = timeout(Duration::from_secs(30), tls.accept(stream)).await;
-        let refused = refused
-            .expect("the handshake ends in time")
-            .expect_err("the client sent nothing");
-        assert_eq!(refused.kind(), io::ErrorKind::TimedOut);
-    }
-
-    #[test]
-    fn the_debug_output_does_not_show_the_private_key() {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let tls = opened(&directory);
-        let debug = format!("{tls:?}");
-        assert!(
-            debug.contains("key") && !debug.contains("PRIVATE"),
-            "{debug}"
-        );
-    }
-}
+mod tests;

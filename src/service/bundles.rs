@@ -5,7 +5,8 @@ use std::{fs::File, io::BufReader};
 use grapevine_api::{BundleImported, BundleToken};
 use grapevine_cluster::BundleLink;
 use grapevine_model::{Cut, PartitionId, PartitionSet, Role};
-use grapevine_store::bundle::{BundleError, BundleHeader, Export, Importer};
+use grapevine_secret::Key;
+use grapevine_store::bundle::{BundleError, BundleFile, BundleHeader, Export, FileKeys, Importer};
 use tokio::{sync::SemaphorePermit, task::spawn_blocking};
 
 use super::{Caller, Service, ServiceError, audit::AuditEntry};
@@ -13,6 +14,7 @@ use super::{Caller, Service, ServiceError, audit::AuditEntry};
 /// The permission to import a bundle. Until it is dropped, other imports are refused.
 pub struct BundleImport<'a> {
     service: &'a Service,
+    file_key: Option<Key>,
     audited: AuditEntry,
     _permit: SemaphorePermit<'a>,
 }
@@ -31,7 +33,7 @@ impl Service {
         let since = since.map_err(|error| ServiceError::malformed("since", error.to_string()))?;
         let header = self.bundle_header(self.bundle_link()).await?;
         let pieces = Export::new(self.store.clone(), header, since.unwrap_or_default())?;
-        Ok(pieces.map(|piece| Ok(piece?)))
+        Ok(self.seal(pieces)?.map(|piece| Ok(piece?)))
     }
 
     /// Makes a backup: a bundle of everything that this node holds at this moment.
@@ -51,7 +53,8 @@ impl Service {
             ..self.bundle_link()
         };
         let header = self.bundle_header(link).await;
-        let pieces = header.and_then(|header| Ok(Export::backup(self.store.snapshot(), header)?));
+        let pieces =
+            header.and_then(|header| self.seal(Export::backup(self.store.snapshot(), header)?));
         audited.end(&pieces);
         Ok(pieces?.map(move |piece| {
             let _until_the_end = &permit;
@@ -68,9 +71,19 @@ impl Service {
         })
     }
 
-    /// Begins an import, before the bundle is received.
-    pub fn begin_bundle_import(&self, caller: &Caller) -> Result<BundleImport<'_>, ServiceError> {
+    /// Begins an import, before the bundle is received. `file_key` opens a file whose secret this
+    /// node does not have. Such a file brings no access tokens and members.
+    pub fn begin_bundle_import(
+        &self,
+        caller: &Caller,
+        file_key: Option<&str>,
+    ) -> Result<BundleImport<'_>, ServiceError> {
         caller.require(Role::Admin)?;
+        let file_key = file_key.map(|text| {
+            let detail = "the key of a file must be 64 hexadecimal digits";
+            Key::from_hex(text).ok_or_else(|| ServiceError::malformed("Grapevine-File-Key", detail))
+        });
+        let file_key = file_key.transpose()?;
         drop(self.begin_writing()?);
         let Ok(permit) = self.bundle_imports.try_acquire() else {
             let detail = "another bundle is being imported; try again later";
@@ -78,6 +91,7 @@ impl Service {
         };
         Ok(BundleImport {
             service: self,
+            file_key,
             audited: caller.begin(Role::Admin, "bundle import"),
             _permit: permit,
         })
@@ -86,6 +100,22 @@ impl Service {
     /// Returns the token of everything that this node holds.
     fn current_token(&self) -> String {
         self.store.snapshot().state().cut().to_text()
+    }
+
+    /// Seals a file with the secret that this node sends with.
+    fn seal(&self, export: Export) -> Result<Export, ServiceError> {
+        let keys = self.keyring.keys();
+        Ok(export.sealed_with(keys.first().and_then(Option::as_ref))?)
+    }
+
+    /// Returns the keys for files. A file needs the same secrets as a peer.
+    pub(super) fn file_keys(&self) -> FileKeys {
+        let keys = self.keyring.keys();
+        FileKeys {
+            secrets: keys.iter().flatten().cloned().collect(),
+            file_key: None,
+            needs_seal: keys.iter().all(Option::is_some),
+        }
     }
 
     fn bundle_link(&self) -> BundleLink {
@@ -121,7 +151,13 @@ impl BundleImport<'_> {
             now_unix_ms: service.clock.unix_ms(),
         };
         let link = service.bundle_link();
-        let imported = spawn_blocking(move || link.import(&import, BufReader::new(file))).await;
+        let keys = FileKeys {
+            file_key: self.file_key,
+            ..service.file_keys()
+        };
+        let importing =
+            move || link.import(&import, BundleFile::open(BufReader::new(file), &keys)?);
+        let imported = spawn_blocking(importing).await;
         let imported = imported.map_err(ServiceError::internal)?;
         let imported = imported.map_err(ServiceError::from);
         self.audited.end(&imported);
@@ -144,10 +180,13 @@ impl From<BundleError> for ServiceError {
         match error {
             BundleError::NotABundle
             | BundleError::Version(_)
+            | BundleError::SealVersion(_)
             | BundleError::CutOff
             | BundleError::Damaged(_)
             | BundleError::Impossible(_) => Self::malformed("body", detail),
             BundleError::Foreign { .. }
+            | BundleError::Unsealed
+            | BundleError::OtherSecret(_)
             | BundleError::Partial
             | BundleError::Clock { .. }
             | BundleError::Base { .. }

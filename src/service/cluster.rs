@@ -265,6 +265,8 @@ fn member(member: MemberStatus) -> Member {
         replica: member.replica.to_string(),
         http: member.http,
         peer: member.peer,
+        version: member.version,
+        secret_fingerprints: member.secret_fingerprints,
         alive: member.alive,
         agrees: member.agrees,
         lag: member.lag,

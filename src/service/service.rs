@@ -87,7 +87,7 @@ impl From<&NodeConfig> for ServiceOptions {
             checkpoints: None,
             leasing: None,
             peers: None,
-            is_open: config.is_local() || config.insecure,
+            is_open: (config.is_local() || config.insecure) && config.first_token_file.is_none(),
             audit: config.audit_log,
             region: config.default_region,
             merges_cards: config.merge_cards,
@@ -112,6 +112,8 @@ pub struct Service {
     pub(crate) checkpoints: Arc<Checkpoints>,
     pub(crate) guard: Arc<Guard>,
     pub(super) grants: Grants,
+    /// The cluster secrets, which seal bundles and backups.
+    pub(super) keyring: Keyring,
     /// Chooses the replicas of partitions, and calls them.
     pub(crate) router: Router,
     /// The default write concern, and the metrics of confirmations.
@@ -178,6 +180,10 @@ impl Service {
             });
         }
         let guard = Guard::new(store.clone(), options.is_open);
+        let keyring = options
+            .peers
+            .clone()
+            .unwrap_or_else(Keyring::without_secret);
         let (grants, guard) = match options.peers {
             Some(peers) => {
                 let grants = Grants::for_node(store.clone(), peers.clone());
@@ -196,6 +202,7 @@ impl Service {
             checkpoints,
             guard: Arc::new(guard),
             grants,
+            keyring,
             leasing: options.leasing,
             audit: options.audit,
             store,

@@ -1,14 +1,16 @@
 //! Access tokens, managed by admins.
 
-use grapevine_api::{NewToken, Ticket, TokenDraft, TokenInfo};
+use grapevine_api::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo};
 use grapevine_crdt::Timestamp;
 use grapevine_model::{Bearer, Collection, Grant, GrantDraft, GrantId, Limit, Role, rfc3339};
 
 use super::{Caller, Page, PageRequest, Service, ServiceError};
-use crate::access::{GrantError, Principal};
+use crate::access::{GrantError, Grants, Principal};
 
 /// The longest lifetime of a token, in seconds: a hundred years.
 const MAX_EXPIRES_IN_S: u64 = 3_153_600_000;
+/// The creation of a token in the audit log.
+const CREATE: &str = "tokens create";
 
 impl Service {
     /// Creates an access token.
@@ -21,7 +23,8 @@ impl Service {
         let _writing = self.begin_writing()?;
         let now_ms = self.clock.unix_ms();
         let draft = grant_draft(draft, now_ms)?;
-        audit_creation(caller, self.grants.create(draft, now_ms)).await
+        let grants = self.grants_for(caller);
+        audit_creation(caller, CREATE, grants.create(draft, now_ms)).await
     }
 
     /// Creates the first access token. It has the role `admin`, and from then on every request
@@ -29,7 +32,49 @@ impl Service {
     pub async fn create_first_token(&self, caller: &Caller) -> Result<NewToken, ServiceError> {
         caller.require(Role::Admin)?;
         let _writing = self.begin_writing()?;
-        audit_creation(caller, self.grants.create_first(self.clock.unix_ms())).await
+        audit_creation(
+            caller,
+            CREATE,
+            self.grants.create_first(self.clock.unix_ms()),
+        )
+        .await
+    }
+
+    /// Suspends all access tokens except those that `body` keeps, also tokens that arrive later.
+    /// Returns a new admin token.
+    pub async fn revoke_all_tokens(
+        &self,
+        caller: &Caller,
+        body: RevokeAllBody,
+    ) -> Result<NewToken, ServiceError> {
+        caller.require(Role::Admin)?;
+        let _writing = self.begin_writing()?;
+        let keep: Option<_> = body.keep.iter().map(|id| GrantId::parse(id)).collect();
+        let detail = "keep must be a list of token ids, such as [\"0123456789abcdef\"]";
+        let keep = keep.ok_or_else(|| ServiceError::invalid("keep", detail))?;
+        let grants = self.grants_for(caller);
+        let revoking = grants.revoke_all(keep, self.clock.unix_ms());
+        audit_creation(caller, "tokens revoke-all", revoking).await
+    }
+
+    /// Makes a suspended access token valid again.
+    pub async fn confirm_token(
+        &self,
+        caller: &Caller,
+        id: GrantId,
+    ) -> Result<TokenInfo, ServiceError> {
+        caller.require(Role::Admin)?;
+        let _writing = self.begin_writing()?;
+        let audited = caller.begin(Role::Admin, "tokens confirm");
+        let audited = audited.with_entity(&id.entity_id());
+        let confirmed = self.grants_for(caller).confirm(id).await;
+        audited.end_with(confirmed.is_ok());
+        Ok(info(&confirmed?, false))
+    }
+
+    fn grants_for(&self, caller: &Caller) -> Grants {
+        self.grants
+            .for_request(caller.grant().map(|grant| &**grant))
     }
 
     /// Lists the access tokens in the order of their ids.
@@ -40,10 +85,11 @@ impl Service {
         render: impl Fn(&TokenInfo) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         caller.require(Role::Admin)?;
-        let tokens = self.reader(caller);
+        let (tokens, epoch) = (self.reader(caller), self.grants.epoch()?);
         let tokens = tokens.list(Collection::Tokens, request, move |_, id, entity| {
             let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, entity));
-            grant.map(|grant| render(&info(&grant))).transpose()
+            let info = grant.map(|grant| info(&grant, grant.is_suspended(epoch)));
+            info.as_ref().map(&render).transpose()
         });
         tokens.await
     }
@@ -51,8 +97,8 @@ impl Service {
     /// Returns an access token.
     pub fn token(&self, caller: &Caller, id: GrantId) -> Result<TokenInfo, ServiceError> {
         caller.require(Role::Admin)?;
-        let grant = self.grants.find(id)?;
-        grant.as_ref().map(info).ok_or_else(no_token)
+        let grant = self.grants.find(id)?.ok_or_else(no_token)?;
+        Ok(info(&grant, grant.is_suspended(self.grants.epoch()?)))
     }
 
     /// Creates a ticket, with which the client opens live streams for a short time.
@@ -71,7 +117,7 @@ impl Service {
         let _writing = self.begin_writing()?;
         let audited = caller.begin(Role::Admin, "tokens revoke");
         let audited = audited.with_entity(&id.entity_id());
-        let revoked = match self.grants.revoke(id).await {
+        let revoked = match self.grants_for(caller).revoke(id).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(no_token()),
             Err(error) => Err(error.into()),
@@ -85,7 +131,7 @@ impl Caller {
     /// Returns the access token of the client. It says what the client may do.
     pub fn token(&self) -> Result<TokenInfo, ServiceError> {
         match &self.principal {
-            Principal::By(grant) => Ok(info(grant)),
+            Principal::By(grant) => Ok(info(grant, false)),
             Principal::Open | Principal::Owner => {
                 let detail = "this request has no token, and needs none";
                 Err(ServiceError::NotFound(detail.to_owned()))
@@ -96,9 +142,10 @@ impl Caller {
 
 async fn audit_creation(
     caller: &Caller,
+    operation: &'static str,
     creating: impl Future<Output = Result<(Grant, Bearer), GrantError>>,
 ) -> Result<NewToken, ServiceError> {
-    let mut audited = caller.begin(Role::Admin, "tokens create");
+    let mut audited = caller.begin(Role::Admin, operation);
     let result = creating.await.map_err(ServiceError::from);
     if let Ok((grant, _)) = &result {
         audited = audited.with_entity(&grant.id().entity_id());
@@ -106,7 +153,7 @@ async fn audit_creation(
     audited.end(&result);
     let (grant, bearer) = result?;
     Ok(NewToken {
-        info: info(&grant),
+        info: info(&grant, false),
         token: bearer.to_text(),
     })
 }
@@ -162,7 +209,7 @@ fn grant_draft(draft: TokenDraft, now_ms: u64) -> Result<GrantDraft, ServiceErro
     })
 }
 
-fn info(grant: &Grant) -> TokenInfo {
+fn info(grant: &Grant, suspended: bool) -> TokenInfo {
     let time = |ms: u64| rfc3339(Timestamp::from_unix_ms(ms));
     let limit = grant.limit();
     let allowed = |is_exact| {
@@ -178,6 +225,7 @@ fn info(grant: &Grant) -> TokenInfo {
         key: allowed(true),
         created_at: time(grant.created_ms()),
         expires_at: grant.expires_ms().map(time),
+        suspended,
     }
 }
 
@@ -188,6 +236,8 @@ impl From<GrantError> for ServiceError {
             GrantError::NotFirst | GrantError::TooMany | GrantError::PeersUnguarded => {
                 Self::conflict(None, error.to_string())
             }
+            GrantError::Unknown(_) => Self::NotFound(error.to_string()),
+            GrantError::AccessEnded(ended) => ended.into(),
             GrantError::Store(error) => error.into(),
             GrantError::NoRandomness(_) => Self::internal(error),
         }

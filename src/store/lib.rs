@@ -28,6 +28,9 @@ mod state;
 mod stats;
 mod writing;
 
+#[cfg(not(unix))]
+compile_error!("a Grapevine node needs Unix; the crate grapevine-client does not");
+
 pub use error::{StoreError, is_no_space};
 pub(crate) use files::disk::create_directory;
 pub(crate) use files::recovery::STORE_FILES;

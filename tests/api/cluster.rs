@@ -17,6 +17,8 @@ fn member(name: &str, agrees: bool) -> MemberStatus {
         replica: ReplicaId::from_bytes([7; 16]),
         http: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
+        version: "1.2.3".to_owned(),
+        secret_fingerprints: vec!["8447fcd5".to_owned()],
         alive: true,
         agrees,
         lag: (!agrees).then_some(3),
@@ -58,6 +60,7 @@ async fn the_cluster_has_the_promised_shape() {
         "peer": "127.0.0.1:2", "alive": true, "agrees": true, "lag": null, "last_heard_ms": 40,
         "clock_offset_ms": -12, "route": "direct", "via": [], "received_bytes": 0, "sent_bytes": 0,
         "missing": null, "remaining_ms": null, "stalled": false,
+        "version": "1.2.3", "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][0], alpha);
     let beta = json!({
@@ -65,6 +68,7 @@ async fn the_cluster_has_the_promised_shape() {
         "peer": "127.0.0.1:2", "alive": true, "agrees": false, "lag": 3, "last_heard_ms": null,
         "clock_offset_ms": null, "route": "relayed", "via": ["home", "port"], "received_bytes": 10,
         "sent_bytes": 20, "missing": 30, "remaining_ms": 4_000, "stalled": true,
+        "version": "1.2.3", "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][1], beta);
 }

@@ -295,6 +295,44 @@ async fn connections_without_a_handshake_do_not_keep_others_out() {
 }
 
 #[tokio::test]
+async fn the_request_that_revokes_its_own_token_gets_the_new_one_over_http2() {
+    let authority = Authority::new("ours");
+    let served = TlsNode::by(&authority).await;
+    let stream = served.connect(&authority, &[&TLS13], b"h2").await;
+    let stream = TokioIo::new(stream.expect("the node supports HTTP/2"));
+    let handshake = http2::handshake(TokioExecutor::new(), stream).await;
+    let (mut sender, connection) = handshake.expect("the node answers the handshake");
+    tokio::spawn(connection);
+    let mut token = "none".to_owned();
+    for path in ["first", "revoke-all", "revoke-all"] {
+        let request = hyper::Request::post(format!("https://localhost/v1/tokens/{path}"))
+            .header("authorization", format!("Bearer {token}"))
+            .header("content-type", "application/json")
+            .body("{}".to_owned());
+        let response = sender.send_request(request.expect("it is valid")).await;
+        let body = axum::body::Body::new(response.expect("the node answers").into_body());
+        let body = axum::body::to_bytes(body, 4_096).await;
+        let created: Value = serde_json::from_slice(&body.expect("it is complete")).expect("JSON");
+        token = created["token"].as_str().expect("a token").to_owned();
+    }
+}
+
+#[tokio::test]
+async fn the_metrics_have_the_expiry_of_the_certificate() {
+    let authority = Authority::new("ours");
+    let served = TlsNode::by(&authority).await;
+    let stream = served.connect(&authority, &[&TLS13], b"http/1.1").await;
+    let mut stream = stream.expect("the node accepts the connection");
+    let request = b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    stream.write_all(request).await.expect("the node reads");
+    let mut text = String::new();
+    let _closed = timeout(DEADLINE, stream.read_to_string(&mut text)).await;
+    let expiry = CertificateParams::default().not_after.unix_timestamp();
+    let line = format!("\ngrapevine_tls_certificate_expiry_timestamp_seconds {expiry}");
+    assert!(text.contains(&line), "{text}");
+}
+
+#[tokio::test]
 async fn plain_http_on_a_tls_port_is_told_to_use_https() {
     let authority = Authority::new("ours");
     let served = TlsNode::by(&authority).await;

@@ -39,6 +39,8 @@ async fn open(site: &Site, name: &str) -> Store {
         zone: String::new(),
         weight: 100,
         store_id: store.identity().store_id,
+        version: String::new(),
+        secret_fingerprints: Vec::new(),
     };
     let entered = MemberList::new(store.clone()).enter(&member).await;
     entered.expect("the store begins an incarnation");

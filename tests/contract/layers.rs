@@ -162,6 +162,24 @@ fn no_crate_depends_on_what_it_must_not_know() {
     assert!(dependencies("grapevine-client", "99").len() <= 100);
 }
 
+#[test]
+fn the_client_and_its_crates_use_nothing_of_unix() {
+    for root in ["src/client", "src/api", "src/util", "crdt/src"] {
+        for source in sources(Path::new(root)) {
+            let uses = [
+                "os::unix",
+                "os::fd",
+                "signal::unix",
+                "rustix",
+                "libc::",
+                "UnixStream",
+            ];
+            let found = uses.iter().find(|it| source.code.contains(*it));
+            assert_eq!(found, None, "{root}: {:?}", source.module);
+        }
+    }
+}
+
 fn sources(root: &Path) -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
     let mut files = Vec::new();

@@ -393,7 +393,9 @@ async fn every_example_in_the_api_description_works() {
                 let token = known.remove("token").expect("the token was created");
                 match operation.name() {
                     "forgetMember" => known.insert("id".to_owned(), lost.clone()),
-                    "getToken" | "revokeToken" => known.insert("id".to_owned(), token),
+                    "getToken" | "revokeToken" | "confirmToken" => {
+                        known.insert("id".to_owned(), token)
+                    }
                     "getMessage" | "deleteMessage" => known.insert("id".to_owned(), message),
                     // Each idempotency key is used for one request.
                     _ => known.insert(
@@ -416,6 +418,8 @@ async fn every_example_in_the_api_description_works() {
                 if ["importBundle", "recover"].contains(&operation.name()) {
                     let bundle = get(&client, &http, "/v1/bundle").await.bytes().await;
                     request = request.body(bundle.expect("the response is complete"));
+                } else if operation.name() == "revokeAllTokens" {
+                    request = request.json(&json!({"keep": [created["id"]]}));
                 } else if let Some((kind, bytes)) = body.clone() {
                     request = request.header(CONTENT_TYPE, kind).body(bytes);
                 }

@@ -33,6 +33,7 @@ mod secrets;
 mod torn;
 #[cfg(feature = "otlp")]
 mod traces;
+mod trust;
 mod undo;
 mod unread;
 mod write_concern;

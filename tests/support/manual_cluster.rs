@@ -124,6 +124,8 @@ impl ManualCluster {
             zone: String::new(),
             weight: 100,
             store_id: store.identity().store_id,
+            version: String::new(),
+            secret_fingerprints: Vec::new(),
         };
         let replica = MemberList::new(store.clone()).enter(&member).await;
         self.set_alive(MemberStatus {
@@ -131,6 +133,8 @@ impl ManualCluster {
             replica: replica.expect("the store writes"),
             http: member.http,
             peer: member.peer,
+            version: String::new(),
+            secret_fingerprints: Vec::new(),
             alive: true,
             agrees: true,
             lag: None,

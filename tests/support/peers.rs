@@ -43,6 +43,8 @@ impl Peer {
             zone: String::new(),
             weight: 100,
             store_id: store.identity().store_id,
+            version: String::new(),
+            secret_fingerprints: Vec::new(),
         };
         let entered = MemberList::new(store.clone()).enter(&member).await;
         entered.expect("the store begins an incarnation");

@@ -156,7 +156,8 @@
  *   null, route: "local" | "direct" | "relayed" | "bundle" | "unreachable",
  *   via: string[],
  *   received_bytes: number, sent_bytes: number, missing: number | null,
- *   remaining_ms: number | null, stalled: boolean }} Member
+ *   remaining_ms: number | null, stalled: boolean, version: string,
+ *   secret_fingerprints: string[] }} Member
  */
 /**
  * @typedef {{ replication_factor: number, moving: number, under_replicated: number,
@@ -189,7 +190,8 @@
  */
 /**
  * @typedef {{ id: string, name: string, role: string, collection: string | null, prefix: string |
- *   null, key: string | null, created_at: string, expires_at: string | null }} AccessToken
+ *   null, key: string | null, created_at: string, expires_at: string | null,
+ *   suspended: boolean }} AccessToken
  */
 
 /**

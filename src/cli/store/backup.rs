@@ -1,16 +1,17 @@
 //! `grapevine backup` and `grapevine restore`: write all data of a node to a file, and make a node
 //! from it.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{env, io, path::PathBuf, sync::Arc};
 
 use anyhow::Context as _;
 use clap::Args;
 use grapevine_cluster::make_copy;
 use grapevine_contacts::SCHEMA;
 use grapevine_model::rfc3339;
+use grapevine_secret::Secrets;
 use grapevine_store::{
     Store,
-    bundle::{RestoreSummary, restore},
+    bundle::{FileKeys, RestoreSummary, restore},
 };
 use grapevine_util::clock::SystemClock;
 use indicatif::ProgressBar;
@@ -22,12 +23,17 @@ use crate::{
     terminal::output::{Summary, printable},
 };
 
+/// The environment variable with the cluster secret.
+const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
+
 /// Write a consistent backup of all data of a node to a file
 ///
 /// The node keeps running and accepts writes. The backup is checked while it arrives, and the file
-/// appears only when it is complete. It holds all data of the node, so protect it like the data
-/// directory. `restore` makes a data directory from it; `recover` brings deleted data back into a
-/// running cluster.
+/// appears only when it is complete. `restore` makes a data directory from it; `recover` brings
+/// deleted data back into a running cluster.
+///
+/// With a cluster secret, the backup is encrypted, and you need that secret to restore it. Without
+/// one, protect the file like the data directory.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine backup --node http://home:7801 -o monday.backup")]
 pub(crate) struct Backup {
@@ -49,7 +55,14 @@ impl Backup {
             node.bundles().backup(file, progress).await
         };
         let verified = save_verified(&self.output, "backing up", written).await?;
-        self.summary.print(&contents(&verified))
+        self.summary.print(&contents(&verified))?;
+        if let Some(fingerprint) = verified.sealed_with {
+            eprintln!(
+                "grapevine: the backup is encrypted; you need the cluster secret {fingerprint} to \
+                 restore it, so keep that secret, also after you change it"
+            );
+        }
+        Ok(())
     }
 }
 
@@ -58,12 +71,11 @@ impl Backup {
 /// A node that starts with this directory is a new member with the data of the backup. It dials the
 /// members in the backup, also without seeds, takes over their deletions, and sends them its writes.
 /// With --copy it can never join them. A damaged file and a directory that is not empty are refused
-/// before anything is written.
+/// before anything is written. With a secret, so is a file that this secret has not sealed.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Examples:\n  grapevine restore monday.backup --data /var/lib/grapevine\n  \
-    grapevine restore monday.backup --data monday --copy"
-)]
+#[command(after_help = "Examples:\n  \
+    grapevine restore monday.backup --data /var/lib/grapevine --secret-file secret\n  \
+    grapevine restore monday.backup --data monday --copy")]
 pub(crate) struct Restore {
     /// Backup, or a bundle that was exported without --since
     #[arg(value_name = "FILE")]
@@ -71,6 +83,15 @@ pub(crate) struct Restore {
     /// Data directory to create; it may exist if it is empty
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
+    /// File with the cluster secret that has sealed the backup [default: the secret in the variable
+    /// `GRAPEVINE_CLUSTER_SECRET`]
+    #[arg(
+        long,
+        alias = "cluster-secret-file",
+        env = "GRAPEVINE_CLUSTER_SECRET_FILE",
+        value_name = "FILE"
+    )]
+    secret_file: Option<PathBuf>,
     /// Make a separate copy, for tests or to look at old data, instead of a member
     #[arg(long)]
     copy: bool,
@@ -79,13 +100,29 @@ pub(crate) struct Restore {
 }
 
 impl Restore {
+    fn keys(&self) -> anyhow::Result<FileKeys> {
+        let secrets = match (&self.secret_file, env::var(SECRET_VARIABLE)) {
+            (Some(path), _) => Secrets::read(path)?,
+            (None, Ok(text)) => Secrets::parse(&text).context(SECRET_VARIABLE)?,
+            (None, Err(_)) => Secrets::default(),
+        };
+        Ok(FileKeys {
+            secrets: secrets.keys(""),
+            file_key: None,
+            needs_seal: !secrets.accept_anybody(),
+        })
+    }
+
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
+        let keys = self.keys()?;
+        let is_unchecked = keys.secrets.is_empty();
         let Self {
             file,
             data,
             copy,
             summary,
+            ..
         } = self;
         let restoring = move || {
             let mut new_cluster = None;
@@ -94,7 +131,7 @@ impl Restore {
                 new_cluster = cluster.transpose().map_err(io::Error::other)?;
                 Ok(())
             };
-            let restored = restore(&file, &data, Arc::new(SystemClock), SCHEMA, finish)
+            let restored = restore(&file, &keys, &data, Arc::new(SystemClock), SCHEMA, finish)
                 .with_context(|| format!("cannot restore {}", file.display()))?;
             anyhow::Ok((restored, new_cluster))
         };
@@ -111,6 +148,11 @@ impl Restore {
             "entities": contents.entities,
         });
         summary.print(&result)?;
+        if is_unchecked {
+            eprintln!(
+                "grapevine: the backup has no seal; do not use it if its cluster had a secret"
+            );
+        }
         if copy {
             eprintln!("grapevine: this is a copy; it can never join the cluster {original}");
         } else {

@@ -28,6 +28,11 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
+    /// Returns true if the result is printed as JSON.
+    pub(crate) const fn is_json(&self) -> bool {
+        self.json
+    }
+
     /// Prints the members of the JSON object `result`, one on a line, or the whole object as JSON.
     pub(crate) fn print(&self, result: &Value) -> anyhow::Result<()> {
         let mut output = Output::new(self.json);

@@ -23,6 +23,8 @@ fn member(name: &str, store: &Store) -> Member {
         zone: String::new(),
         weight: 100,
         store_id: store.identity().store_id,
+        version: String::new(),
+        secret_fingerprints: Vec::new(),
     }
 }
 
@@ -110,6 +112,8 @@ fn two_incarnations_of_one_store_are_not_namesakes() {
         zone: String::new(),
         weight: 100,
         store_id: Uuid::from_u128(store),
+        version: String::new(),
+        secret_fingerprints: Vec::new(),
     };
     let incarnation = |number| ReplicaId::from_bytes([number; 16]);
     let members = [("ann", 1), ("ann", 1), ("bob", 2), ("bob", 3), ("cay", 4)];

@@ -37,6 +37,12 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
         help,
         request.state.draining.is_cancelled(),
     );
+    let name = "grapevine_tls_certificate_expiry_timestamp_seconds";
+    let help = "The time at which the TLS certificate in use expires";
+    match &request.state.tls {
+        Some(tls) => out.gauge(name, help, to_f64(tls.expiry_s())),
+        None => out.gauges(name, help, []),
+    }
     request.state.measure(&request.caller, &mut out).await?;
     measure_process(&mut out);
     let text = out.text().map_err(|error| Problem::internal(&error))?;

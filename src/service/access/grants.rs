@@ -1,16 +1,18 @@
 //! Creates, lists and revokes the grants in a store. A grant is what the cluster knows of an access
 //! token.
 
-use std::ops::ControlFlow;
+use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::FieldCell;
 use grapevine_model::{
-    Bearer, Collection, Grant, GrantDraft, GrantId, InvalidGrant, Role, SECRET_BYTES, closed_id,
-    closing, is_closed,
+    Bearer, Collection, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId, InvalidGrant, Role,
+    SECRET_BYTES, TokenEpoch, closed_id, closing, is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError};
 use rand::{TryRng as _, rngs::SysRng};
+
+use crate::caller::AccessEnded;
 
 /// The maximum number of grants of a cluster, expired ones included. Concurrent requests may
 /// slightly exceed it.
@@ -20,8 +22,8 @@ pub(crate) const MAX_GRANTS: usize = 10_000;
 const SECRET_HELP: &str = "make a cluster secret with `grapevine secret new --out secret`, and start every node with \
                            `--cluster-secret-file secret`";
 
-/// The name of the first token.
-const FIRST: &str = "first";
+/// The name of the admin token that replaces all others.
+const REPLACEMENT_NAME: &str = "admin";
 
 /// Why a grant was not created or revoked. No state changed, unless the store says otherwise.
 #[derive(Debug, thiserror::Error)]
@@ -42,6 +44,12 @@ pub enum GrantError {
     /// There are already `MAX_GRANTS` grants.
     #[error("there are already {MAX_GRANTS} tokens; revoke some first, such as expired ones")]
     TooMany,
+    /// A token that should stay valid does not exist.
+    #[error("there is no token with the id {0}, or it was revoked")]
+    Unknown(GrantId),
+    /// The token of the request was revoked after the request was admitted.
+    #[error("{0}")]
+    AccessEnded(#[from] AccessEnded),
     /// The operating system returned no random numbers.
     #[error("the operating system returned no random numbers: {0}")]
     NoRandomness(String),
@@ -65,13 +73,19 @@ pub struct Grants {
     store: Store,
     /// The secrets that peers must have, if a node runs on the store.
     peers: Option<Keyring>,
+    /// The grant of the request. Each write checks that it is still valid.
+    requester: Option<Grant>,
 }
 
 impl Grants {
     /// Returns the grants in `store`, on which no node runs.
     #[must_use]
     pub const fn new(store: Store) -> Self {
-        Self { store, peers: None }
+        Self {
+            store,
+            peers: None,
+            requester: None,
+        }
     }
 
     /// Returns the grants in the store of a running node, whose peers must have a secret of
@@ -81,6 +95,16 @@ impl Grants {
         Self {
             store,
             peers: Some(peers),
+            requester: None,
+        }
+    }
+
+    /// Returns the grants for a request with the grant `requester`. Without this check, a request
+    /// in progress could create a token just after all tokens were revoked.
+    pub(crate) fn for_request(&self, requester: Option<&Grant>) -> Self {
+        Self {
+            requester: requester.cloned(),
+            ..self.clone()
         }
     }
 
@@ -101,42 +125,75 @@ impl Grants {
         if self.list()?.len() >= MAX_GRANTS {
             return Err(GrantError::TooMany);
         }
-        self.write(draft, now_ms, false).await
+        let bearer = random_token()?;
+        let grant = Grant::new(&bearer, draft, now_ms)?;
+        Ok((self.add(grant, false).await?, bearer))
     }
 
     /// Creates the first token: an admin token without limits. Fails if a token was ever created,
     /// as far as this store knows.
     pub async fn create_first(&self, now_ms: u64) -> Result<(Grant, Bearer), GrantError> {
-        let draft = GrantDraft {
-            name: FIRST.to_owned(),
-            role: Role::Admin,
-            limit: None,
-            expires_ms: None,
-        };
-        self.write(draft, now_ms, true).await
+        let bearer = random_token()?;
+        Ok((self.add_first(bearer.clone(), now_ms).await?, bearer))
     }
 
-    async fn write(
+    /// Like [`Self::create_first`], with a given token.
+    pub async fn add_first(&self, bearer: Bearer, now_ms: u64) -> Result<Grant, GrantError> {
+        self.add(admin(&bearer, FIRST_TOKEN_NAME, now_ms)?, true)
+            .await
+    }
+
+    /// Begins a new epoch, in which only the grants `keep` and a new admin token are valid. Returns
+    /// that token. It is created even if there are too many tokens.
+    pub async fn revoke_all(
         &self,
-        draft: GrantDraft,
+        keep: BTreeSet<GrantId>,
         now_ms: u64,
-        must_be_first: bool,
     ) -> Result<(Grant, Bearer), GrantError> {
-        let bearer = random()?;
-        let grant = Grant::new(&bearer, draft, now_ms)?;
-        let new_grant = grant.clone();
-        let peers = self.peers.clone();
+        let (bearer, name) = (random_token()?, u128::from_be_bytes(random()?));
+        let grant = admin(&bearer, REPLACEMENT_NAME, now_ms)?;
+        let grant = self.write(move |writer, is_guarded| {
+            writer.write(&TokenEpoch::entity_id(), |edit| {
+                let cells = TokenEpoch::begin(edit.entity, name, edit.dot, edit.time);
+                Ok::<_, GrantError>((cells, ()))
+            })?;
+            for id in keep {
+                confirm(writer, id)?;
+            }
+            put(writer, grant, false, is_guarded)
+        });
+        Ok((grant.await?, bearer))
+    }
+
+    /// Makes a suspended grant valid in the current epoch, and returns it.
+    pub(crate) async fn confirm(&self, id: GrantId) -> Result<Grant, GrantError> {
+        self.write(move |writer, _| confirm(writer, id)).await
+    }
+
+    async fn add(&self, grant: Grant, must_be_first: bool) -> Result<Grant, GrantError> {
+        self.write(move |writer, is_guarded| put(writer, grant, must_be_first, is_guarded))
+            .await
+    }
+
+    /// Makes all writes of `build`, or none. Its second argument is true if peers need a secret.
+    async fn write<T, F>(&self, build: F) -> Result<T, GrantError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&mut BatchWriter<'_, '_>, bool) -> Result<T, GrantError> + Send + 'static,
+    {
+        let (peers, requester) = (self.peers.clone(), self.requester.clone());
         let write = move |writer: &mut BatchWriter<'_, '_>| {
+            if let Some(requester) = requester {
+                let id = requester.id();
+                let stored = Grant::read(id, &writer.entity(&id.entity_id())?);
+                if requester.is_suspended(epoch_in(writer)?) || stored != Some(requester) {
+                    return Err(AccessEnded.into());
+                }
+            }
             let is_guarded = peers.is_none_or(|peers| !peers.accepts(None));
-            // The mark is written first. A node that has received only the mark already requires
-            // tokens. In the other order, a node could have the token and still let everybody in.
-            writer.write(&closed_id(), |edit| close(&edit, must_be_first, is_guarded))?;
-            writer.write(&new_grant.id().entity_id(), |edit| {
-                Ok::<_, GrantError>((vec![new_grant.put(edit.dot, edit.time)], ()))
-            })
+            writer.atomically(|writer| build(writer, is_guarded))
         };
-        self.store.write_batch(write).await??;
-        Ok((grant, bearer))
+        self.store.write_batch(write).await?
     }
 
     /// Returns all grants, in the order of their ids. Blocks while it reads.
@@ -159,19 +216,26 @@ impl Grants {
         Ok(grants)
     }
 
-    /// Returns the grant `id`, or `None` if it does not exist or was revoked.
+    /// Returns the grant `id`, suspended or not; `None` if it does not exist or was revoked.
     pub(crate) fn find(&self, id: GrantId) -> Result<Option<Grant>, StoreError> {
-        find(&self.store.snapshot(), id)
+        stored(&self.store.snapshot(), id)
+    }
+
+    /// Returns the current epoch.
+    pub(crate) fn epoch(&self) -> Result<TokenEpoch, StoreError> {
+        epoch(&self.store.snapshot())
     }
 
     /// Revokes a grant. Returns false if it did not exist.
     pub(crate) async fn revoke(&self, id: GrantId) -> Result<bool, GrantError> {
-        let revoked = self.store.write(id.entity_id(), |edit| {
-            let cells = Grant::revoke(edit.entity, edit.dot, edit.time);
-            let was_there = !cells.is_empty();
-            Ok::<_, GrantError>((cells, was_there))
-        });
-        Ok(revoked.await?)
+        self.write(move |writer, _| {
+            Ok(writer.write(&id.entity_id(), |edit| {
+                let cells = Grant::revoke(edit.entity, edit.dot, edit.time);
+                let was_there = !cells.is_empty();
+                Ok::<_, GrantError>((cells, was_there))
+            })?)
+        })
+        .await
     }
 }
 
@@ -181,10 +245,66 @@ impl std::fmt::Debug for Grants {
     }
 }
 
-/// Reads the grant `id` from a snapshot.
+/// Reads the grant `id` from a snapshot, unless it is suspended.
 pub(super) fn find(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError> {
+    let Some(grant) = stored(snapshot, id)? else {
+        return Ok(None);
+    };
+    Ok((!grant.is_suspended(epoch(snapshot)?)).then_some(grant))
+}
+
+fn stored(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError> {
     let entity = snapshot.entity(&id.entity_id())?;
     Ok(entity.and_then(|entity| Grant::read(id, &entity)))
+}
+
+fn epoch(snapshot: &Snapshot) -> Result<TokenEpoch, StoreError> {
+    let entity = snapshot.entity(&TokenEpoch::entity_id())?;
+    Ok(TokenEpoch::read(&entity.unwrap_or_default()))
+}
+
+fn epoch_in(writer: &BatchWriter<'_, '_>) -> Result<TokenEpoch, StoreError> {
+    Ok(TokenEpoch::read(&writer.entity(&TokenEpoch::entity_id())?))
+}
+
+fn admin(bearer: &Bearer, name: &str, now_ms: u64) -> Result<Grant, InvalidGrant> {
+    let draft = GrantDraft {
+        name: name.to_owned(),
+        role: Role::Admin,
+        limit: None,
+        expires_ms: None,
+    };
+    Grant::new(bearer, draft, now_ms)
+}
+
+/// Stores a new grant, which is valid in the current epoch.
+fn put(
+    writer: &mut BatchWriter<'_, '_>,
+    grant: Grant,
+    must_be_first: bool,
+    is_guarded: bool,
+) -> Result<Grant, GrantError> {
+    // The mark is written first. A node that has received only the mark already requires tokens. In
+    // the other order, a node could have the token and still let everybody in.
+    writer.write(&closed_id(), |edit| close(&edit, must_be_first, is_guarded))?;
+    let epoch = epoch_in(writer)?;
+    Ok(writer.write(&grant.id().entity_id(), |edit| {
+        let mut cells = vec![grant.put(edit.dot, edit.time)];
+        // The first token comes from a file, which may be older than the epoch.
+        if !must_be_first {
+            cells.extend(grant.confirm(epoch, edit.dot, edit.time));
+        }
+        Ok::<_, GrantError>((cells, grant))
+    })?)
+}
+
+fn confirm(writer: &mut BatchWriter<'_, '_>, id: GrantId) -> Result<Grant, GrantError> {
+    let epoch = epoch_in(writer)?;
+    Ok(writer.write(&id.entity_id(), |edit| {
+        let grant = Grant::read(id, edit.entity).ok_or(GrantError::Unknown(id))?;
+        let cell = grant.confirm(epoch, edit.dot, edit.time);
+        Ok::<_, GrantError>((cell.into_iter().collect(), grant))
+    })?)
 }
 
 fn close(
@@ -204,14 +324,58 @@ fn close(
     Ok((Vec::new(), ()))
 }
 
-/// Creates a new token from random numbers of the operating system.
-fn random() -> Result<Bearer, GrantError> {
-    let (mut id, mut secret) = ([0; 8], [0; SECRET_BYTES]);
-    let filled = SysRng.try_fill_bytes(&mut id);
-    let filled = filled.and_then(|()| SysRng.try_fill_bytes(&mut secret));
+/// Creates a token from random numbers of the operating system. It has no grant yet.
+pub fn random_token() -> Result<Bearer, GrantError> {
+    let id = GrantId::from_u64(u64::from_be_bytes(random()?));
+    Ok(Bearer::new(id, random::<SECRET_BYTES>()?))
+}
+
+fn random<const N: usize>() -> Result<[u8; N], GrantError> {
+    let mut bytes = [0; N];
+    let filled = SysRng.try_fill_bytes(&mut bytes);
     filled.map_err(|error| GrantError::NoRandomness(error.to_string()))?;
-    Ok(Bearer::new(
-        GrantId::from_u64(u64::from_be_bytes(id)),
-        secret,
-    ))
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use grapevine_contacts::SCHEMA;
+    use grapevine_store::StoreOptions;
+    use grapevine_util::clock::SystemClock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_in_progress_changes_no_token_after_all_were_revoked() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let options = StoreOptions::new(directory.path(), SCHEMA);
+        let store = Store::open(options, Arc::new(SystemClock)).expect("the store opens");
+        let grants = Grants::new(store.clone());
+        let (stolen, _) = grants.create_first(0).await.expect("the first token");
+        let thief = grants.for_request(Some(&stolen));
+        let unknown = grants.revoke_all([GrantId::default()].into(), 0).await;
+        assert!(matches!(unknown, Err(GrantError::Unknown(_))));
+        thief.confirm(stolen.id()).await.expect("nothing changed");
+        let (new, _) = grants
+            .revoke_all([].into(), 0)
+            .await
+            .expect("it is written");
+        let draft = GrantDraft {
+            name: String::new(),
+            role: Role::Admin,
+            limit: None,
+            expires_ms: None,
+        };
+        for refused in [
+            thief.create(draft, 0).await.map(drop),
+            thief.confirm(stolen.id()).await.map(drop),
+            thief.revoke(new.id()).await.map(drop),
+            thief.revoke_all([].into(), 0).await.map(drop),
+        ] {
+            assert!(matches!(refused, Err(GrantError::AccessEnded(_))));
+        }
+        store.close().await;
+    }
 }

@@ -17,6 +17,6 @@ mod tickets;
 
 #[cfg(test)]
 pub(crate) use attempts::ATTEMPTS_BURST;
-pub use grants::{GrantError, Grants};
+pub use grants::{GrantError, Grants, random_token};
 pub(crate) use guard::Guard;
 pub use guard::{Principal, Refusal};

@@ -11,7 +11,7 @@ use grapevine_model::{
     Collection, EntityCells, EntityId, PartitionSet, RecoveryFilter, Retention, Role, TopicEntity,
     read_topic_key,
 };
-use grapevine_store::bundle::Selection;
+use grapevine_store::bundle::{BundleFile, Selection};
 use tokio::{
     sync::{SemaphorePermit, mpsc},
     task::spawn_blocking,
@@ -99,9 +99,12 @@ impl Recovery<'_> {
         service.read(caller, &session).await?;
         let (sender, mut chunks) = mpsc::channel(1);
         let filter = self.filter.clone();
+        let mut keys = service.file_keys();
+        keys.needs_seal &= !self.options.foreign;
         let reading = spawn_blocking(move || {
             let send = |chunk| sender.blocking_send(chunk).map_err(ServiceError::internal);
-            Selection::new(BufReader::new(file), filter)?.for_each_chunk(send)
+            let file = BundleFile::open(BufReader::new(file), &keys)?;
+            Selection::new(file, filter)?.for_each_chunk(send)
         });
         let mut report = RecoveryReport::default();
         let mut written = Writes::default();

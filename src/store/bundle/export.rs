@@ -7,11 +7,13 @@
 use std::sync::Arc;
 
 use grapevine_crdt::VersionVector;
-use grapevine_model::{Cursor, Cut, EntityId, PartitionId};
+use grapevine_model::{Cursor, Cut, EntityId, PartitionId, PartitionSet};
+use grapevine_secret::SecretKeys;
 
 use super::{
     format::{BundleError, BundleHeader, BundleWriter, Section},
     head::PartitionHead,
+    seal::{Sealer, Summary},
 };
 use crate::{DeltaBudget, Snapshot, Store, read_omitting};
 
@@ -30,6 +32,8 @@ pub struct Export {
     source: Source,
     since: Cut,
     writer: BundleWriter<Vec<u8>>,
+    sealer: Option<Box<Sealer>>,
+    listed: PartitionSet,
     remaining: Box<dyn Iterator<Item = PartitionId> + Send>,
     /// The partition that is being written.
     open: Option<OpenPartition>,
@@ -74,6 +78,27 @@ impl Export {
         Self::from_source(Source::Snapshot(snapshot), header, Cut::default())
     }
 
+    /// Seals the file with `keys`, if there are any. Call it before the first piece.
+    pub fn sealed_with(mut self, keys: Option<&SecretKeys>) -> Result<Self, BundleError> {
+        self.sealer = keys.map(Sealer::new).transpose()?.map(Box::new);
+        Ok(self)
+    }
+
+    fn seal(&mut self, piece: Vec<u8>) -> Result<Vec<u8>, BundleError> {
+        let Some(sealer) = &mut self.sealer else {
+            return Ok(piece);
+        };
+        let mut bytes = sealer.seal(&piece)?;
+        if let Some(sealer) = self.sealer.take_if(|_| self.ended) {
+            bytes.extend(sealer.finish(&Summary {
+                partitions: self.written.0,
+                entities: self.written.1,
+                listed: self.listed,
+            })?);
+        }
+        Ok(bytes)
+    }
+
     fn from_source(source: Source, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
         let partitions = source.snapshot().state().present();
         let header = BundleHeader {
@@ -85,6 +110,8 @@ impl Export {
             source,
             since,
             writer: BundleWriter::begin(Vec::new(), header)?,
+            sealer: None,
+            listed: partitions,
             remaining: Box::new(partitions.iter()),
             open: None,
             written: (0, 0),
@@ -151,10 +178,11 @@ impl Iterator for Export {
         while !self.ended && self.writer.out().len() < PIECE_BYTES {
             if let Err(error) = self.step() {
                 self.ended = true;
+                self.writer.out().clear();
                 return Some(Err(error));
             }
         }
         let piece = std::mem::take(self.writer.out());
-        (!piece.is_empty()).then_some(Ok(piece))
+        (!piece.is_empty()).then(|| self.seal(piece))
     }
 }

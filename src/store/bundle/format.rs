@@ -5,9 +5,10 @@
 //! for each partition in order, a [`Section::Partition`] and its [`Section::Page`]s.
 //! [`Section::End`] is the last. The checksum is the BLAKE3 hash of everything before it.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Seek, Write};
 
 use grapevine_model::{EntityCells, Invalid, PartitionId, PartitionSet};
+use grapevine_secret::Fingerprint;
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -15,10 +16,10 @@ use uuid::Uuid;
 use super::head::PartitionHead;
 use crate::StoreError;
 
-const MAGIC: &[u8; 8] = b"GVBUNDLE";
+pub(super) const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
 /// The version of the format. Files of other versions are refused.
-pub(crate) const BUNDLE_VERSION: u8 = 8;
+pub(crate) const BUNDLE_VERSION: u8 = 9;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.
 /// One entity must fit, because it is never split.
@@ -67,13 +68,28 @@ pub(super) enum Section {
 pub enum BundleError {
     /// The file cannot be read or written.
     #[error("cannot read or write the bundle: {0}")]
-    Io(#[from] io::Error),
+    Io(io::Error),
     /// The file does not begin like a bundle.
     #[error("this file is not a bundle")]
     NotABundle,
     /// The bundle has another version.
     #[error("this bundle has version {0}, but this program reads only version {BUNDLE_VERSION}")]
     Version(u8),
+    /// The seal has another version.
+    #[error("this file has a seal of version {0}, which this program cannot read")]
+    SealVersion(u8),
+    /// The file has no seal, but the cluster has a secret.
+    #[error(
+        "the file is not sealed with a cluster secret, so anyone could have changed it; \
+         `grapevine bundle import --foreign` takes its data without its tokens and members"
+    )]
+    Unsealed,
+    /// The file is sealed with the secret that has this fingerprint, which is not available.
+    #[error(
+        "the file is sealed with the cluster secret {0}, which is not available here; \
+         name a file with that secret with --secret-file"
+    )]
+    OtherSecret(Fingerprint),
     /// The file ends too early.
     #[error("the bundle is incomplete; copy the file again")]
     CutOff,
@@ -161,6 +177,13 @@ pub enum BundleError {
     Store(#[from] StoreError),
 }
 
+impl From<io::Error> for BundleError {
+    /// The reader of a sealed file wraps its own errors.
+    fn from(error: io::Error) -> Self {
+        error.downcast().unwrap_or_else(Self::Io)
+    }
+}
+
 /// Writes a bundle.
 pub(super) struct BundleWriter<W> {
     out: W,
@@ -168,11 +191,13 @@ pub(super) struct BundleWriter<W> {
 }
 
 impl<W: Write> BundleWriter<W> {
+    pub(super) fn new(out: W) -> Self {
+        let hasher = blake3::Hasher::new();
+        Self { out, hasher }
+    }
+
     pub(super) fn begin(out: W, header: BundleHeader) -> Result<Self, BundleError> {
-        let mut writer = Self {
-            out,
-            hasher: blake3::Hasher::new(),
-        };
+        let mut writer = Self::new(out);
         writer.put(MAGIC)?;
         writer.put(&[BUNDLE_VERSION])?;
         writer.section(&Section::Header(header))?;
@@ -180,14 +205,18 @@ impl<W: Write> BundleWriter<W> {
     }
 
     pub(super) fn section(&mut self, section: &Section) -> Result<(), BundleError> {
-        let bytes = codec::encode(section)?;
+        self.block(&codec::encode(section)?)
+    }
+
+    /// Writes a length and `bytes`.
+    pub(super) fn block(&mut self, bytes: &[u8]) -> Result<(), BundleError> {
         let length = u32::try_from(bytes.len()).ok();
         let length = length.filter(|_| bytes.len() <= MAX_SECTION_BYTES);
         let length = length.ok_or_else(|| {
             CodecError::Encode(format!("a section of {} bytes is too large", bytes.len()))
         })?;
         self.put(&length.to_be_bytes())?;
-        self.put(&bytes)
+        self.put(bytes)
     }
 
     /// Writes the checksum, which ends the bundle.
@@ -202,7 +231,7 @@ impl<W: Write> BundleWriter<W> {
         &mut self.out
     }
 
-    fn put(&mut self, bytes: &[u8]) -> Result<(), BundleError> {
+    pub(super) fn put(&mut self, bytes: &[u8]) -> Result<(), BundleError> {
         self.hasher.update(bytes);
         self.out.write_all(bytes)?;
         Ok(())
@@ -216,11 +245,13 @@ pub(super) struct BundleReader<R> {
 }
 
 impl<R: Read> BundleReader<R> {
+    pub(super) fn new(input: R) -> Self {
+        let hasher = blake3::Hasher::new();
+        Self { input, hasher }
+    }
+
     pub(super) fn begin(input: R) -> Result<(Self, BundleHeader), BundleError> {
-        let mut reader = Self {
-            input,
-            hasher: blake3::Hasher::new(),
-        };
+        let mut reader = Self::new(input);
         if reader.take(MAGIC.len())? != MAGIC {
             return Err(BundleError::NotABundle);
         }
@@ -237,18 +268,33 @@ impl<R: Read> BundleReader<R> {
     }
 
     pub(super) fn section(&mut self) -> Result<Section, BundleError> {
-        let length = self.take(4)?;
-        let length: [u8; 4] = length.try_into().expect("four bytes were taken");
-        let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
-        if length > MAX_SECTION_BYTES {
-            return Err(BundleError::Damaged("a section is too large".to_owned()));
-        }
-        let bytes = self.take(length)?;
+        let bytes = self.block(MAX_SECTION_BYTES)?;
         codec::decode(&bytes).map_err(|error| BundleError::Damaged(error.to_string()))
     }
 
+    /// Reads a length and that many bytes.
+    pub(super) fn block(&mut self, max_bytes: usize) -> Result<Vec<u8>, BundleError> {
+        let length = usize::try_from(u32::from_be_bytes(self.array()?)).unwrap_or(usize::MAX);
+        if length > max_bytes {
+            return Err(BundleError::Damaged("a section is too large".to_owned()));
+        }
+        self.take(length)
+    }
+
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], BundleError> {
+        Ok(self.take(N)?.try_into().expect("N bytes were taken"))
+    }
+
+    pub(super) fn rewind(&mut self) -> io::Result<()>
+    where
+        R: Seek,
+    {
+        self.hasher.reset();
+        self.input.rewind()
+    }
+
     /// Reads the checksum after the last section, and checks that nothing follows.
-    pub(super) fn finish(mut self) -> Result<(), BundleError> {
+    pub(super) fn finish(&mut self) -> Result<(), BundleError> {
         let expected = self.hasher.finalize();
         if self.take(CHECKSUM_BYTES)? != expected.as_bytes() {
             return Err(BundleError::Damaged("the checksum is wrong".to_owned()));
@@ -292,7 +338,7 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = "475642554e444c4508000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c75650310070707070707070707070707070707070100010178000000030301018b4fef09199907b0f12d1a308ebdc5eaa6286843878fbe260823681c1db25061";
+    const GOLDEN: &str = "475642554e444c4509000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c756503100707070707070707070707070707070701000101780000000303010110dc848e114bb7264cd9eda3e35b23f79d44875d073e369daf7b39ea7a58af2e";
 
     fn sections() -> Vec<Section> {
         let replica = ReplicaId::from_bytes([7; 16]);
@@ -386,7 +432,7 @@ mod tests {
             Err(BundleError::Version(6))
         ));
         assert!(matches!(
-            read(b"GVBUNDLE\x08\xff\xff\xff\xff"),
+            read(b"GVBUNDLE\x09\xff\xff\xff\xff"),
             Err(BundleError::Damaged(_))
         ));
     }

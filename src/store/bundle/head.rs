@@ -29,7 +29,8 @@ pub enum Plan {
     Merge,
     /// It takes over the whole state.
     Rejoin(RejoinCause),
-    /// Nothing: the file is old, and this node has all its writes.
+    /// Nothing: the file is old, and this node has all its writes. Or the file may not change this
+    /// partition.
     Skip,
     /// Nothing yet: the writer lacks deletions that were garbage-collected here. It rejoins the
     /// partition from the next bundle of this node, and sends its own edits again after that.

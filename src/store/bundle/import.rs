@@ -7,6 +7,7 @@ use std::{
 
 use grapevine_crdt::{Timestamp, VersionVector};
 use grapevine_model::{EntityCells, MAX_REJOIN_BYTES, Op, Outcome, PartitionId};
+use grapevine_secret::Fingerprint;
 use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
 
@@ -14,6 +15,7 @@ use super::{
     format::{BundleError, BundleHeader, BundleReader, Section},
     head::{PartitionHead, Plan},
     partition_import::PartitionImport,
+    seal::{SEALED_MAGIC, verify_sealed},
 };
 use crate::{Store, StoreError};
 
@@ -42,6 +44,8 @@ pub struct ImportStats {
     pub listed: Vec<PartitionId>,
     /// The partitions with data in the bundle that this node does not have.
     pub skipped: Vec<PartitionId>,
+    /// The secret that has sealed the file. Only [`verify`] sets it.
+    pub sealed_with: Option<Fingerprint>,
 }
 
 /// How this store takes the data of a bundle.
@@ -51,6 +55,8 @@ pub enum Admission {
     Merge,
     /// This store was evicted, and rejoins from the bundle.
     Rejoin,
+    /// The bundle may be forged or foreign. Its access tokens and members are left out.
+    DataOnly,
 }
 
 /// Imports bundles into a store.
@@ -112,8 +118,14 @@ impl Outline {
     }
 }
 
-/// Checks that `input` is a complete bundle, and returns what it contains.
-pub fn verify(input: impl Read) -> Result<ImportStats, BundleError> {
+/// Checks that `input` is a complete bundle, and returns what it contains. Of a sealed file, it
+/// checks only the checksum.
+pub fn verify(mut input: impl Read) -> Result<ImportStats, BundleError> {
+    let magic = BundleReader::new(&mut input).array()?;
+    let input = magic[..].chain(input);
+    if &magic == SEALED_MAGIC {
+        return verify_sealed(input);
+    }
     let (_, imported) = walk(input, &mut |_| Ok(()))?;
     Ok(imported)
 }
@@ -164,7 +176,7 @@ impl Importer {
         }
         let mut missing: u64 = 0;
         for head in &outline.heads {
-            match self.plan(head, is_returning, &outline.omissions) {
+            match self.plan(head, admission, &outline.omissions) {
                 Err(BundleError::Base { missing: more }) => missing = missing.saturating_add(more),
                 plan => drop(plan?),
             }
@@ -178,7 +190,7 @@ impl Importer {
                 if admit(&header)? != admission {
                     return Err(BundleError::ReaderEvicted);
                 }
-                let plan = self.plan(&head, is_returning, &outline.omissions)?;
+                let plan = self.plan(&head, admission, &outline.omissions)?;
                 imported.deferred += u64::from(plan == Plan::Defer);
                 imported
                     .skipped
@@ -214,9 +226,13 @@ impl Importer {
     fn plan(
         &self,
         head: &PartitionHead,
-        is_returning: bool,
+        admission: Admission,
         omissions: &BTreeSet<PartitionId>,
     ) -> Result<Plan, BundleError> {
+        let guarded = [PartitionId::tokens(), PartitionId::member_list()];
+        if admission == Admission::DataOnly && guarded.contains(&head.partition) {
+            return Ok(Plan::Skip);
+        }
         let ahead_ms = head.clock.unix_ms().saturating_sub(self.now_unix_ms);
         if ahead_ms > MAX_CLOCK_AHEAD_MS {
             return Err(BundleError::Clock { ahead_ms });
@@ -230,7 +246,7 @@ impl Importer {
         if missing > 0 {
             return Err(BundleError::Base { missing });
         }
-        match head.plan(ours, is_returning)? {
+        match head.plan(ours, admission == Admission::Rejoin)? {
             Plan::Rejoin(_) if omissions.contains(&partition) => {
                 Err(BundleError::Omission { partition })
             }

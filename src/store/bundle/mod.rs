@@ -4,7 +4,8 @@
 //! vector that the importing node needs, the vector that it reaches, and the GC frontier. `format`
 //! is the file format, `export` writes a bundle from snapshots, and `import` reads one into a
 //! store. A backup is a bundle of everything, at one moment; `restore` makes a store from it, and
-//! `selection` reads it for a recovery.
+//! `selection` reads it for a recovery. With a cluster secret, `seal` encrypts and authenticates
+//! the file.
 //!
 //! Invariants: a file is refused as a whole, before anything is applied, if it is damaged,
 //! incomplete or from another cluster, if it needs writes that are missing here, or if the
@@ -20,6 +21,7 @@ mod head;
 mod import;
 mod partition_import;
 mod restore;
+mod seal;
 mod selection;
 #[cfg(test)]
 mod tests;
@@ -31,4 +33,5 @@ pub(crate) use import::verify_backup;
 pub use import::{Admission, ImportStats, Importer, verify};
 pub use partition_import::PartitionImport;
 pub use restore::{RestoreError, RestoreSummary, restore};
+pub use seal::{BundleFile, FileKeys, Seal};
 pub use selection::{Selection, encode_chunk};

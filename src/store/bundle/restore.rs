@@ -24,7 +24,10 @@ use grapevine_model::{Claim, Op, PartitionSet, Schema, Transition};
 use grapevine_util::clock::WallClock;
 use tokio::runtime::Handle;
 
-use super::{Admission, BundleError, BundleHeader, ImportStats, Importer, verify_backup};
+use super::{
+    Admission, BundleError, BundleFile, BundleHeader, FileKeys, ImportStats, Importer,
+    verify_backup,
+};
 use crate::{STORE_FILES, Store, StoreError, StoreOptions, create_directory};
 
 /// The directory in which the store is made before its files are moved to their place.
@@ -70,16 +73,13 @@ pub enum RestoreError {
 /// `finish` can change the store before its files get their final names.
 pub fn restore(
     file: &Path,
+    keys: &FileKeys,
     directory: &Path,
     clock: Arc<dyn WallClock>,
     schema: &'static Schema,
     finish: impl FnOnce(&Store) -> io::Result<()>,
 ) -> Result<RestoreSummary, RestoreError> {
-    let open = || {
-        File::open(file)
-            .map(BufReader::new)
-            .map_err(BundleError::Io)
-    };
+    let open = || BundleFile::open(BufReader::new(File::open(file)?), keys);
     let (header, contents) = verify_backup(open()?)?;
     let failed = |source| RestoreError::Directory {
         directory: directory.to_owned(),
@@ -135,7 +135,7 @@ fn prepare(directory: &Path) -> Result<bool, RestoreError> {
 /// Makes the store.
 fn create_store(
     partial: &Path,
-    input: BufReader<File>,
+    input: BundleFile<BufReader<File>>,
     header: &BundleHeader,
     clock: Arc<dyn WallClock>,
     schema: &'static Schema,
@@ -246,7 +246,10 @@ mod tests {
 
     async fn restored(file: &Path, directory: &Path) -> Result<RestoreSummary, RestoreError> {
         let (file, directory) = (file.to_owned(), directory.to_owned());
-        let restore = move || restore(&file, &directory, Arc::new(SystemClock), SCHEMA, |_| Ok(()));
+        let restore = move || {
+            let (keys, clock) = (FileKeys::default(), Arc::new(SystemClock));
+            restore(&file, &keys, &directory, clock, SCHEMA, |_| Ok(()))
+        };
         spawn_blocking(restore)
             .await
             .expect("the task does not panic")

@@ -70,7 +70,7 @@ impl<R: Read + Seek> Selection<R> {
         mut visit: impl FnMut(Vec<EntityCells>) -> Result<(), E>,
     ) -> Result<(), E> {
         for current in (0..RecoveryFilter::PASSES).filter(|pass| self.counts[*pass] > 0) {
-            self.input.rewind().map_err(BundleError::Io)?;
+            self.input.rewind().map_err(BundleError::from)?;
             let (mut chunk, mut bytes, mut failure) = (Vec::new(), 0, None);
             let read = each_entity(&mut self.input, &self.filter, &mut |pass, mut entity| {
                 if pass == current && set_with_lifetimes(&entity).is_none() {

@@ -15,7 +15,9 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 16] = [
+const ADMIN: [&str; 18] = [
+    "confirmToken",
+    "revokeAllTokens",
     "listHints",
     "dropHint",
     "backUp",

@@ -85,6 +85,8 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
             replica: replica(2),
             http: String::new(),
             peer: String::new(),
+            version: String::new(),
+            secret_fingerprints: Vec::new(),
             alive: false,
             agrees: false,
             lag: None,

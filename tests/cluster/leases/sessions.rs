@@ -69,6 +69,8 @@ fn count_as_alive(node: &Site, member: &Site) {
         replica: member.peer.store.replica().expect("it has written"),
         http: String::new(),
         peer: String::new(),
+        version: String::new(),
+        secret_fingerprints: Vec::new(),
         alive: true,
         agrees: false,
         lag: None,

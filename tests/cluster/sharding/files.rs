@@ -7,7 +7,7 @@ use grapevine_config::NodeConfig;
 use grapevine_contacts::SCHEMA;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_node::Node;
-use grapevine_store::bundle::{restore, verify};
+use grapevine_store::bundle::{FileKeys, restore, verify};
 use grapevine_util::clock::SystemClock;
 use reqwest::Method;
 use serde_json::json;
@@ -91,7 +91,16 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
     for (name, (backup, partitions)) in ["new0", "new1"].into_iter().zip(backups) {
         let (file, data) = (site.data("backup"), site.data(name));
         fs::write(&file, backup).expect("the file is written");
-        let restoring = move || restore(&file, &data, Arc::new(SystemClock), SCHEMA, |_| Ok(()));
+        let keys = FileKeys {
+            secrets: secrets().keys(""),
+            file_key: None,
+            needs_seal: true,
+        };
+        let restoring = move || {
+            restore(&file, &keys, &data, Arc::new(SystemClock), SCHEMA, |_| {
+                Ok(())
+            })
+        };
         let restored = spawn_blocking(restoring).await.expect("it does not panic");
         restored.expect("the backup is restored");
         let config = NodeConfig {

@@ -1,11 +1,12 @@
 //! Runs the commands of the page "Undo a mistake".
 
 use std::{
-    env,
+    env, fs,
     path::Path,
     process::{Child, Command, Stdio},
 };
 
+use grapevine_secret::Secret;
 use serde_json::Value;
 
 use crate::support::{
@@ -50,7 +51,13 @@ fn shell(script: &str, directory: &Path, node: &str) -> Command {
 #[test]
 fn the_commands_of_the_page_print_what_it_says() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = NodeProcess::start(Start::new("ann", directory.path(), &[]));
+    // The node has its secret where `grapevine dev` has it.
+    let secret = directory.path().join("grapevine-data/secret");
+    fs::create_dir(directory.path().join("grapevine-data")).expect("the directory is new");
+    fs::write(&secret, &*Secret::random().reveal()).expect("the file can be written");
+    let mut start = Start::new("ann", directory.path(), &[]);
+    start.more = vec!["--cluster-secret-file".into(), secret.into()];
+    let node = NodeProcess::start(start);
     let (mut copy, mut copy_http) = (None, String::new());
     let (mut output, mut checked) = (String::new(), 0);
     for block in PAGE.split("```").skip(1).step_by(2) {

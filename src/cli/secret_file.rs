@@ -1,0 +1,44 @@
+//! The flag for the cluster secret that has sealed a bundle or a backup.
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context as _;
+use clap::Args;
+use grapevine_secret::{Key, Secrets};
+use grapevine_store::bundle::Seal;
+
+/// The flag of the commands that send a file to a running node.
+#[derive(Debug, Args)]
+pub(super) struct SecretFile {
+    /// File with the cluster secret that has sealed the file, if the node does not have that secret
+    #[arg(long, alias = "cluster-secret-file", value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+}
+
+/// The way to open a file.
+pub(super) enum FileAccess {
+    /// The file has no seal.
+    Unsealed,
+    /// The secret of the flag has sealed the file. This is the key of the file.
+    Key(Key),
+    /// Only the node may have the secret.
+    ByNode,
+}
+
+impl SecretFile {
+    /// Reads the seal of `file`.
+    pub(super) fn access(&self, file: &Path) -> anyhow::Result<FileAccess> {
+        let secrets = self.secret_file.as_deref().map(Secrets::read);
+        let secrets = secrets.transpose()?.unwrap_or_default();
+        let cannot_read = || format!("cannot read {}", file.display());
+        let mut input = File::open(file).with_context(cannot_read)?;
+        let Some(seal) = Seal::read(&mut input).with_context(cannot_read)? else {
+            return Ok(FileAccess::Unsealed);
+        };
+        let key = seal.key(&secrets.keys(""));
+        Ok(key.map_or(FileAccess::ByNode, FileAccess::Key))
+    }
+}

@@ -1,0 +1,205 @@
+//! Writes the access tokens and members that arrive from other nodes to the audit log.
+//!
+//! Each round compares their two partitions with the round before. So it does not matter whether a
+//! change came by a push, a pull, a rejoin or a bundle.
+//!
+//! Invariant: an entry has neither a token nor its hash.
+
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use grapevine_cluster::Member;
+use grapevine_config::{AuditLog, NodeConfig};
+use grapevine_crdt::{Entity, ReplicaId};
+use grapevine_model::{Collection, EntityId, Grant, GrantId, PartitionId, TokenEpoch};
+use grapevine_store::{Listing, PartitionState, Snapshot, Store, StoreError};
+use uuid::Uuid;
+
+use super::worker::{Worker, blocking};
+
+const PERIOD: Duration = Duration::from_millis(200);
+
+/// The worker. All clones share their state.
+#[derive(Clone)]
+pub(super) struct PeerAudit {
+    store: Store,
+    /// The tokens and the members in the last round.
+    last: Arc<Mutex<[Inventory; 2]>>,
+}
+
+/// The entries of one collection.
+struct Inventory {
+    collection: Collection,
+    partition: PartitionId,
+    state: Arc<PartitionState>,
+    entries: BTreeMap<String, Entry>,
+}
+
+/// A token, a member, or the epoch of the tokens.
+#[derive(PartialEq, Eq)]
+struct Entry {
+    /// A description; `None` if it was revoked or removed.
+    detail: Option<String>,
+    /// The replica and the rank of the latest cell.
+    writer: ReplicaId,
+    rank: u64,
+}
+
+impl PeerAudit {
+    /// Reads the current tokens and members. Call it before sync starts. Returns `None` if the
+    /// audit log is off.
+    pub(super) async fn open(
+        config: &NodeConfig,
+        store: &Store,
+    ) -> Result<Option<Self>, StoreError> {
+        if config.audit_log == AuditLog::Off {
+            return Ok(None);
+        }
+        let snapshot = store.snapshot();
+        let last = blocking(move || {
+            Ok([
+                Inventory::read(&snapshot, Collection::Tokens, PartitionId::tokens())?,
+                Inventory::read(&snapshot, Collection::Members, PartitionId::member_list())?,
+            ])
+        });
+        Ok(Some(Self {
+            store: store.clone(),
+            last: Arc::new(Mutex::new(last.await?)),
+        }))
+    }
+
+    fn compare(&self) -> Result<(), StoreError> {
+        let mut inventories = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let snapshot = self.store.snapshot();
+        for last in inventories.iter_mut().filter(|it| it.is_stale(&snapshot)) {
+            let current = Inventory::read(&snapshot, last.collection, last.partition)?;
+            current.log_changes(last, self.store.replica());
+            *last = current;
+        }
+        Ok(())
+    }
+}
+
+impl Worker for PeerAudit {
+    fn period(&self) -> Duration {
+        PERIOD
+    }
+
+    fn failure(&self) -> &'static str {
+        "cannot audit the tokens and members from other nodes"
+    }
+
+    async fn round(&self) -> Result<(), StoreError> {
+        let is_unchanged = self.last.try_lock().is_ok_and(|last| {
+            let snapshot = self.store.snapshot();
+            !last.iter().any(|it| it.is_stale(&snapshot))
+        });
+        if is_unchanged {
+            return Ok(());
+        }
+        let audit = self.clone();
+        blocking(move || audit.compare()).await
+    }
+}
+
+impl Inventory {
+    fn read(
+        snapshot: &Snapshot,
+        collection: Collection,
+        partition: PartitionId,
+    ) -> Result<Self, StoreError> {
+        let listing = Listing {
+            collection,
+            prefix: "",
+            after: None,
+        };
+        let mut entries = BTreeMap::new();
+        snapshot.list(&listing, &mut |id, entity| {
+            entries.extend(entry(&id, &entity).map(|entry| (id.key().to_owned(), entry)));
+            ControlFlow::Continue(())
+        })?;
+        Ok(Self {
+            collection,
+            partition,
+            state: snapshot.state().partition(partition).clone(),
+            entries,
+        })
+    }
+
+    fn is_stale(&self, snapshot: &Snapshot) -> bool {
+        let stamp = |state: &PartitionState| (state.vector_hash, state.digest, state.steps);
+        stamp(snapshot.state().partition(self.partition)) != stamp(&self.state)
+    }
+
+    fn log_changes(&self, last: &Self, own: Option<ReplicaId>) {
+        let (before, now) = (&last.state.vector, &self.state.vector);
+        let own_writes = own.map_or(0, |own| {
+            let [before, now] = [before, now].map(|vector| vector.get(own).get());
+            now.saturating_sub(before)
+        });
+        // A rejoin rewrites the cells of a peer under our own replica id.
+        let has_remote_writes = before.lag_behind(now) > own_writes;
+        for (key, entry) in &self.entries {
+            let previous = last.entries.get(key);
+            if previous == Some(entry) || (Some(entry.writer) == own && !has_remote_writes) {
+                continue;
+            }
+            let change = match (previous.map(|it| &it.detail), &entry.detail) {
+                (Some(None), None) => continue,
+                (_, None) => "removed",
+                (Some(Some(_)), Some(_)) => "changed",
+                (Some(None) | None, Some(_)) => "added",
+            };
+            let detail = entry.detail.as_deref();
+            let detail = detail.or_else(|| previous?.detail.as_deref());
+            self.log(key, change, detail, Some(entry.writer));
+        }
+        // A rejoin drops what the cluster has garbage-collected, and leaves no tombstone.
+        for (key, entry) in &last.entries {
+            if entry.detail.is_some() && !self.entries.contains_key(key) {
+                self.log(key, "removed", entry.detail.as_deref(), None);
+            }
+        }
+    }
+
+    fn log(&self, key: &str, change: &str, detail: Option<&str>, writer: Option<ReplicaId>) {
+        tracing::info!(
+            target: "audit",
+            operation = "sync",
+            collection = self.collection.name(),
+            key,
+            detail,
+            writer = writer.map(tracing::field::display),
+            outcome = change,
+            "{change}",
+        );
+    }
+}
+
+/// Returns `None` for the other records of the two collections, such as the layout.
+fn entry(id: &EntityId, entity: &Entity) -> Option<Entry> {
+    let detail = if id.collection() == Collection::Members {
+        Uuid::parse_str(id.key()).ok()?;
+        Member::read(entity).map(|member| {
+            let Member { name, peer, .. } = &member;
+            let secrets = member.secret_fingerprints.join(",");
+            format!("name {name:?}, peer {peer:?}, secrets {secrets:?}")
+        })
+    } else if *id == TokenEpoch::entity_id() {
+        Some("all tokens were revoked, except those that an admin confirms".to_owned())
+    } else {
+        let grant = Grant::read(GrantId::parse(id.key())?, entity);
+        grant.map(|grant| format!("name {:?}, role {}", grant.name(), grant.role()))
+    };
+    let cells = entity.cells().map(|(_, cell)| cell);
+    let latest = cells.max_by_key(|cell| (cell.rank, cell.dot))?;
+    Some(Entry {
+        detail,
+        writer: latest.dot.replica,
+        rank: latest.rank.get(),
+    })
+}

@@ -1,0 +1,135 @@
+//! Runs the steps of "Lock out a stolen machine" in `docs/security.md`.
+
+use std::{env, path::Path, process::Command};
+
+use serde_json::json;
+
+use super::{Operator, until_logged};
+use crate::support::{
+    process::{NodeProcess, Start},
+    program::{run, stdout_of},
+    wait::{DEADLINE, until},
+};
+
+const PAGE: &str = include_str!("../../../docs/security.md");
+const AUDIT: &str = r#""target":"audit""#;
+
+/// Runs the commands of the runbook on `node`.
+fn run_commands(operator: &Operator, node: &NodeProcess) {
+    let section = PAGE.split("## Lock out a stolen machine").nth(1);
+    let block = section.and_then(|section| section.split("```").nth(1));
+    let script = block.and_then(|block| block.strip_prefix("sh\n"));
+    let script = script.expect("the section has commands");
+    let script = script.replace("0123456789abcdef", &operator.token_id("till.token"));
+    let programs = Path::new(env!("CARGO_BIN_EXE_grapevine")).with_file_name("");
+    let path = env::var("PATH").unwrap_or_default();
+    let mut command = Command::new("sh");
+    command.args(["-ec", &script]).env_clear();
+    command.env("PATH", format!("{}:{path}", programs.display()));
+    command.env("GRAPEVINE_NODE", node.url());
+    command.env("GRAPEVINE_TOKEN_FILE", "admin.token");
+    stdout_of(&run(command.current_dir(operator.directory())));
+}
+
+/// Changes the secret in three steps, and waits for each as the runbook says.
+async fn change_secret(operator: &Operator, nodes: [&NodeProcess; 2]) {
+    for secrets in [&["old", "new"][..], &["new", "old"], &["new"]] {
+        let expected: Vec<_> = secrets.iter().map(|it| operator.fingerprint(it)).collect();
+        for node in nodes {
+            operator.give_secrets(node.name(), secrets);
+        }
+        until("the fingerprints of both nodes", async || {
+            let members = operator.members(nodes[0], "admin.token");
+            let done = members.iter().filter(|member| {
+                member["secret_fingerprints"] == json!(expected)
+                    && member["version"] == env!("CARGO_PKG_VERSION")
+            });
+            (done.count() == 2).then_some(()).ok_or(members)
+        })
+        .await;
+    }
+    until("the end of the laptop's links", async || {
+        let members = operator.members(nodes[0], "admin.token");
+        let alive = members.iter().filter(|member| member["alive"] == true);
+        let names: Vec<_> = alive.map(|member| &member["name"]).collect();
+        (names == ["home", "office"])
+            .then_some(())
+            .ok_or(members.clone())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_runbook_locks_out_the_thief_and_tokens_that_arrive_later() {
+    let operator = Operator::new(&["old", "new"]);
+    stdout_of(&operator.run("token bootstrap --data home --out admin.token"));
+    let home = operator.start("home", &["old"], &[]);
+    let [office, ship, laptop] =
+        ["office", "ship", "laptop"].map(|name| operator.start(name, &["old"], &[home.seed()]));
+    operator.text(
+        &home,
+        "admin.token",
+        "token new --role write --out till.token",
+    );
+    operator.text(&home, "admin.token", "cluster wait --members 4");
+
+    // The thief makes a token offline, and every node logs its arrival.
+    let laptop = laptop.terminate();
+    stdout_of(&operator.run("token new --role admin --data laptop --out thief.token"));
+    let laptop = NodeProcess::start(Start {
+        seeds: vec![home.seed()],
+        ..laptop.alone()
+    });
+    let id = operator.token_id("thief.token");
+    for node in [&home, &office, &ship] {
+        until_logged(node, &[AUDIT, "added", &id, "role admin"]).await;
+        until_logged(node, &[AUDIT, "added", "members", "laptop"]).await;
+    }
+    // Another token of the thief is only on a member that is away.
+    let ship = ship.terminate();
+    stdout_of(&operator.run("token new --role admin --data ship --out late.token"));
+
+    change_secret(&operator, [&home, &office]).await;
+    assert!(operator.is_accepted(&office, "thief.token").await);
+    let client = reqwest::Client::builder().no_proxy().build();
+    let watch = client.expect("a client").get(home.url() + "/v1/watch");
+    let watch = watch.bearer_auth(operator.read("thief.token").trim());
+    let watch = watch.send().await.expect("the stream begins");
+    assert_eq!(watch.status(), 200);
+    run_commands(&operator, &home);
+    operator.text(&home, "till.token", "kv put afterwards private");
+    let rest = tokio::time::timeout(DEADLINE, watch.text()).await;
+    assert!(
+        !rest
+            .expect("the stream ends")
+            .unwrap_or_default()
+            .contains("afterwards")
+    );
+
+    operator.give_secrets("ship", &["new"]);
+    let ship = NodeProcess::start(Start {
+        seeds: vec![home.seed()],
+        ..ship.alone()
+    });
+    operator.text(&home, "new-admin.token", "cluster wait --members 3 --live");
+    let id = operator.token_id("late.token");
+    until_logged(&home, &[AUDIT, "added", &id]).await;
+    let listed = operator.text(&home, "new-admin.token", "token list");
+    assert!(
+        listed
+            .lines()
+            .any(|it| it.contains(&id) && it.contains("suspended"))
+    );
+    for node in [&home, &office, &ship] {
+        for token in ["new-admin.token", "till.token"] {
+            operator.until_accepted(node, token, true).await;
+        }
+        for token in ["admin.token", "thief.token", "late.token"] {
+            assert!(!operator.is_accepted(node, token).await, "{token}");
+        }
+    }
+    let members = operator.members(&home, "new-admin.token");
+    assert!(members.iter().all(|member| member["name"] != "laptop"));
+    let stolen = operator.run_on(&laptop, "thief.token", "kv get afterwards");
+    assert!(!stolen.status.success());
+}
