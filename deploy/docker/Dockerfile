@@ -15,7 +15,7 @@ COPY benches benches
 COPY examples examples
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target \
-    cargo build --release --locked --bin grapevine \
+    cargo build --release --locked --features otlp --bin grapevine \
     && strip -o /grapevine target/release/grapevine
 
 FROM debian:bookworm-slim
@@ -34,8 +34,9 @@ ENV GRAPEVINE_DATA=/data \
     GRAPEVINE_HTTP=0.0.0.0:7801 \
     GRAPEVINE_PEER=0.0.0.0:7901 \
     GRAPEVINE_LOG_FORMAT=json
+# The check takes the address from GRAPEVINE_HTTP, and works with and without TLS.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=5s --retries=3 \
-    CMD ["grapevine", "ping", "--node", "http://127.0.0.1:7801"]
+    CMD ["grapevine", "health"]
 # After SIGTERM, the node stops being ready, finishes running requests, sends its writes to peers, and closes its files.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["grapevine"]

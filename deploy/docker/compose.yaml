@@ -1,10 +1,17 @@
-# Three nodes behind nginx, with Prometheus and Grafana.
+# Three nodes behind nginx, with Prometheus and Grafana. Run these commands in this directory:
 #
-#     docker build -f deploy/docker/Dockerfile -t grapevine .
-#     docker run --rm grapevine secret new > deploy/docker/cluster_secret     # user 10001 must be able to read it
-#     docker compose -f deploy/docker/compose.yaml run --rm --no-deps -T one token bootstrap --data /data > admin.token
-#     GRAPEVINE_TOKEN_FILE=admin.token grapevine token new --role read --out deploy/prometheus/token   # after the nodes have started
-#     docker compose -f deploy/docker/compose.yaml up --detach
+#     docker compose build one
+#     mkdir -m 700 secrets && mkdir -m 755 secrets/nodes secrets/prometheus
+#     docker run --rm grapevine secret new > secrets/nodes/cluster_secret
+#     docker run --rm grapevine token generate > secrets/nodes/admin.token
+#     chmod 644 secrets/nodes/*
+#     docker compose up --detach --wait
+#     until docker compose exec -T one grapevine cluster wait --token-file /secrets/admin.token; do sleep 1; done
+#     docker compose exec -T one grapevine token new --role read --token-file /secrets/admin.token > secrets/prometheus/token
+#     chmod 644 secrets/prometheus/token
+#
+# The containers run as other users, so all may read the files. The mode of `secrets` protects them on the host. Directories are
+# mounted, because a mounted file would not show a new secret.
 #
 # The API is on http://localhost:8080, and Grafana is on http://localhost:3000. No other ports are published.
 
@@ -21,26 +28,26 @@ x-node: &node
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   stop_grace_period: 40s
-  secrets: [cluster_secret]
   networks: [inside]
 
 x-environment: &environment
-  GRAPEVINE_CLUSTER_SECRET_FILE: /run/secrets/cluster_secret
+  GRAPEVINE_CLUSTER_SECRET_FILE: /secrets/cluster_secret
+  GRAPEVINE_FIRST_TOKEN_FILE: /secrets/admin.token
   GRAPEVINE_SEEDS: one:7901,two:7901,three:7901
 
 services:
   one:
     <<: *node
     environment: { <<: *environment, GRAPEVINE_NAME: one }
-    volumes: ["one:/data"]
+    volumes: ["one:/data", "./secrets/nodes:/secrets:ro"]
   two:
     <<: *node
     environment: { <<: *environment, GRAPEVINE_NAME: two }
-    volumes: ["two:/data"]
+    volumes: ["two:/data", "./secrets/nodes:/secrets:ro"]
   three:
     <<: *node
     environment: { <<: *environment, GRAPEVINE_NAME: three }
-    volumes: ["three:/data"]
+    volumes: ["three:/data", "./secrets/nodes:/secrets:ro"]
 
   nginx:
     image: nginx:1-alpine
@@ -55,6 +62,7 @@ services:
     restart: unless-stopped
     volumes:
       - ../prometheus:/etc/prometheus:ro
+      - ./secrets/prometheus:/secrets:ro
       - prometheus:/prometheus
     networks: [inside]
 
@@ -78,7 +86,3 @@ volumes:
   three:
   prometheus:
   grafana:
-
-secrets:
-  cluster_secret:
-    file: ./cluster_secret

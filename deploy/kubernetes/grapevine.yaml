@@ -1,8 +1,12 @@
 # Three nodes, each with its own volume. The pods find each other through the headless service: its DNS name has the addresses of
 # all pods, also of those that are not ready.
 #
-#     kubectl create secret generic grapevine --from-literal=cluster-secret="$(grapevine secret new)"
+#     grapevine secret new --out cluster-secret
+#     grapevine token generate --out admin.token
+#     kubectl create secret generic grapevine --from-file=cluster-secret --from-file=admin.token
 #     kubectl apply -f deploy/kubernetes/grapevine.yaml
+#
+# Keep both files. Clients log in with the token, and a restore needs the secret.
 apiVersion: v1
 kind: Service
 metadata:
@@ -80,10 +84,14 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - {name: GRAPEVINE_ADVERTISE_HTTP, value: "$(POD_IP):7801"}
-            - {name: GRAPEVINE_ADVERTISE_PEER, value: "$(POD_IP):7901"}
+            # Both addresses work with IPv4 and with IPv6.
+            - {name: GRAPEVINE_HTTP, value: "[::]:7801"}
+            - {name: GRAPEVINE_PEER, value: "[$(POD_IP)]:7901"}
             - {name: GRAPEVINE_SEEDS, value: "grapevine-peers:7901"}
             - {name: GRAPEVINE_CLUSTER_SECRET_FILE, value: /secrets/cluster-secret}
+            - {name: GRAPEVINE_FIRST_TOKEN_FILE, value: /secrets/admin.token}
+            # Longer than the readiness probe needs to fail: three times 3 s.
+            - {name: GRAPEVINE_DRAIN_NOTICE_MS, value: "10000"}
           ports:
             - {name: http, containerPort: 7801, protocol: TCP}
             - {name: peer, containerPort: 7901, protocol: TCP}
@@ -115,7 +123,6 @@ spec:
         - name: secret
           secret:
             secretName: grapevine
-            items: [{key: cluster-secret, path: cluster-secret}]
             defaultMode: 0440
         - name: tmp
           emptyDir: {}

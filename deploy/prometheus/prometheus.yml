@@ -1,6 +1,4 @@
-# Scrapes the three nodes of deploy/docker/compose.yaml. The token file needs a token with the role `read`:
-#
-#     grapevine token new --role read --out deploy/prometheus/token
+# Scrapes the three nodes of deploy/docker/compose.yaml. The commands at the top of that file create the token.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -11,6 +9,6 @@ rule_files:
 scrape_configs:
   - job_name: grapevine
     authorization:
-      credentials_file: /etc/prometheus/token
+      credentials_file: /secrets/token
     static_configs:
       - targets: [one:7801, two:7801, three:7801]
