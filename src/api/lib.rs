@@ -5,6 +5,7 @@
 
 mod batch;
 mod bundles;
+mod card_data;
 mod cluster;
 mod contacts;
 mod counters;
@@ -34,6 +35,7 @@ use utoipa::ToSchema;
 
 pub use batch::{BatchBody, BatchResults, WriteBody, WriteResult};
 pub use bundles::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
+pub use card_data::{CardData, CardProperty};
 pub use cluster::{
     Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
     LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,

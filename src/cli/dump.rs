@@ -39,9 +39,10 @@ const MEMBERS_BYTES_PER_LINE: usize = 1_024 * 1_024;
 
 /// Write contacts, counters, key-values, maps, sets and topics as lines of JSON
 ///
-/// The first line has the version of the format, the last line has the number of items. A dump does
-/// not contain deleted items, conflicts, photos, or who counted what. To copy a node completely,
-/// use `backup`. To read a dump, use `load`.
+/// The first line has the version of the format, the last line has the number of items. Contacts
+/// have their photos and all properties of their cards. A dump does not contain deleted items,
+/// conflicts, or who counted what. To copy a node completely, use `backup`. To read a dump, use
+/// `load`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  grapevine dump -o everything.jsonl\n  grapevine dump --node http://ship:7801 | jq .contact.name"
@@ -96,7 +97,7 @@ async fn write(client: &Client, out: impl Write) -> anyhow::Result<Counts> {
         "at": rfc3339(at),
     }))?;
     let raw_data = client.raw_data();
-    dumper.all(Kind::Contact, raw_data.contacts()).await?;
+    dumper.contacts().await?;
     let mut counters = client.counters().list("");
     while let Some(counter) = counters.next().await? {
         dumper.item(Kind::Counter, counter.to_json())?;
@@ -129,6 +130,26 @@ impl<W: Write> Dumper<'_, W> {
     async fn all(&mut self, kind: Kind, mut list: List<Value>) -> anyhow::Result<()> {
         while let Some(item) = list.next().await? {
             self.item(kind, item)?;
+        }
+        Ok(())
+    }
+
+    async fn contacts(&mut self) -> anyhow::Result<()> {
+        let raw_data = self.client.raw_data();
+        let mut contacts = raw_data.contacts();
+        while let Some(mut contact) = contacts.next().await? {
+            // `vcard` names the raw properties. A photo is one too.
+            if !contact["vcard"][0].is_null() {
+                let id = contact["id"].as_str().unwrap_or_default();
+                let card = raw_data.card_data(id).await;
+                let card = card.with_context(|| format!("cannot read the contact {id}"))?;
+                // The contact was deleted after the list was read.
+                let Some(card) = card else {
+                    continue;
+                };
+                contact["card"] = card;
+            }
+            self.item(Kind::Contact, contact)?;
         }
         Ok(())
     }

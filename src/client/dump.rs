@@ -10,6 +10,7 @@ use super::{
     client::Client,
     error::ClientError,
     list::List,
+    problem::ProblemKind,
 };
 
 /// The operations on the data of all collections.
@@ -62,6 +63,22 @@ impl RawData<'_> {
         let path = format!("/v1/contacts/{}", escaped(id));
         self.write(Call::new(Method::PUT, path).json(contact)?)
             .await
+    }
+
+    /// Returns the photos and the other properties of a contact's card that no field holds; `None`
+    /// if there is no such contact.
+    pub async fn card_data(&self, id: &str) -> Result<Option<Value>, ClientError> {
+        let call = Call::get(format!("/v1/contacts/{}/card", escaped(id)));
+        match self.0.send(call).await {
+            Err(error) if error.is(ProblemKind::NotFound) => Ok(None),
+            response => response?.json().map(Some),
+        }
+    }
+
+    /// Replaces the data that [`Self::card_data`] returns.
+    pub async fn put_card_data(&self, id: &str, data: &Value) -> Result<(), ClientError> {
+        let path = format!("/v1/contacts/{}/card", escaped(id));
+        self.write(Call::new(Method::PUT, path).json(data)?).await
     }
 
     /// Stores `bytes` under `key`, for `ttl_s` seconds or without a TTL.

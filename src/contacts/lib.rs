@@ -7,6 +7,7 @@
 mod address_parts;
 mod attributes;
 mod authors;
+pub mod card_data;
 pub mod cards;
 mod collection;
 #[cfg(test)]

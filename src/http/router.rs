@@ -17,7 +17,8 @@ use super::{
     HttpState, batch, bundle,
     cluster::{health, hints, layout, log_level, members, metrics},
     contacts::{
-        conflicts, contact, duplicates, export, history, import, list, merge, photo, summary, trash,
+        card_data, conflicts, contact, duplicates, export, history, import, list, merge, photo,
+        summary, trash,
     },
     counters, dav, kv, leases,
     live::{changes, watch},
@@ -66,6 +67,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<HttpState>> {
             contact::delete
         ))
         .routes(routes!(photo::get, photo::put, photo::delete))
+        .routes(routes!(card_data::get, card_data::put))
         .routes(routes!(history::history))
         .routes(routes!(history::undo))
         .routes(routes!(history::restore))

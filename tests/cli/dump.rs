@@ -12,6 +12,9 @@ use crate::support::{
     program::{error_message, grapevine, report, run, text},
 };
 
+/// A card with a name that an address book program chose.
+const BOOK_CARD: &str = "/dav/contacts/chosen.vcf";
+
 fn dump(node: &NodeProcess, file: &Path) -> Value {
     report(&run(grapevine().args([
         "dump",
@@ -165,6 +168,76 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
         "{}",
         error_message(&refused)
     );
+}
+
+/// Returns all cards in both versions, and the card data of each contact.
+async fn cards(node: &NodeClient) -> Vec<String> {
+    let contacts = node.whole_list("/v1/contacts").await.expect("a list");
+    let ids = contacts.iter().filter_map(|it| it["id"].as_str());
+    let data = ids.map(|id| format!("/v1/contacts/{id}/card"));
+    let exports = ["3", "4"].map(|it| format!("/v1/contacts/export?format=vcard{it}"));
+    let mut texts = Vec::new();
+    for path in data.chain(exports) {
+        let bytes = node.bytes(Method::GET, &path, None).await;
+        texts.push(String::from_utf8(bytes.expect("it can be read")).expect("UTF-8"));
+    }
+    texts
+}
+
+#[tokio::test]
+async fn a_dump_keeps_photos_and_all_properties_of_cards() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let nodes =
+        ["from", "to"].map(|name| NodeProcess::start(Start::new(name, directory.path(), &[])));
+    let [from, to] = nodes.each_ref().map(|node| NodeClient::new(node.url()));
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/vcards");
+    for name in [
+        "android",
+        "evolution",
+        "gmail",
+        "iphone",
+        "outlook",
+        "plain-4.0",
+        "../reports/agent-card-mixed-into-its-owner",
+    ] {
+        let file = fs::read(samples.join(format!("{name}.vcf"))).expect("the file exists");
+        let body = Some(("text/vcard", file));
+        let imported = from.bytes(Method::POST, "/v1/contacts/import", body).await;
+        imported.expect("the file is imported");
+    }
+    let card = "BEGIN:VCARD\r\nVERSION:3.0\r\nUID:other\r\nFN:Bo\r\nX-SKILL:knots\r\nEND:VCARD\r\n";
+    let photo = vec![7; 3_000_000];
+    for (path, body) in [
+        (BOOK_CARD, ("text/vcard", card.into())),
+        (
+            "/v1/contacts/ada",
+            ("application/json", r#"{"name": "Ada"}"#.into()),
+        ),
+        ("/v1/contacts/ada/photo", ("image/png", photo.clone())),
+    ] {
+        let written = from.bytes(Method::PUT, path, Some(body)).await;
+        written.expect("the write is acknowledged");
+    }
+    let file = directory.path().join("dump");
+    dump(&nodes[0], &file);
+    let expected = cards(&from).await;
+    for _ in 0..2 {
+        report(&load(&nodes[1], &file));
+        assert!(cards(&to).await == expected);
+    }
+    let loaded = to.bytes(Method::GET, "/v1/contacts/ada/photo", None).await;
+    assert!(loaded.expect("there is a photo") == photo);
+    let loaded = to.bytes(Method::GET, BOOK_CARD, None).await;
+    let loaded = String::from_utf8(loaded.expect("the card has its name")).expect("UTF-8");
+    assert!(loaded.contains("UID:other") && loaded.contains("X-SKILL:knots"));
+
+    for line in ["END:VCARD", "no colon", "A\nEND:VCARD"] {
+        let property =
+            json!({"id": "a", "order": 0, "name": "NOTE", "version": "3.0", "line": line});
+        let body = Some(json!({ "properties": [property] }));
+        let refused = to.json(Method::PUT, "/v1/contacts/ada/card", body).await;
+        assert!(refused.expect_err("it is no property").0.contains("422"));
+    }
 }
 
 #[tokio::test]

@@ -191,7 +191,7 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
         text.with_context(|| format!("the field {field} is missing"))
     };
     match kind {
-        Kind::Contact => raw_data.put_contact(name, item).await?,
+        Kind::Contact => put_contact(client, name, item.clone()).await?,
         Kind::Counter => {
             let value = match &item["value"] {
                 Value::String(digits) => digits.parse().ok(),
@@ -248,6 +248,16 @@ async fn write(client: &Client, kind: Kind, item: &Value, key: &str) -> anyhow::
         }
     }
     Ok(())
+}
+
+/// Stores the fields of a contact, and then the rest of its card.
+async fn put_contact(client: &Client, id: &str, mut contact: Value) -> Result<(), ClientError> {
+    let card = contact.as_object_mut().and_then(|it| it.remove("card"));
+    client.raw_data().put_contact(id, &contact).await?;
+    match card {
+        Some(card) => client.raw_data().put_card_data(id, &card).await,
+        None => Ok(()),
+    }
 }
 
 /// Stores a map. One that is too large for a request is sent field by field.

@@ -1,5 +1,6 @@
 //! `/v1/contacts` and `/v1/conflicts`: the address book.
 
+pub(super) mod card_data;
 pub(super) mod conflicts;
 pub(super) mod contact;
 pub(super) mod duplicates;

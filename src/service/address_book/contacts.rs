@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use grapevine_api::{Conflict, ContactChange, FieldVersion};
+use grapevine_api::{CardData, Conflict, ContactChange, FieldVersion};
 use grapevine_contacts::{
-    Contact, PhotoContent, Version,
+    Contact, PhotoContent, Version, card_data,
     conflicts::{self, ConflictPosition},
     history::field_changes,
     photo, read_contact,
@@ -27,6 +27,13 @@ impl Reader {
     /// Returns a contact.
     pub fn contact(&self, id: &EntityId) -> Result<Contact, ServiceError> {
         read_contact(id.key(), &self.entity(id)?).ok_or_else(no_contact)
+    }
+
+    /// Returns the data of a contact's card that no field holds.
+    pub fn card_data(&self, id: &EntityId) -> Result<CardData, ServiceError> {
+        let entity = self.entity(id)?;
+        read_contact(id.key(), &entity).ok_or_else(no_contact)?;
+        Ok(card_data::read(&entity))
     }
 
     /// Returns the photo of a contact.

@@ -1,9 +1,10 @@
 //! Changes of contacts.
 
+use grapevine_api::CardData;
 use grapevine_contacts::{
     Change, Contact, ContactDraft, ContactVersion, Creation, NewPhoto, PhotoContent, Region,
-    Settlement, WriteStamp, cards::name_book, conflicts, edits, history, photo, read_contact,
-    trash::is_deleted_group,
+    Settlement, WriteStamp, card_data, cards::name_book, conflicts, edits, history, photo,
+    read_contact, trash::is_deleted_group,
 };
 use grapevine_crdt::{Entity, FieldCell, Timestamp};
 use grapevine_model::{EntityId, merged};
@@ -54,6 +55,8 @@ pub enum ContactCommand {
     SetPhoto(NewPhoto),
     /// Deletes all photos.
     DeletePhoto,
+    /// Replaces the data of the card that no field holds.
+    PutCardData(CardData),
     /// A change by an address book program.
     Card(CardCommand),
     /// Adds a card of an imported file to the contact.
@@ -83,6 +86,7 @@ impl ContactCommand {
             Self::Settle(..) => "contacts settle",
             Self::SetPhoto(_) => "contacts put photo",
             Self::DeletePhoto => "contacts delete photo",
+            Self::PutCardData(_) => "contacts put card",
             Self::Card(command) => command.name(),
             Self::Import(_) => "contacts import",
             Self::Step(_) => "contacts complete",
@@ -162,6 +166,10 @@ impl ContactCommand {
                 check_photo(preconditions, edit.entity)?;
                 let cells = photo::remove(edit.entity, stamp(edit, region)).ok_or_else(no_photo)?;
                 Ok((cells, Reply::Deleted))
+            }),
+            Self::PutCardData(data) => writer.write(id, |edit| {
+                check(edit.entity)?;
+                put_card_data(id, edit, data)
             }),
             Self::Card(command) => {
                 writer.write(id, |edit| command.run(id, edit, preconditions, region))
@@ -300,6 +308,16 @@ fn revert(
     let contact = edits::after(id.key(), edit.entity, &cells);
     let reply = contact.map_or(Reply::Deleted, |contact| reply(contact, false));
     Ok((cells, reply))
+}
+
+fn put_card_data(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    data: CardData,
+) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
+    visible_contact(id, edit)?;
+    let cells = card_data::replace(id.key(), edit.entity, data, stamp(edit, None))?;
+    changed(id, edit, cells, false)
 }
 
 fn set_photo(
