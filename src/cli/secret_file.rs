@@ -11,7 +11,7 @@ use grapevine_secret::{Key, Secrets};
 use grapevine_store::bundle::Seal;
 
 /// The flag of the commands that send a file to a running node.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct SecretFile {
     /// File with the cluster secret that has sealed the file, if the node does not have that secret
     #[arg(long, alias = "cluster-secret-file", value_name = "FILE")]

@@ -169,7 +169,11 @@ pub(super) async fn revoke(PathOf(id): PathOf<String>, request: ApiRequest) -> A
             headers(("Location" = String, description = "The path of the token"))
         ),
         (status = 404, description = "A token in `keep` does not exist; nothing was revoked"),
-        (status = 409, description = "The cluster has neither tokens nor a cluster secret")
+        (
+            status = 409,
+            description = "The secret of a token in `keep` was replaced. Or the cluster has neither \
+                tokens nor a cluster secret"
+        )
     )
 )]
 pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
@@ -189,7 +193,8 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
     params(TokenPath),
     responses(
         (status = 200, description = "The token, without its secret", body = TokenInfo),
-        (status = 404, description = "")
+        (status = 404, description = ""),
+        (status = 409, description = "The secret of the token was replaced")
     )
 )]
 pub(super) async fn confirm(PathOf(id): PathOf<String>, request: ApiRequest) -> ApiResult {

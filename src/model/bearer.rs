@@ -36,6 +36,13 @@ impl Bearer {
         Self { id, secret }
     }
 
+    /// Creates a token whose id follows from its secret, so that no other token can have that id.
+    #[must_use]
+    pub fn from_secret(secret: [u8; SECRET_BYTES]) -> Self {
+        let hash = Self::new(GrantId::default(), secret).hash();
+        Self::new(GrantId::from_hash(&hash), secret)
+    }
+
     /// Reads a token from its text. Returns `None` if the text is not a token.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {

@@ -301,6 +301,13 @@ impl Grant {
         cells
     }
 
+    /// Returns true if the id follows from the secret. Otherwise a member may have stored its own
+    /// secret under the id of another token.
+    #[must_use]
+    pub fn has_own_id(&self) -> bool {
+        self.id == GrantId::from_hash(&self.hash)
+    }
+
     /// Returns true if the grant gives no rights in `epoch`.
     #[must_use]
     pub fn is_suspended(&self, epoch: TokenEpoch) -> bool {

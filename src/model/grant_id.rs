@@ -4,7 +4,8 @@ use core::fmt;
 
 use super::{Collection, EntityId};
 
-/// The public name of a grant: 64 random bits, written as 16 hexadecimal digits.
+/// The public name of a grant: 64 bits of the hash of its token's secret,
+/// written as 16 hexadecimal digits.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GrantId(u64);
 
@@ -13,6 +14,13 @@ impl GrantId {
     #[must_use]
     pub const fn from_u64(number: u64) -> Self {
         Self(number)
+    }
+
+    /// Returns the id for a secret with this hash.
+    pub(crate) fn from_hash(hash: &[u8; 32]) -> Self {
+        Self(u64::from_be_bytes(
+            *hash.first_chunk().expect("a hash has 32 bytes"),
+        ))
     }
 
     /// Reads an id, in lower case. Returns `None` if the text is not an id.

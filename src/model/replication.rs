@@ -249,6 +249,10 @@ pub enum Invalid {
         /// The broken invariant.
         source: Malformed,
     },
+    /// An entity of the access tokens has a fence, or a cell that is no register. Both could undo a
+    /// later revocation.
+    #[error("{0} must have only registers, and no fence")]
+    Token(EntityId),
     /// A cell has a time above the clock that the sender announced.
     #[error("a cell of {0} is later than the clock its sender announced")]
     Time(EntityId),
@@ -297,6 +301,12 @@ impl EntityCells {
             source,
         };
         fence.map_or(Ok(()), Fence::check).map_err(malformed)?;
+        let is_register = |it: &FieldCell| matches!(it.field, FieldKey::Register(_));
+        if id.collection() == crate::Collection::Tokens
+            && (fence.is_some() || !cells.iter().all(is_register))
+        {
+            return Err(Invalid::Token(id.clone()));
+        }
         for field_cell in cells {
             field_cell.check().map_err(malformed)?;
             let is_time =
@@ -314,7 +324,26 @@ mod tests {
     use grapevine_crdt::{Dot, Value};
 
     use super::*;
-    use crate::{Collection, register_cell};
+    use crate::{Collection, TokenEpoch, register_cell};
+
+    #[test]
+    fn a_peer_cannot_hide_the_epoch_of_the_tokens() {
+        let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
+        let (empty, now) = (
+            grapevine_crdt::Entity::default(),
+            Timestamp::from_unix_ms(9),
+        );
+        let (id, epoch) = (
+            TokenEpoch::entity_id(),
+            TokenEpoch::begin(&empty, 1, dot, now),
+        );
+        assert_eq!(EntityCells::check_cells(&id, None, &epoch, now), Ok(()));
+        let entity = crate::merged(&empty, &epoch);
+        let removal =
+            grapevine_crdt::LwwMap::new(&entity).remove(Dot::new(dot.replica, Seq::new(2)));
+        let refused = EntityCells::check_cells(&id, None, &removal, now);
+        assert_eq!(refused, Err(Invalid::Token(id)));
+    }
 
     #[test]
     fn a_peer_cannot_make_a_counter_forget_future_requests() {

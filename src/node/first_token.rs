@@ -73,7 +73,9 @@ impl FirstToken {
             return None;
         }
         let has_peer = current.len() > 1;
-        let is_safe = (has_peer && has_waited) || self.covers_seeds(current).await;
+        // At first, the name of a seed may have only the address of this node.
+        let is_safe = (has_peer && has_waited)
+            || ((has_peer || has_waited) && self.covers_seeds(current).await);
         if !is_safe {
             return Some("the first token is added when the seeds have responded".to_owned());
         }

@@ -186,6 +186,7 @@ impl From<BundleError> for ServiceError {
             | BundleError::Impossible(_) => Self::malformed("body", detail),
             BundleError::Foreign { .. }
             | BundleError::Unsealed
+            | BundleError::Untrusted
             | BundleError::OtherSecret(_)
             | BundleError::Partial
             | BundleError::Clock { .. }

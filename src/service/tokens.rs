@@ -233,9 +233,10 @@ impl From<GrantError> for ServiceError {
     fn from(error: GrantError) -> Self {
         match error {
             GrantError::Invalid(error) => Self::invalid("body", error.to_string()),
-            GrantError::NotFirst | GrantError::TooMany | GrantError::PeersUnguarded => {
-                Self::conflict(None, error.to_string())
-            }
+            GrantError::NotFirst
+            | GrantError::TooMany
+            | GrantError::Replaced(_)
+            | GrantError::PeersUnguarded => Self::conflict(None, error.to_string()),
             GrantError::Unknown(_) => Self::NotFound(error.to_string()),
             GrantError::AccessEnded(ended) => ended.into(),
             GrantError::Store(error) => error.into(),

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap::Args;
 use grapevine_cluster::make_copy;
 use grapevine_contacts::SCHEMA;
-use grapevine_model::rfc3339;
+use grapevine_model::{PartitionId, rfc3339};
 use grapevine_secret::Secrets;
 use grapevine_store::{
     Store,
@@ -20,11 +20,16 @@ use tokio::{fs::File, runtime::Handle, task::spawn_blocking};
 
 use crate::{
     bundle::{Node, contents, save_verified},
+    secret_file::{FileAccess, SecretFile},
     terminal::output::{Summary, printable},
 };
 
 /// The environment variable with the cluster secret.
 const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
+
+/// A cluster with tokens has a secret, so its backups are sealed.
+const UNSEALED_TOKENS: &str = "the backup has access tokens but no seal, so it may be forged; if \
+    its cluster ran with --insecure, add that flag";
 
 /// Write a consistent backup of all data of a node to a file
 ///
@@ -92,6 +97,9 @@ pub(crate) struct Restore {
         value_name = "FILE"
     )]
     secret_file: Option<PathBuf>,
+    /// Accept the access tokens of a backup without a seal, from a cluster that ran with --insecure
+    #[arg(long)]
+    insecure: bool,
     /// Make a separate copy, for tests or to look at old data, instead of a member
     #[arg(long)]
     copy: bool,
@@ -116,7 +124,9 @@ impl Restore {
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let keys = self.keys()?;
-        let is_unchecked = keys.secrets.is_empty();
+        let access = SecretFile::default().access(&self.file);
+        let is_unsealed = matches!(access, Ok(FileAccess::Unsealed));
+        let refuses_tokens = is_unsealed && !self.insecure;
         let Self {
             file,
             data,
@@ -127,6 +137,9 @@ impl Restore {
         let restoring = move || {
             let mut new_cluster = None;
             let finish = |store: &Store| {
+                if refuses_tokens && has_tokens(store) {
+                    return Err(io::Error::other(UNSEALED_TOKENS));
+                }
                 let cluster = copy.then(|| Handle::current().block_on(make_copy(store)));
                 new_cluster = cluster.transpose().map_err(io::Error::other)?;
                 Ok(())
@@ -148,7 +161,7 @@ impl Restore {
             "entities": contents.entities,
         });
         summary.print(&result)?;
-        if is_unchecked {
+        if is_unsealed {
             eprintln!(
                 "grapevine: the backup has no seal; do not use it if its cluster had a secret"
             );
@@ -163,4 +176,11 @@ impl Restore {
         }
         Ok(())
     }
+}
+
+/// Returns true if anything was ever written to the partition of the access tokens.
+fn has_tokens(store: &Store) -> bool {
+    let snapshot = store.snapshot();
+    let tokens = snapshot.state().partition(PartitionId::tokens());
+    !tokens.vector.is_empty() || tokens.unclaimed > 0
 }

@@ -14,8 +14,8 @@ use rand::{TryRng as _, rngs::SysRng};
 
 use crate::caller::AccessEnded;
 
-/// The maximum number of grants of a cluster, expired ones included. Concurrent requests may
-/// slightly exceed it.
+/// The maximum number of grants of a cluster, with expired and without suspended ones.
+/// Concurrent requests may slightly exceed it.
 pub(crate) const MAX_GRANTS: usize = 10_000;
 
 /// The advice in [`GrantError::PeersUnguarded`].
@@ -47,6 +47,9 @@ pub enum GrantError {
     /// A token that should stay valid does not exist.
     #[error("there is no token with the id {0}, or it was revoked")]
     Unknown(GrantId),
+    /// The secret of a token that should stay valid does not belong to its id.
+    #[error("the token {0} has another secret than the one it was created with; revoke it")]
+    Replaced(GrantId),
     /// The token of the request was revoked after the request was admitted.
     #[error("{0}")]
     AccessEnded(#[from] AccessEnded),
@@ -196,17 +199,19 @@ impl Grants {
         self.store.write_batch(write).await?
     }
 
-    /// Returns all grants, in the order of their ids. Blocks while it reads.
+    /// Returns the grants that are not suspended, in the order of their ids. Blocks while it reads.
     pub(crate) fn list(&self) -> Result<Vec<Grant>, StoreError> {
         let listing = Listing {
             collection: Collection::Tokens,
             prefix: "",
             after: None,
         };
-        let mut grants = Vec::new();
-        self.store.snapshot().list(&listing, &mut |id, entity| {
+        let (mut grants, snapshot) = (Vec::new(), self.store.snapshot());
+        let epoch = epoch(&snapshot)?;
+        snapshot.list(&listing, &mut |id, entity| {
             let id = GrantId::parse(id.key());
-            grants.extend(id.and_then(|id| Grant::read(id, &entity)));
+            let grant = id.and_then(|id| Grant::read(id, &entity));
+            grants.extend(grant.filter(|grant| !grant.is_suspended(epoch)));
             if grants.len() < MAX_GRANTS {
                 ControlFlow::Continue(())
             } else {
@@ -302,6 +307,9 @@ fn confirm(writer: &mut BatchWriter<'_, '_>, id: GrantId) -> Result<Grant, Grant
     let epoch = epoch_in(writer)?;
     Ok(writer.write(&id.entity_id(), |edit| {
         let grant = Grant::read(id, edit.entity).ok_or(GrantError::Unknown(id))?;
+        if !grant.has_own_id() {
+            return Err(GrantError::Replaced(id));
+        }
         let cell = grant.confirm(epoch, edit.dot, edit.time);
         Ok::<_, GrantError>((cell.into_iter().collect(), grant))
     })?)
@@ -326,8 +334,7 @@ fn close(
 
 /// Creates a token from random numbers of the operating system. It has no grant yet.
 pub fn random_token() -> Result<Bearer, GrantError> {
-    let id = GrantId::from_u64(u64::from_be_bytes(random()?));
-    Ok(Bearer::new(id, random::<SECRET_BYTES>()?))
+    Ok(Bearer::from_secret(random::<SECRET_BYTES>()?))
 }
 
 fn random<const N: usize>() -> Result<[u8; N], GrantError> {

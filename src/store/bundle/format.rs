@@ -90,6 +90,12 @@ pub enum BundleError {
          name a file with that secret with --secret-file"
     )]
     OtherSecret(Fingerprint),
+    /// This node would have to rejoin from a file that no current secret has sealed.
+    #[error(
+        "the file would replace data of this node, but no current cluster secret has sealed it; \
+         export again, or use --foreign to take only what is missing here"
+    )]
+    Untrusted,
     /// The file ends too early.
     #[error("the bundle is incomplete; copy the file again")]
     CutOff,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use grapevine_crdt::{Timestamp, VersionVector};
-use grapevine_model::{EntityCells, MAX_REJOIN_BYTES, Op, Outcome, PartitionId};
+use grapevine_model::{EntityCells, MAX_REJOIN_BYTES, Op, Outcome, PartitionId, PartitionSet};
 use grapevine_secret::Fingerprint;
 use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
@@ -55,7 +55,8 @@ pub enum Admission {
     Merge,
     /// This store was evicted, and rejoins from the bundle.
     Rejoin,
-    /// The bundle may be forged or foreign. Its access tokens and members are left out.
+    /// The bundle may be forged or foreign. The partitions of the system are left out, and none
+    /// is rejoined.
     DataOnly,
 }
 
@@ -229,8 +230,8 @@ impl Importer {
         admission: Admission,
         omissions: &BTreeSet<PartitionId>,
     ) -> Result<Plan, BundleError> {
-        let guarded = [PartitionId::tokens(), PartitionId::member_list()];
-        if admission == Admission::DataOnly && guarded.contains(&head.partition) {
+        let is_untrusted = admission == Admission::DataOnly;
+        if is_untrusted && PartitionSet::SYSTEM.contains(head.partition) {
             return Ok(Plan::Skip);
         }
         let ahead_ms = head.clock.unix_ms().saturating_sub(self.now_unix_ms);
@@ -247,6 +248,7 @@ impl Importer {
             return Err(BundleError::Base { missing });
         }
         match head.plan(ours, admission == Admission::Rejoin)? {
+            Plan::Rejoin(_) if is_untrusted => Err(BundleError::Untrusted),
             Plan::Rejoin(_) if omissions.contains(&partition) => {
                 Err(BundleError::Omission { partition })
             }

@@ -211,6 +211,7 @@ impl<R: Read + Seek> BundleFile<R> {
             seal,
             reader: BundleReader::new(input),
             decryptor: None,
+            has_ended: false,
             segment: Cursor::default(),
         };
         reader.restart()?;
@@ -255,8 +256,9 @@ struct SealedReader<R> {
     seal: Seal,
     key: Key,
     reader: BundleReader<R>,
-    /// `None` after the last segment.
+    /// `None` after the last segment, and after an error.
     decryptor: Option<DecryptorBE32<ChaCha20Poly1305>>,
+    has_ended: bool,
     segment: Cursor<Vec<u8>>,
 }
 
@@ -266,15 +268,14 @@ impl<R: Read + Seek> SealedReader<R> {
         Seal::take(&mut self.reader)?;
         let nonce = GenericArray::default();
         self.decryptor = Some(DecryptorBE32::new(self.key.bytes().into(), &nonce));
-        self.segment = Cursor::default();
+        (self.segment, self.has_ended) = (Cursor::default(), false);
         Ok(())
     }
 
     /// Decrypts segments until there are unread bytes, or the file has ended.
     fn fill(&mut self) -> Result<(), BundleError> {
-        while self.segment.position() == self.segment.get_ref().len() as u64
-            && let Some(mut decryptor) = self.decryptor.take()
-        {
+        while self.segment.position() == self.segment.get_ref().len() as u64 && !self.has_ended {
+            let mut decryptor = self.decryptor.take().ok_or_else(broken)?;
             let block = self.reader.block(MAX_BLOCK_BYTES)?;
             if block.is_empty() {
                 let summary = self.reader.block(MAX_BLOCK_BYTES)?;
@@ -282,7 +283,9 @@ impl<R: Read + Seek> SealedReader<R> {
                 let msg = &self.reader.block(MAX_BLOCK_BYTES)?;
                 let last = decryptor.decrypt_last(Payload { msg, aad });
                 last.map_err(|_| broken())?;
-                return self.reader.finish();
+                self.reader.finish()?;
+                self.has_ended = true;
+                break;
             }
             let segment = decryptor.decrypt_next(&block[..]).map_err(|_| broken())?;
             (self.segment, self.decryptor) = (Cursor::new(segment), Some(decryptor));

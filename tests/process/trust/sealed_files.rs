@@ -53,6 +53,10 @@ async fn a_foreign_or_unsealed_file_is_refused_and_a_flag_takes_only_its_data() 
         assert!(!operator.is_accepted(&home, &format!("{name}.token")).await);
         assert_eq!(operator.members(&home, "home.token").len(), 1, "{name}");
     }
+    let restore = "restore unsealed.bundle --data later";
+    assert_refused(&operator.run(restore), "tokens but no seal");
+    assert!(!operator.path("later").exists());
+    stdout_of(&operator.run(&format!("{restore} --insecure")));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,10 +1,10 @@
 //! Runs the steps of "Lock out a stolen machine" in `docs/security.md`.
 
-use std::{env, path::Path, process::Command};
+use std::{env, fs, path::Path, process::Command};
 
 use serde_json::json;
 
-use super::{Operator, until_logged};
+use super::{Operator, assert_refused, until_logged};
 use crate::support::{
     process::{NodeProcess, Start},
     program::{run, stdout_of},
@@ -132,4 +132,25 @@ async fn the_runbook_locks_out_the_thief_and_tokens_that_arrive_later() {
     assert!(members.iter().all(|member| member["name"] != "laptop"));
     let stolen = operator.run_on(&laptop, "thief.token", "kv get afterwards");
     assert!(!stolen.status.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_whose_secret_a_member_has_replaced_cannot_be_confirmed() {
+    let operator = Operator::new(&["secret"]);
+    stdout_of(&operator.run("token bootstrap --data home --out admin.token"));
+    stdout_of(&operator.run("token new --role read --data home --out till.token"));
+    let id = operator.token_id("till.token");
+    let forged = operator.path("forged.token");
+    fs::write(&forged, format!("gvt1.{id}.{}", "A".repeat(43))).expect("it can be written");
+    let mut laptop = operator.node("laptop", &["secret"], &[]);
+    laptop
+        .more
+        .extend(["--first-token-file".into(), forged.into()]);
+    let laptop = NodeProcess::start(laptop);
+    let home = operator.start("home", &["secret"], &[laptop.seed()]);
+    operator.until_accepted(&home, "forged.token", true).await;
+    operator.text(&home, "admin.token", "token revoke-all --out new.token");
+    let confirmed = operator.run_on(&home, "new.token", &format!("token confirm {id}"));
+    assert_refused(&confirmed, "another secret");
+    assert!(!operator.is_accepted(&home, "forged.token").await);
 }
