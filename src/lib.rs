@@ -23,6 +23,7 @@
 //! ```
 //!
 //! If the cluster has a secret, put it into [`NodeConfig::cluster_secrets`] with [`Secrets::read`].
+//! If the data is larger than the memory, make the runtime with [`runtime_builder`].
 //! To use a cluster over HTTP without being a node, take the crate `grapevine-client`.
 //!
 //! | feature | what it adds |
@@ -38,6 +39,6 @@ pub use grapevine_api::WriteConcern;
 pub use grapevine_config::{ConfigError, LinkKind, NodeConfig};
 #[cfg(feature = "servers")]
 pub use grapevine_node::Node;
-pub use grapevine_node::{EmbeddedNode, Handle, NodeCore, NodeError, Watcher};
+pub use grapevine_node::{EmbeddedNode, Handle, NodeCore, NodeError, Watcher, runtime_builder};
 pub use grapevine_secret::Secrets;
 pub use grapevine_service::ServiceError;

@@ -68,6 +68,7 @@ impl Value {
     /// Returns the approximate size of the data in it, in bytes. It is 0 for all kinds of
     /// deletions.
     #[must_use]
+    #[inline]
     pub fn size(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),

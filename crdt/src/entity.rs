@@ -6,13 +6,13 @@
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     CausalContext, Cell, Dot, Fence, Field, FieldKey, MAX_WRITER_BYTES, Malformed, Rank, ReplicaId,
-    Seq, Timestamp, Value, VersionVector,
+    Seq, Timestamp, Value, VersionVector, shared_fields::SharedFields,
 };
 
 /// One cell with the field it belongs to: the unit of a delta.
@@ -101,7 +101,7 @@ impl FieldCell {
     }
 }
 
-/// The fields of one entity.
+/// The fields of one entity. A clone shares them until one of the two changes.
 ///
 /// ```
 /// use grapevine_crdt::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
@@ -122,7 +122,16 @@ impl FieldCell {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entity {
     fence: Option<Fence>,
-    fields: BTreeMap<FieldKey, Field>,
+    pub(crate) fields: SharedFields,
+}
+
+/// The result of one pass over all cells of an entity.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CellSummary {
+    value_bytes: usize,
+    /// True if there is a tombstone, a removal or a clearing.
+    has_deletions: bool,
+    has_conflicts: bool,
 }
 
 impl Entity {
@@ -152,7 +161,7 @@ impl Entity {
     pub fn meet(&mut self, fence: Option<&Fence>) -> bool {
         if fence > self.fence() {
             self.fence = fence.cloned();
-            self.fields.clear();
+            self.fields = SharedFields::default();
         }
         fence == self.fence()
     }
@@ -164,7 +173,8 @@ impl Entity {
     }
 
     /// Returns the fields, sorted by key.
-    pub fn fields(&self) -> impl Iterator<Item = (&FieldKey, &Field)> {
+    #[must_use]
+    pub fn fields(&self) -> impl ExactSizeIterator<Item = (&FieldKey, &Field)> {
         self.fields.iter()
     }
 
@@ -179,10 +189,23 @@ impl Entity {
     /// Returns the attributes whose names begin with `prefix`, sorted by name. The others are not
     /// visited.
     pub fn attributes(&self, prefix: &str) -> impl Iterator<Item = (&str, &Field)> + use<'_> {
-        let prefix = prefix.to_owned();
+        let fields = self.fields_with_prefix(prefix.to_owned());
+        fields.filter_map(|(key, field)| Some((key.attribute()?, field)))
+    }
+
+    /// Like [`Self::attributes`], with their keys.
+    pub(crate) fn fields_with_prefix(
+        &self,
+        prefix: String,
+    ) -> impl Iterator<Item = (&FieldKey, &Field)> {
         let fields = self.fields_from(FieldKey::Attribute(prefix.clone()));
-        let fields = fields.map_while(|(key, field)| Some((key.attribute()?, field)));
-        fields.take_while(move |(name, _)| name.starts_with(&prefix))
+        fields.take_while(move |(key, _)| key.attribute().is_some_and(|it| it.starts_with(&prefix)))
+    }
+
+    /// Returns true if one entity is a clone of the other, and neither has changed since.
+    #[must_use]
+    pub fn shares_fields(&self, other: &Self) -> bool {
+        core::ptr::eq(&raw const *self.fields, &raw const *other.fields)
     }
 
     /// Returns true if the entity holds no cell.
@@ -207,6 +230,56 @@ impl Entity {
         dots
     }
 
+    /// Returns the last dot of each replica.
+    #[must_use]
+    pub fn last_dots(&self) -> CausalContext {
+        self.fields
+            .memoize(|memo| &memo.last_dots, || self.find_last_dots())
+    }
+
+    fn find_last_dots(&self) -> CausalContext {
+        let mut last_dots = CausalContext::default();
+        let mut dots = self.cells().map(|(_, cell)| cell.dot);
+        let Some(mut last) = dots.next() else {
+            return last_dots;
+        };
+        // Most neighbours are of one replica.
+        for dot in dots {
+            if dot.replica == last.replica {
+                last.seq = last.seq.max(dot.seq);
+            } else {
+                last_dots.insert(core::mem::replace(&mut last, dot));
+            }
+        }
+        last_dots.insert(last);
+        last_dots
+    }
+
+    /// Returns the approximate size of all values in bytes: see [`Value::size`].
+    #[must_use]
+    pub fn value_bytes(&self) -> usize {
+        self.summary().value_bytes
+    }
+
+    fn summary(&self) -> CellSummary {
+        let summarize = || {
+            let mut summary = CellSummary::default();
+            for (key, field) in self.fields() {
+                summary.has_deletions |=
+                    matches!(key, FieldKey::Removal(_) | FieldKey::Clearing(_));
+                for (index, cell) in field.cells().enumerate() {
+                    let is_tombstone = matches!(cell.value, Value::Tombstone);
+                    summary.value_bytes += cell.value.size();
+                    summary.has_deletions |= is_tombstone;
+                    summary.has_conflicts |=
+                        index > 0 && !is_tombstone && key.attribute().is_some();
+                }
+            }
+            summary
+        };
+        self.fields.memoize(|memo| &memo.cells, summarize)
+    }
+
     /// Merges one cell, which was written under the fence of this entity. For any other cell, use
     /// [`Self::merge_under`]. Returns true if anything changed. A cell that a clearing of the
     /// entity covers is ignored. A new clearing deletes the cells that it covers.
@@ -224,10 +297,11 @@ impl Entity {
             _ => None,
         };
         let rule = key.rule();
-        let changed = if let Some(field) = self.fields.get_mut(&key) {
+        let fields = self.fields.make_mut();
+        let changed = if let Some(field) = fields.get_mut(&key) {
             field.merge(rule, cell)
         } else {
-            self.fields.insert(key, Field::new(cell));
+            fields.insert(key, Field::new(cell));
             true
         };
         if let (true, Some(cleared)) = (changed, cleared) {
@@ -238,8 +312,9 @@ impl Entity {
 
     /// Keeps only the cells for which `keep` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(&FieldKey, &Cell) -> bool) {
-        let fields = core::mem::take(&mut self.fields).into_iter();
-        self.fields = fields
+        let fields = self.fields.make_mut();
+        *fields = core::mem::take(fields)
+            .into_iter()
             .filter_map(|(key, field)| {
                 let field = field.filter(|cell| keep(&key, cell))?;
                 Some((key, field))
@@ -441,24 +516,14 @@ impl Entity {
         if self.fence.is_some() && self.cells().nth(1).is_none() {
             return false;
         }
-        let passing = self.cells().any(|(key, cell)| {
-            cell.value == Value::Tombstone
-                || matches!(key, FieldKey::Removal(_) | FieldKey::Clearing(_))
-        });
-        passing || (!self.is_empty() && !self.is_visible())
+        self.summary().has_deletions || (!self.is_empty() && !self.is_visible())
     }
 
     /// Returns true if an attribute has a value among its conflicts. Tombstones among the conflicts
     /// do not count, because each replica garbage-collects them at a different time.
     #[must_use]
     pub fn has_conflicts(&self) -> bool {
-        self.fields.iter().any(|(key, field)| {
-            matches!(key, FieldKey::Attribute(_))
-                && field
-                    .conflicts()
-                    .iter()
-                    .any(|cell| cell.value != Value::Tombstone)
-        })
+        self.summary().has_conflicts
     }
 
     /// Garbage-collects the cells that every member has received and nobody needs, and returns

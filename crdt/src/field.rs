@@ -258,6 +258,7 @@ impl Field {
     }
 
     /// All cells, the shown one first.
+    #[inline]
     pub fn cells(&self) -> impl Iterator<Item = &Cell> {
         core::iter::once(&self.winner).chain(&self.conflicts)
     }

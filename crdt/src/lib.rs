@@ -33,6 +33,7 @@ mod outside;
 mod pn_counter;
 mod raw_bytes;
 mod request;
+mod shared_fields;
 mod version_vector;
 
 pub use cell::{Cell, Rank, Value};
@@ -46,7 +47,7 @@ pub use lww_map::LwwMap;
 pub use malformed::Malformed;
 pub use observation::Observation;
 pub use or_map::{
-    Deadline, Entry, GenerationId, LiveField, OrMap, OrMapWrite, Part, SharedLifetimes,
+    Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMap, OrMapWrite, Part, SharedLifetimes,
 };
 pub use outside::{OutsideEdit, Verdict};
 pub use pn_counter::{
@@ -54,4 +55,5 @@ pub use pn_counter::{
     PnCounter, TallyCount,
 };
 pub use request::{Direction, KeyedCount, RequestKey};
+pub use shared_fields::LARGE_ENTITY_FIELDS;
 pub use version_vector::VersionVector;

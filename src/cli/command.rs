@@ -108,10 +108,7 @@ pub fn run() -> ExitCode {
     if !matches!(cli.command, Command::Lock(_)) {
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-    {
+    let runtime = match grapevine_store::runtime_builder().build() {
         Ok(runtime) => runtime,
         Err(error) => return failure::report(&error.into()),
     };

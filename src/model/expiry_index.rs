@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::{OrMap, SharedLifetimes};
+use grapevine_crdt::{LazyOrMap, SharedLifetimes};
 
 use super::{Collection, EntityId, IndexRules};
 
@@ -16,7 +16,7 @@ pub(super) const fn rules<const COLLECTION: u8>() -> IndexRules {
     IndexRules {
         version: || vec![3],
         rows: |key, entity| {
-            let times = OrMap::new(entity).clean_up_times().into_iter();
+            let times = LazyOrMap::clean_up_times(entity).into_iter();
             times
                 .map(|(due_ms, bytes)| encode(due_ms, bytes, COLLECTION, key))
                 .collect()

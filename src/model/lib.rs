@@ -15,6 +15,7 @@ mod grant;
 mod grant_id;
 mod group_size;
 mod instant;
+mod key_counts;
 pub mod kv;
 mod layout;
 pub mod map;
@@ -58,6 +59,7 @@ pub use grapevine_api::session::{
 pub use grapevine_crdt::Origin;
 pub use group_size::{Generations, GroupSize, generations};
 pub use instant::{read_instant, rfc3339};
+pub use key_counts::{KEY_COLLECTIONS, KeyCounts};
 pub use kv::kv_json;
 pub use layout::{Layout, LayoutId, LayoutMember, StoredLayout};
 pub use message::{InvalidMessage, Message, MessageDraft, PostRecord};
@@ -65,8 +67,8 @@ pub use message_id::MessageId;
 pub use offline_edit::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit,
 };
-pub use partition::short_hash;
 pub use partition::{PartitionState, root_term, vector_term};
+pub use partition::{short_hash, shorten};
 pub use partition_set::PartitionSet;
 pub use placement::{MAX_LAYOUT_MEMBERS, MAX_REPLICATION_FACTOR, PlacementError};
 pub use positions::checkpoint::{

@@ -10,7 +10,7 @@ mod offline;
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, OrMapWrite, Timestamp};
+use grapevine_crdt::{Dot, Entity, FieldCell, LazyOrMap, OrMap, OrMapWrite, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value, json};
 
@@ -148,7 +148,7 @@ pub fn check_field(name: &str) -> Result<(), InvalidMap> {
 /// A map that exists.
 #[derive(Clone, Debug)]
 pub struct Map<'a> {
-    state: Box<OrMap<'a>>,
+    state: Box<LazyOrMap<'a>>,
     now_ms: u64,
     /// The time at which the map expires, in milliseconds since 1970-01-01T00:00:00Z.
     pub expires_ms: Option<u64>,
@@ -172,8 +172,8 @@ impl<'a> Map<'a> {
     /// expired.
     #[must_use]
     pub fn read(entity: &'a Entity, now_ms: u64) -> Option<Self> {
-        let state = OrMap::new(entity);
-        let expires_ms = state.deadline(now_ms)?.unix_ms();
+        let state = LazyOrMap::new(entity, now_ms);
+        let expires_ms = state.deadline()?.unix_ms();
         Some(Self {
             state: Box::new(state),
             now_ms,
@@ -184,12 +184,12 @@ impl<'a> Map<'a> {
     /// Returns the value of a field.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<FieldValue> {
-        field_value(&self.state, name, self.now_ms)
+        field_value(&self.state.partial([name]), name, self.now_ms)
     }
 
     /// Returns the fields, sorted by name.
     pub fn fields(&self) -> impl Iterator<Item = (&'a str, FieldValue)> {
-        let names = self.state.names(self.now_ms).into_iter();
+        let names = self.state.whole().names(self.now_ms).into_iter();
         names.filter_map(|name| Some((name, self.get(name)?)))
     }
 
@@ -200,7 +200,7 @@ impl<'a> Map<'a> {
         reason = "a map without fields does not exist"
     )]
     pub fn len(&self) -> usize {
-        self.state.names(self.now_ms).len()
+        self.state.whole().names(self.now_ms).len()
     }
 
     /// Returns the fields as a JSON object.
@@ -214,15 +214,15 @@ impl<'a> Map<'a> {
     /// Returns the time of the newest value or increment.
     #[must_use]
     pub fn updated(&self) -> Timestamp {
-        self.state.updated(self.now_ms)
+        self.state.whole().updated(self.now_ms)
     }
 
     /// Returns the values that lost a merge, sorted by field and then by time, the latest first.
     #[must_use]
     pub fn conflicts(&self) -> Vec<LostValue<'a>> {
-        let names = self.state.names(self.now_ms).into_iter();
+        let names = self.state.whole().names(self.now_ms).into_iter();
         let lost = names.flat_map(|name| {
-            let mut values = self.state.values(name, self.now_ms);
+            let mut values = self.state.whole().values(name, self.now_ms);
             let visible = values.next().map(|entry| entry.bytes);
             values.filter(move |entry| Some(entry.bytes) != visible)
         });
@@ -268,7 +268,7 @@ fn apply(changes: &FieldChanges, write: &mut OrMapWrite<'_>) {
 #[derive(Debug)]
 pub struct MapEdit<'a> {
     entity: &'a Entity,
-    state: OrMap<'a>,
+    state: LazyOrMap<'a>,
     dot: Dot,
     time: Timestamp,
     now_ms: u64,
@@ -280,7 +280,7 @@ impl<'a> MapEdit<'a> {
     pub fn new(entity: &'a Entity, dot: Dot, time: Timestamp, now_ms: u64) -> Self {
         Self {
             entity,
-            state: OrMap::new(entity),
+            state: LazyOrMap::new(entity, now_ms),
             dot,
             time,
             now_ms,
@@ -290,13 +290,13 @@ impl<'a> MapEdit<'a> {
     /// Returns true if the map exists before the write.
     #[must_use]
     pub fn exists(&self) -> bool {
-        self.state.deadline(self.now_ms).is_some()
+        self.state.deadline().is_some()
     }
 
     /// Returns the value of a field before the write.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<FieldValue> {
-        field_value(&self.state, name, self.now_ms)
+        field_value(&self.state.partial([name]), name, self.now_ms)
     }
 
     /// Returns the changes that a JSON merge patch (RFC 7396) makes.
@@ -321,7 +321,8 @@ impl<'a> MapEdit<'a> {
     /// Sets or deletes fields. The other fields stay.
     #[must_use]
     pub fn change(&self, changes: &FieldChanges) -> Vec<FieldCell> {
-        let mut write = self.write();
+        let map = self.state.partial(changes.keys().map(String::as_str));
+        let mut write = map.write(self.dot, self.time, self.now_ms);
         apply(changes, &mut write);
         write.finish()
     }
@@ -333,7 +334,9 @@ impl<'a> MapEdit<'a> {
             .get(name)
             .map_or(Some(0), |value| read_number(&value.into_bytes()));
         let after = added(before.ok_or(AddError::NotANumber)?, by)?;
-        Ok((self.write().add(name, by).finish(), after))
+        let map = self.state.partial([name]);
+        let mut write = map.write(self.dot, self.time, self.now_ms);
+        Ok((write.add(name, by).finish(), after))
     }
 
     /// Deletes the map. That includes expired fields, which another node may have renewed.
@@ -364,7 +367,7 @@ impl<'a> MapEdit<'a> {
     }
 
     fn write(&self) -> OrMapWrite<'_> {
-        self.state.write(self.dot, self.time, self.now_ms)
+        self.state.whole().write(self.dot, self.time, self.now_ms)
     }
 }
 

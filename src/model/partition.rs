@@ -36,6 +36,8 @@ pub struct PartitionState {
     pub remembered: u64,
     /// The approximate size of those deletions, in bytes.
     pub remembered_bytes: u64,
+    /// The numbers of keys.
+    pub keys: super::KeyCounts,
     /// Says whether this node has the partition. If not, the vector is empty.
     pub presence: Presence,
     /// The layout that the partition stores. Only that of the member list can have one.
@@ -121,7 +123,12 @@ pub fn root_term(partition: PartitionId, summary: PartitionSummary) -> u128 {
 /// Returns the first 16 bytes of the BLAKE3 hash as a number.
 #[must_use]
 pub fn short_hash(bytes: &[u8]) -> u128 {
-    let hash = blake3::hash(bytes);
+    shorten(&blake3::hash(bytes))
+}
+
+/// Returns the first 16 bytes of a hash as a number.
+#[must_use]
+pub fn shorten(hash: &blake3::Hash) -> u128 {
     let (head, _) = hash
         .as_bytes()
         .split_first_chunk::<HASH_BYTES>()

@@ -47,6 +47,7 @@ mod worker;
 
 pub use embedded::EmbeddedNode;
 pub use error::NodeError;
+pub use grapevine_store::runtime_builder;
 pub use handle::{Handle, Watcher};
 pub use running::NodeCore;
 #[cfg(feature = "servers")]

@@ -82,6 +82,16 @@ fn export_store(store: &Store, out: &mut Exposition) {
         stats.waits_for_space,
     );
     out.count(
+        "grapevine_store_disk_reads",
+        "Reads of data.redb that missed the page cache",
+        stats.disk_reads,
+    );
+    out.count_seconds(
+        "grapevine_store_disk_read_seconds",
+        "Time that those reads took",
+        stats.disk_read_time,
+    );
+    out.count(
         "grapevine_store_recoveries",
         "Times that the files were opened again after an error",
         stats.recoveries,

@@ -21,7 +21,7 @@ use grapevine_util::{
 };
 use tokio::{
     net::TcpListener,
-    runtime::{Builder, Handle, Runtime},
+    runtime::{Handle, Runtime},
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
@@ -184,9 +184,9 @@ impl Servers {
 fn redis_runtime() -> Handle {
     static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         let processors = available_parallelism().map_or(1, usize::from);
-        let mut builder = Builder::new_multi_thread();
+        let mut builder = grapevine_store::runtime_builder();
         builder.worker_threads(processors.div_ceil(2));
-        builder.thread_name("redis-worker").enable_all().build()
+        builder.thread_name("redis-worker").build()
     });
     match &*RUNTIME {
         Ok(runtime) => runtime.handle().clone(),

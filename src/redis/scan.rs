@@ -6,8 +6,8 @@
 //! one, but not on another node.
 
 use bytes::Bytes;
-use grapevine_model::{Collection, MAX_KEY_BYTES};
-use grapevine_service::{KEY_COLLECTIONS, MAX_PAGE_LIMIT, Page, PageRequest, Session};
+use grapevine_model::{Collection, KEY_COLLECTIONS, MAX_KEY_BYTES};
+use grapevine_service::{MAX_PAGE_LIMIT, Page, PageRequest, Session};
 
 use super::{
     client::Client,
@@ -236,8 +236,11 @@ impl Client {
         Ok(array_reply(keys))
     }
 
-    /// `DBSIZE`. It counts the keys, so it takes long if there are many.
+    /// `DBSIZE`. For a limited token it lists the keys, which takes long if there are many.
     pub(super) async fn dbsize(&self) -> Result<Reply, RedisError> {
+        if let Some(count) = self.service.count_keys(self.caller()?).await? {
+            return Ok(Reply::count(count));
+        }
         let (mut count, mut next) = (0, Some((0, None)));
         let all = Bytes::from_static(b"*");
         while let Some(position) = next {

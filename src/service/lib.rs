@@ -53,7 +53,7 @@ pub use caller::{AccessEnded, Caller};
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     CardCommand, Command, ContactCommand, ContactStep, CounterCommand, ExpiryCondition,
-    ImportedCard, KEY_COLLECTIONS, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
+    ImportedCard, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
     KvCommand, MAX_TTL_S, MapCommand, OfflineCommand, RecoverCommand, Replies, Reply, SetCommand,
     SetOperation, TopicCommand, Write, message_tag, photo_tag, value_tag,
 };

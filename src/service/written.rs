@@ -69,7 +69,7 @@ impl WriteReceipt {
         Self {
             partition: id.partition(),
             own: None,
-            retained: entity.dots().into_iter().collect(),
+            retained: entity.last_dots().iter().collect(),
         }
     }
 
@@ -79,7 +79,7 @@ impl WriteReceipt {
     #[must_use]
     pub fn new(id: &EntityId, edit: &Edit<'_>, cells: &[FieldCell]) -> Self {
         let retained = if id.collection().rules().has_fields || cells.is_empty() {
-            edit.entity.dots().into_iter().collect()
+            edit.entity.last_dots().iter().collect()
         } else {
             Vec::new()
         };

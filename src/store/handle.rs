@@ -16,12 +16,14 @@ use super::{
     StoreHistograms, StoreOptions, StoreStats,
     files::{
         disk::{Disk, FileSystem},
+        disk_reads::DiskReads,
         flusher::Flusher,
         recovery::{DATA, Files, Opener, RecoveredState, WAL},
     },
     maintenance::{alarm::Alarm, watched_clock::WatchedClock},
     writing::{
         batch::Batch,
+        prefetch::Prefetcher,
         publication::Publication,
         queued_write::{EndIncarnation, Incarnation, PeerOperation, QueuedWrite, RenewIncarnation},
         writer::{OpenStorage, Storage, Writer},
@@ -68,6 +70,8 @@ struct Inner {
     queue_wait: Duration,
     writer: WriterThread,
     publication: Arc<Publication>,
+    prefetcher: Prefetcher,
+    reads: Arc<DiskReads>,
     clock: Arc<WatchedClock>,
     closed: watch::Receiver<bool>,
 }
@@ -76,7 +80,7 @@ impl Store {
     /// Opens the store in `options.directory`, or creates one there. This reads and writes files,
     /// so do not call it on a thread of the async executor.
     pub fn open(options: StoreOptions, clock: Arc<dyn WallClock>) -> Result<Self, StoreError> {
-        Self::open_on(options, clock, Box::new(FileSystem))
+        Self::open_on(options, clock, Box::<FileSystem>::default())
     }
 
     /// Returns the limits of the history of contacts.
@@ -96,6 +100,7 @@ impl Store {
         let directory = options.directory.clone();
         let (queue, receiver) = mpsc::channel(options.queue_length.max(1));
         let alarm = Arc::new(Alarm::new(queue.downgrade()));
+        let reads = disk.reads();
         let opener = Opener {
             options,
             disk,
@@ -134,6 +139,8 @@ impl Store {
                 queue,
                 queue_wait,
                 writer,
+                prefetcher: Prefetcher::new(publication.clone(), reads.clone()),
+                reads,
                 publication,
                 clock,
                 closed: is_closed,
@@ -162,7 +169,7 @@ impl Store {
     /// Returns the counters since the store was opened.
     #[must_use]
     pub fn stats(&self) -> StoreStats {
-        self.inner.publication.counters.read()
+        self.inner.publication.counters.read(&self.inner.reads)
     }
 
     /// Returns the histograms of commits since the store was opened.
@@ -214,6 +221,12 @@ impl Store {
             return Some(StoreError::Closed.to_string());
         }
         self.inner.publication.write_fault()
+    }
+
+    /// Announces writes to the entities `ids`. If the disk is busy, their rows are read in parallel
+    /// before the writer needs them. It returns at once.
+    pub fn prefetch(&self, ids: &mut dyn Iterator<Item = EntityId>) {
+        self.inner.prefetcher.begin(ids);
     }
 
     /// Makes one local write and waits until it is durable. `edit` runs on the writer's thread,
@@ -299,6 +312,7 @@ impl Store {
         op: Op,
         announced: Timestamp,
     ) -> Result<oneshot::Receiver<Result<Outcome, StoreError>>, StoreError> {
+        self.prefetch(&mut op.entities.iter().map(|entity| entity.id.clone()));
         let (reply, outcome) = oneshot::channel();
         self.send(Box::new(PeerOperation::new(op, announced, reply)))
             .await?;

@@ -1,16 +1,16 @@
 //! The encoding of rows. Keys sort in the order in which they are read, and values begin with a
 //! format byte.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 use grapevine_crdt::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use grapevine_model::{
     Collection, EntityId, Generations, GroupSize, PartitionId, Partitioning, generations,
-    short_hash,
+    short_hash, shorten,
 };
 use grapevine_util::codec;
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Rows, StoreError, Table, rows::require};
 
@@ -19,6 +19,8 @@ const LOG_FORMAT: u8 = 1;
 const INDEX_FORMAT: u8 = 1;
 const HISTORY_FORMAT: u8 = 1;
 const HASH_BYTES: usize = 16;
+/// BLAKE3 is fastest with pieces of a power of two that stay in the CPU cache.
+const HASHED_PIECE_BYTES: usize = 16 * 1024;
 const TIME_BYTES: usize = 8;
 
 /// Encodes the key (partition, collection, key).
@@ -247,7 +249,7 @@ pub(super) fn parse_bytes_value(row: &[u8]) -> u64 {
 }
 
 /// A stored entity: its share of the digest, and its cells.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct StoredEntity {
     pub(super) hash: u128,
     pub(super) entity: Entity,
@@ -259,6 +261,52 @@ pub(super) fn encode_entity(hash: u128, entity: &Entity) -> Result<Bytes, StoreE
     bytes.extend_from_slice(&hash.to_be_bytes());
     codec::encode_into(entity, &mut bytes)?;
     Ok(bytes.into_boxed_slice().into())
+}
+
+/// Returns the results of [`entity_hash`] and [`encode_entity`], and encodes each cell only once.
+pub(super) fn hash_and_encode(id: &EntityId, entity: &Entity) -> Result<(u128, Bytes), StoreError> {
+    fn append(row: &mut Vec<u8>, value: &impl Serialize) -> Result<Range<usize>, StoreError> {
+        let start = row.len();
+        codec::encode_into(value, row)?;
+        Ok(start..row.len())
+    }
+    let mut row = Vec::with_capacity(128 + 96 * entity.fields().len() + entity.value_bytes());
+    let mut input = Vec::with_capacity(row.capacity().min(2 * HASHED_PIECE_BYTES));
+    // Small entities need none, and a hasher is large.
+    let mut hasher: Option<Box<blake3::Hasher>> = None;
+    row.push(ENTITY_FORMAT);
+    row.extend_from_slice(&[0; HASH_BYTES]);
+    append(&mut input, id)?;
+    let fence = append(&mut row, &entity.fence())?;
+    input.extend_from_slice(&row[fence]);
+    append(&mut row, &entity.fields().len())?;
+    let mut digested = entity.digested().map(|(_, cell)| cell).peekable();
+    let is_visible = digested.peek().is_some();
+    for (key, field) in entity.fields() {
+        let key = append(&mut row, key)?;
+        for (index, cell) in field.cells().enumerate() {
+            let encoded = append(&mut row, cell)?;
+            if digested.next_if(|it| core::ptr::eq(*it, cell)).is_some() {
+                input.extend_from_slice(&row[key.clone()]);
+                input.extend_from_slice(&row[encoded]);
+            }
+            if index == 0 {
+                append(&mut row, &field.conflicts().len())?;
+            }
+        }
+        if input.len() >= HASHED_PIECE_BYTES {
+            let piece = input.len() - input.len() % HASHED_PIECE_BYTES;
+            hasher.get_or_insert_default().update(&input[..piece]);
+            input.drain(..piece);
+        }
+    }
+    let hash = match hasher {
+        _ if !is_visible => 0,
+        None => short_hash(&input),
+        Some(mut hasher) => shorten(&hasher.update(&input).finalize()),
+    };
+    row[1..=HASH_BYTES].copy_from_slice(&hash.to_be_bytes());
+    Ok((hash, row.into_boxed_slice().into()))
 }
 
 pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
@@ -317,10 +365,27 @@ pub fn read_entity<R: Rows + ?Sized>(
 ) -> Result<Option<Entity>, StoreError> {
     let partition = id.partition();
     require(rows, partition)?;
-    let key = entity_key(partition, id);
-    rows.get(Table::Entities, &key)?
-        .map(|bytes| decode_entity(&bytes).map(|stored| stored.entity))
-        .transpose()
+    Ok(read_stored(rows, partition, id)?.map(|stored| stored.entity))
+}
+
+/// Reads and decodes the row of an entity, through the cache of `rows`.
+pub(super) fn read_stored<R: Rows + ?Sized>(
+    rows: &R,
+    partition: PartitionId,
+    id: &EntityId,
+) -> Result<Option<StoredEntity>, StoreError> {
+    let Some(row) = rows.get(Table::Entities, &entity_key(partition, id))? else {
+        return Ok(None);
+    };
+    let cache = rows.entity_cache();
+    if let Some(stored) = cache.and_then(|cache| cache.get(&row)) {
+        return Ok(Some(stored));
+    }
+    let stored = decode_entity(&row)?;
+    if let Some(cache) = cache {
+        cache.insert(&row, &stored);
+    }
+    Ok(Some(stored))
 }
 
 /// Returns the share of an entity in the digest of its partition: 0 if it is hidden, otherwise the

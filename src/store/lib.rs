@@ -14,6 +14,7 @@
 //! the [`CollectionRules`](grapevine_model::CollectionRules) say what is special about one.
 
 pub mod bundle;
+mod entity_cache;
 mod error;
 mod files;
 mod handle;
@@ -23,6 +24,7 @@ mod maintenance;
 mod options;
 mod reading;
 mod rows;
+mod runtime;
 mod snapshot;
 mod state;
 mod stats;
@@ -31,13 +33,14 @@ mod writing;
 #[cfg(not(unix))]
 compile_error!("a Grapevine node needs Unix; the crate grapevine-client does not");
 
+pub use entity_cache::EntityCache;
 pub use error::{StoreError, is_no_space};
 pub(crate) use files::disk::create_directory;
 pub(crate) use files::recovery::STORE_FILES;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{CommitThread, Store, WriteError};
 pub(crate) use kernel::MAX_MERGED_BYTES;
-pub use kernel::{Changes, CommitGroup, Edit, GcStats, HistoryLimits, WriteBatch};
+pub use kernel::{Changes, CommitGroup, Edit, GcStats, HistoryLimits, WriteBatch, has_key};
 pub use layout::{entity_hash, read_entity};
 pub use maintenance::check::Finding;
 pub(crate) use maintenance::check::check_partition;
@@ -59,6 +62,7 @@ pub(crate) use reading::listing::list_conflicting;
 pub use reading::listing::{Listing, list_entities};
 pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
 pub use rows::{MemoryRows, RowChange, Rows, Table, Visit};
+pub use runtime::runtime_builder;
 pub use snapshot::Snapshot;
 pub use state::State;
 pub use stats::{StoreHistograms, StoreStats};

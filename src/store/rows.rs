@@ -11,7 +11,7 @@ use bytes::Bytes;
 use grapevine_model::{PartitionId, PartitionSet};
 use serde::{Deserialize, Serialize};
 
-use super::StoreError;
+use super::{EntityCache, StoreError};
 
 /// The tables whose rows go through the memtable. `docs/storage.md` describes the key and the value
 /// of each.
@@ -148,6 +148,11 @@ pub trait Rows {
     /// index must check the partition of each entity.
     fn present(&self) -> PartitionSet {
         PartitionSet::ALL
+    }
+
+    /// Returns the cache of decoded entities, if there is one.
+    fn entity_cache(&self) -> Option<&EntityCache> {
+        None
     }
 
     /// Returns the value of one row.

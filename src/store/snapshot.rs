@@ -17,7 +17,7 @@ use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, Part
 use serde::de::DeserializeOwned;
 
 use super::{
-    DeltaBudget, Listing, Rows, State, StoreError, Table, Visit,
+    DeltaBudget, EntityCache, Listing, Rows, State, StoreError, Table, Visit,
     files::{
         data_view::DataView,
         memtable::{Generation, Lookup, ScannedRow},
@@ -41,6 +41,7 @@ pub struct Snapshot {
     pub(super) active: Arc<Generation>,
     pub(super) frozen: Option<Arc<FrozenGeneration>>,
     pub(super) data: Arc<DataView>,
+    pub(super) entity_cache: Arc<EntityCache>,
     pub(super) state: State,
 }
 
@@ -216,6 +217,13 @@ impl Snapshot {
         }
     }
 
+    /// Brings the pack with the entity `key` into the caches, unless the memtable has the entity.
+    pub(super) fn load_pack(&self, key: &[u8]) {
+        if matches!(self.lookup(Table::Entities, key), Lookup::Absent) {
+            self.data.load_pack(key);
+        }
+    }
+
     /// Looks up the newest version of a row in the memtable.
     fn lookup(&self, table: Table, key: &[u8]) -> Lookup {
         match (self.active.get(table, key, self.group), &self.frozen) {
@@ -228,6 +236,10 @@ impl Snapshot {
 impl Rows for Snapshot {
     fn present(&self) -> PartitionSet {
         self.state.present()
+    }
+
+    fn entity_cache(&self) -> Option<&EntityCache> {
+        Some(&self.entity_cache)
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {

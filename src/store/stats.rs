@@ -1,10 +1,13 @@
 //! Counters and histograms of the store's threads since the store was opened.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
-use super::kernel::GcStats;
+use super::{files::disk_reads::DiskReads, kernel::GcStats};
 
 /// Counters since the store was opened. They are not read as one consistent set.
 #[derive(Debug, Default)]
@@ -36,7 +39,8 @@ impl Counters {
         Self::add(&self.requests_collected, more.requests);
     }
 
-    pub(super) fn read(&self) -> StoreStats {
+    pub(super) fn read(&self, reads: &DiskReads) -> StoreStats {
+        let (disk_reads, disk_read_time) = reads.totals();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         StoreStats {
             steps: read(&self.steps),
@@ -45,6 +49,8 @@ impl Counters {
             applied_batches: read(&self.applied_batches),
             applied_rows: read(&self.applied_rows),
             waits_for_space: read(&self.waits_for_space),
+            disk_reads,
+            disk_read_time,
             recoveries: read(&self.recoveries),
             clashes: read(&self.clashes),
             collected: GcStats {
@@ -72,6 +78,10 @@ pub struct StoreStats {
     pub applied_rows: u64,
     /// The number of times that the writer waited for space in the memtable.
     pub waits_for_space: u64,
+    /// Reads of `data.redb` that missed the page cache of the operating system.
+    pub disk_reads: u64,
+    /// The sum of the durations of those reads.
+    pub disk_read_time: Duration,
     /// The number of times that the files were reopened after an error.
     pub recoveries: u64,
     /// Cells of peers that differ from a stored cell with the same dot. More than 0 is an alarm:

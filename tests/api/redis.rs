@@ -18,6 +18,7 @@ use crate::{
 
 mod channels;
 mod flush;
+mod growth;
 mod hot_keys;
 mod sets;
 mod transactions;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Generation, OrMap, OrMapWrite,
-    part::{Content, content},
+    part::{Content, content, lifetimes_key},
 };
 use crate::{Cell, Dot, Field, FieldCell, FieldKey, Timestamp, Value, VersionVector};
 
@@ -126,8 +126,10 @@ impl OrMap<'_> {
         lifetimes: bool,
         cancellations: bool,
     ) -> impl Iterator<Item = (&FieldKey, &Cell)> {
-        self.entity
-            .cells()
+        let fields = self.entity.fields_with_prefix("-".to_owned());
+        let fields = fields.chain(self.entity.fields.get_key_value(&lifetimes_key()));
+        fields
+            .flat_map(|(key, field)| field.cells().map(move |cell| (key, cell)))
             .filter(move |(_, cell)| match content(cell) {
                 Some(Content::Lifetimes(_)) => {
                     lifetimes

@@ -20,6 +20,7 @@
 //!   rejoin can write the cell again under another dot.
 
 mod clean_up;
+mod lazy;
 mod lifetimes;
 mod part;
 mod shared_lifetimes;
@@ -27,6 +28,8 @@ mod slot;
 mod view;
 mod write;
 
+pub use lazy::LazyOrMap;
+pub(crate) use lazy::MapSummary;
 pub(crate) use lifetimes::Generation;
 pub use lifetimes::{Deadline, GenerationId};
 pub use part::Part;

@@ -85,6 +85,11 @@ pub(super) fn value_key(name: &str) -> FieldKey {
     FieldKey::Attribute(["=", name].concat())
 }
 
+/// Returns true for a result of [`value_key`].
+pub(super) fn is_value_key(key: &FieldKey) -> bool {
+    key.attribute().is_some_and(|key| key.starts_with('='))
+}
+
 /// Returns the key for a value that must be cancellable without the earlier values of its replica.
 pub(super) fn single_value_key(name: &str, dot: Dot) -> FieldKey {
     FieldKey::Attribute(format!("~{name}{}", dot_text(dot)))

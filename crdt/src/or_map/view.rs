@@ -5,10 +5,10 @@ use core::cmp::Reverse;
 use super::{
     Count, Deadline, Generation,
     lifetimes::Lifetimes,
-    part::{Cancellation, Content, content, field_name},
+    part::{Cancellation, Content, content, field_name, is_value_key},
     slot::{Run, Slot},
 };
-use crate::{Cell, Entity, FieldKey, Observation, Origin, Timestamp};
+use crate::{Cell, Entity, Field, FieldKey, Observation, Origin, Timestamp};
 
 /// A view of an entity as an observed-remove map.
 ///
@@ -36,6 +36,8 @@ pub struct OrMap<'a> {
     pub(super) slots: Vec<StoredSlot<'a>>,
     pub(super) lifetimes: Lifetimes,
     pub(super) cancellations: Vec<&'a Cancellation>,
+    /// In a view of some fields: the latest generation of the whole map.
+    pub(super) latest_of_all: Option<Generation>,
 }
 
 /// A value that is not cancelled.
@@ -78,15 +80,24 @@ impl<'a> OrMap<'a> {
     /// Creates a view of `entity`. It visits each cell once, and copies no value.
     #[must_use]
     pub fn new(entity: &'a Entity) -> Self {
+        Self::from_fields(entity, entity.fields())
+    }
+
+    /// Creates a view of some fields of `entity`, which are sorted by key.
+    pub(super) fn from_fields(
+        entity: &'a Entity,
+        fields: impl ExactSizeIterator<Item = (&'a FieldKey, &'a Field)>,
+    ) -> Self {
         let mut map = Self {
             entity,
-            entries: Vec::new(),
+            entries: Vec::with_capacity(fields.len()),
             cancelled: Vec::new(),
             slots: Vec::new(),
             lifetimes: Lifetimes::default(),
             cancellations: Vec::new(),
+            latest_of_all: None,
         };
-        for (key, cell) in entity.cells() {
+        for (key, cell) in fields.flat_map(|(key, field)| field.cells().map(move |it| (key, it))) {
             match content(cell) {
                 Some(Content::Value(generation, bytes)) => {
                     map.entries.push(Entry {
@@ -112,14 +123,20 @@ impl<'a> OrMap<'a> {
                 None => {}
             }
         }
-        map.entries
-            .sort_by_key(|it| (it.name, Reverse((it.cell.rank, it.cell.dot))));
+        // The keys of ordinary values have the order of their names.
+        let mut ends = map.entries.first().into_iter().chain(map.entries.last());
+        if !ends.all(|entry| is_value_key(entry.key)) {
+            map.entries
+                .sort_by_key(|it| (it.name, Reverse((it.cell.rank, it.cell.dot))));
+        }
         map.slots.sort_by_key(|stored| stored.name);
         if !map.cancellations.is_empty() {
             map.apply_cancellations();
         }
-        for entry in &mut map.entries {
-            entry.generation = map.lifetimes.resolve(entry.generation);
+        if map.lifetimes != Lifetimes::default() {
+            for entry in &mut map.entries {
+                entry.generation = map.lifetimes.resolve(entry.generation);
+            }
         }
         for stored in &mut map.slots {
             for run in &mut stored.slot.runs {
@@ -238,7 +255,8 @@ impl<'a> OrMap<'a> {
     /// Returns the generation of each value and each run of increments.
     pub(crate) fn generations(&self) -> impl Iterator<Item = Generation> {
         let of_values = self.entries.iter().map(|entry| entry.generation);
-        of_values.chain(self.runs().map(|run| run.generation))
+        let of_runs = self.runs().map(|run| run.generation);
+        of_values.chain(of_runs).chain(self.latest_of_all)
     }
 
     /// Returns the end of each slot that has increments.

@@ -91,10 +91,10 @@ impl Operation {
     fn unobserved(&self, after: &Map<'_>, context: MergeContext<'_>) -> Vec<WinningEdit> {
         let names = match self {
             Self::Patch(patch) => patch.keys().map(String::as_str).collect(),
-            Self::Remove => after.state.names(after.now_ms),
+            Self::Remove => after.state.whole().names(after.now_ms),
         };
         let later = names.into_iter().filter_map(|name| {
-            let field = after.state.get(name, after.now_ms)?;
+            let field = after.state.whole().get(name, after.now_ms)?;
             let is_own = field.cell.dot == context.dot && field.bytes.is_some();
             let value = after.get(name).filter(|_| !is_own)?;
             Some(WinningEdit {

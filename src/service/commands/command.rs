@@ -111,6 +111,15 @@ impl Write {
         }
     }
 
+    /// Returns the entities that this write will probably read.
+    pub(super) fn entities(&self) -> impl Iterator<Item = EntityId> {
+        let (keys, own) = match &self.command {
+            Command::Keys(command) => (Some(command), None),
+            _ => (None, Some(self.id.clone())),
+        };
+        keys.into_iter().flat_map(KeysCommand::entities).chain(own)
+    }
+
     /// Counts the writes that the client had read before this edit and that `snapshot` lacks.
     /// Without them, the client's own edit may be shown as a conflict.
     pub(super) fn lacking(&self, snapshot: &Snapshot) -> u64 {

@@ -8,6 +8,7 @@ use super::{
     Command, Commits, Reply, SharedCommits, Write,
     joined::{authorize_and_join, reply_to_all},
     request::{CommitResult, Outcome, run_all},
+    shared_commits::Request,
     writer::Context,
 };
 use crate::{
@@ -138,9 +139,14 @@ impl Service {
             let needs = Needs::default();
             forwarded(self.forward(caller, &needs, writes, Commits::Many).await)
         } else {
+            self.prefetch(writes.iter().flatten());
             let start = || SharedCommits::start(self.store.clone());
             let shared = self.shared_commits.get_or_init(start);
-            shared.commit(writes, self.context(caller)).await?
+            let request = Request {
+                writes,
+                context: self.context(caller),
+            };
+            shared.commit(request).await?
         };
         end_commit(caller, audited, &result);
         let replies = result.replies.into_iter();
@@ -238,9 +244,10 @@ impl Service {
             end_commit(caller, audited, &result);
             return Ok(result);
         }
+        self.prefetch(writes.iter().flatten());
         let context = self.context(caller);
         let result = self.store.write_batch(move |batch| {
-            run_all(writes, batch, |_, write, batch, read_bytes| {
+            run_all(writes, batch, usize::MAX, |_, write, batch, read_bytes| {
                 write.run(&context, batch, read_bytes)
             })
         });
@@ -262,6 +269,11 @@ impl Service {
         }
         let partitions = writes.iter().flatten().flat_map(Write::partitions);
         self.confirm_later(caller, partitions.collect())
+    }
+
+    /// Lets the store read the entities of `writes` before the writer needs them.
+    pub(super) fn prefetch<'a>(&self, writes: impl Iterator<Item = &'a Write>) {
+        self.store.prefetch(&mut writes.flat_map(Write::entities));
     }
 
     pub(super) fn context(&self, caller: &Caller) -> Context {

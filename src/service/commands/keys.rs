@@ -7,6 +7,7 @@
 //! a key in all collections, `operation` changes it, and `query` reads it.
 //! `docs/decisions/one-key-space.md` has the rules.
 
+mod count;
 mod listing;
 mod lookup;
 mod members;
@@ -19,7 +20,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use grapevine_model::{
-    Collection, EntityId, Role,
+    Collection, EntityId, KEY_COLLECTIONS, Role,
     kv::EncodedValue,
     map::{self, FieldValue},
     set::{InvalidSet, MAX_MEMBER_BYTES, SetKey},
@@ -33,8 +34,8 @@ use self::{
 use super::{Command, Reply, Write, Writer, sets};
 use crate::{Caller, Reader, ServiceError};
 
+pub(crate) use self::count::CountKeys;
 pub use self::{
-    listing::KEY_COLLECTIONS,
     members::SetOperation,
     query::KeyQuery,
     reply::{KeyReply, KeyType},
@@ -231,6 +232,13 @@ impl KeysCommand {
         let mut operations = operations.iter().map(|(_, operation)| operation);
         operations
             .any(|it| matches!(it, KeyOperation::RequireAbsent) || !it.other_keys().is_empty())
+    }
+
+    /// Returns the entities that the keys may have, except the members of sets.
+    pub(super) fn entities(&self) -> impl Iterator<Item = EntityId> {
+        let collections = [Collection::Kv, Collection::Maps, Collection::Counters];
+        let ids = self.0.iter().map(|(id, _)| id);
+        ids.flat_map(move |id| collections.map(|collection| at(id, collection)))
     }
 
     /// Returns the role that a client needs. `only` is the collection that its access token is

@@ -41,7 +41,7 @@ pub use self::{
     counters::CounterCommand,
     imports::ImportedCard,
     keys::{
-        ExpiryCondition, KEY_COLLECTIONS, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
+        ExpiryCondition, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
         SetOperation,
     },
     kv::{KvCommand, MAX_TTL_S, value_tag},
@@ -63,3 +63,4 @@ pub(super) use shared_commits::SharedCommits;
 
 #[cfg(test)]
 mod tests;
+pub(crate) use keys::CountKeys;

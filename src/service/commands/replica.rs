@@ -232,6 +232,7 @@ impl Service {
             full: None,
             vectors: Needs::default(),
         };
+        self.prefetch(writes.iter());
         let mut pending: Vec<_> = writes.into_iter().enumerate().collect();
         for _ in 0..MAX_COMMITS {
             let indexes: Vec<usize> = pending.iter().map(|(index, _)| *index).collect();
@@ -284,26 +285,31 @@ fn commit(writes: Vec<(usize, Write)>, context: &Context, batch: &mut BatchWrite
         writes.into_iter().map(|(at, it)| (at, Ok(it))).unzip();
     let (mut deferred, mut deferred_ids) = (Vec::new(), BTreeSet::new());
     let mut follow_ups = Vec::new();
-    let result = run_all(writes, batch, |position, write, batch, read_bytes| {
-        let is_contact = write.id.collection() == Collection::Contacts;
-        let Some(others) = context.others.as_ref().filter(|_| is_contact) else {
-            follow_ups.push(Some(Vec::new()));
-            return write.run(context, batch, read_bytes);
-        };
-        let (missed, retry) = (others.rows.missed(), write.clone());
-        if !deferred_ids.contains(&retry.id) {
-            let outcome = write.run(context, batch, read_bytes);
-            let more = others.take();
-            if others.rows.missed() == missed {
-                follow_ups.push(Some(if outcome.is_ok() { more } else { Vec::new() }));
-                return outcome;
+    let result = run_all(
+        writes,
+        batch,
+        usize::MAX,
+        |position, write, batch, read_bytes| {
+            let is_contact = write.id.collection() == Collection::Contacts;
+            let Some(others) = context.others.as_ref().filter(|_| is_contact) else {
+                follow_ups.push(Some(Vec::new()));
+                return write.run(context, batch, read_bytes);
+            };
+            let (missed, retry) = (others.rows.missed(), write.clone());
+            if !deferred_ids.contains(&retry.id) {
+                let outcome = write.run(context, batch, read_bytes);
+                let more = others.take();
+                if others.rows.missed() == missed {
+                    follow_ups.push(Some(if outcome.is_ok() { more } else { Vec::new() }));
+                    return outcome;
+                }
             }
-        }
-        deferred_ids.insert(retry.id.clone());
-        deferred.push((indexes[position], retry));
-        follow_ups.push(None);
-        Ok((Reply::Deleted, Vec::new()))
-    });
+            deferred_ids.insert(retry.id.clone());
+            deferred.push((indexes[position], retry));
+            follow_ups.push(None);
+            Ok((Reply::Deleted, Vec::new()))
+        },
+    );
     let results = indexes.iter().zip(result.replies).zip(follow_ups);
     let results = results.filter_map(|((index, outcome), more)| Some((*index, (outcome, more?))));
     Pass {

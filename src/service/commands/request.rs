@@ -19,11 +19,13 @@ const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
 /// The reply to a write, with the writes that a node must have to show the result.
 pub(super) type Outcome = Result<(Reply, Vec<WriteReceipt>), ServiceError>;
 
-/// Passes the writes to `run` in order, until the commit is full. `run` also gets the index of the
-/// write, and adds the size of the entities that it reads to its last argument.
+/// Passes the writes to `run` in order, until the commit is full or they have read `max_bytes`.
+/// `run` also gets the index of the write, and adds the size of the entities that it reads to its
+/// last argument.
 pub(super) fn run_all(
     writes: Vec<Result<Write, ServiceError>>,
     batch: &mut BatchWriter<'_, '_>,
+    max_bytes: usize,
     mut run: impl FnMut(usize, Write, &mut BatchWriter<'_, '_>, &mut usize) -> Outcome,
 ) -> CommitResult {
     let (mut bytes, mut read_bytes) = (0_usize, 0);
@@ -41,7 +43,7 @@ pub(super) fn run_all(
             Some(Full::Batch)
         } else if bytes >= MAX_REPLY_BYTES {
             Some(Full::Replies)
-        } else if read_bytes >= MAX_READ_BYTES {
+        } else if read_bytes >= max_bytes.min(MAX_READ_BYTES) {
             Some(Full::Reads)
         } else {
             batch.check_space().err().map(|_| Full::Batch)

@@ -28,7 +28,12 @@ const MAX_OWN_WRITES: usize = 256;
 /// How often the connections may read more requests before a commit.
 const MAX_GATHER_ROUNDS: usize = 16;
 
-type Request = (Vec<Result<Write, ServiceError>>, Context);
+/// The commands that one client has sent together.
+pub(super) struct Request {
+    pub(super) writes: Vec<Result<Write, ServiceError>>,
+    pub(super) context: Context,
+}
+
 type Client = oneshot::Sender<Result<CommitResult, ServiceError>>;
 
 /// The queue of the task that commits. The task ends when this is dropped.
@@ -41,14 +46,10 @@ impl SharedCommits {
         Self(sender)
     }
 
-    /// Makes as many of `writes` as fit in one commit, and returns when they are durable.
-    pub(super) async fn commit(
-        &self,
-        writes: Vec<Result<Write, ServiceError>>,
-        context: Context,
-    ) -> Result<CommitResult, ServiceError> {
+    /// Makes as many writes as fit in one commit, and returns when they are durable.
+    pub(super) async fn commit(&self, request: Request) -> Result<CommitResult, ServiceError> {
         let (client, receiver) = oneshot::channel();
-        let sent = self.0.send(((writes, context), client)).await;
+        let sent = self.0.send((request, client)).await;
         sent.map_err(|_ended| StoreError::Closed)?;
         receiver.await.map_err(|_ended| StoreError::Closed)?
     }
@@ -90,7 +91,7 @@ async fn gather(
         tokio::task::yield_now().await;
         let before = waiting.len();
         waiting.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(MAX_REQUESTS - before));
-        let writes = waiting.iter().map(|((writes, _), _)| writes.len());
+        let writes = waiting.iter().map(|(request, _)| request.writes.len());
         if writes.sum::<usize>() > MAX_OWN_WRITES {
             return CommitThread::Writer;
         }
@@ -110,19 +111,28 @@ fn run(
     // All requests run at the same time, so no key expires between two commands that share a write.
     let now_ms = requests
         .iter()
-        .map(|(_, context)| context.now_ms)
+        .map(|request| request.context.now_ms)
         .fold(0, u64::max);
     let mut requests = requests.into_iter();
     let mut hot_keys = HotKeys::default();
     let (mut bytes, mut count) = (0, 0);
     while bytes < MAX_BYTES
         && count < MAX_WRITES
-        && let Some((writes, context)) = requests.next()
+        && let Some(request) = requests.next()
     {
-        let context = Context { now_ms, ..context };
-        let result = run_all(writes, batch, |index, write, batch, read_bytes| {
-            hot_keys.run((all.len(), index), write, &context, batch, read_bytes)
-        });
+        let context = Context {
+            now_ms,
+            ..request.context
+        };
+        // A long pipeline lets other clients write between its commands.
+        let result = run_all(
+            request.writes,
+            batch,
+            MAX_BYTES,
+            |index, write, batch, read_bytes| {
+                hot_keys.run((all.len(), index), write, &context, batch, read_bytes)
+            },
+        );
         bytes += result.bytes + batch.take_size();
         count += result.replies.len();
         all.push(result);

@@ -175,8 +175,5 @@ impl Writer<'_, '_, '_, '_> {
 
 /// Returns the approximate size of an entity in bytes.
 pub(super) fn bytes_of(entity: &Entity) -> usize {
-    entity
-        .cells()
-        .map(|(_, cell)| MIN_CELL_BYTES + cell.value.size())
-        .sum()
+    MIN_CELL_BYTES * entity.fields().len() + entity.value_bytes()
 }

@@ -25,6 +25,7 @@ pub(crate) enum CallKind {
     Changes = 3,
     Vectors = 4,
     Confirm = 5,
+    CountKeys = 6,
     Messages = 9,
     Capacity = 20,
     Subscribers = 21,

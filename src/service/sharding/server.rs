@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     CallKind, Messages, capacity::CapacityCall, changes::Changes, rows::RowsCall, vectors::Vectors,
 };
-use crate::{Service, commands::WriteCall, concern::Confirm, live::subscribers::SubscribersCall};
+use crate::{Service, commands::{CountKeys, WriteCall}, concern::Confirm, live::subscribers::SubscribersCall};
 
 /// The time between two checks for connections that nobody uses.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
@@ -75,6 +75,9 @@ impl CallHandler for Service {
         }
         if is(CallKind::Subscribers) {
             return self.respond::<SubscribersCall>(request).await;
+        }
+        if is(CallKind::CountKeys) {
+            return self.respond::<CountKeys>(request).await;
         }
         // The caller cannot decode an empty response, and reports that.
         Bytes::new()

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::{ReplicaId, Seq, Timestamp, VersionVector};
-use grapevine_model::{Layout, PartitionId, Presence, Schema, StoredLayout};
+use grapevine_model::{KeyCounts, Layout, PartitionId, Presence, Schema, StoredLayout};
 use grapevine_util::codec;
 use redb::{
     AccessGuard, Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::{
     blocks::{REPLICAS_NAME, Replicas},
     data_view::DataView,
+    log_deletions::{LOG_DELETIONS, LogWriter},
     long_values::{LONG_VALUES, LongValues},
     memtable::Generation,
     packs::Merger,
@@ -78,6 +79,7 @@ struct StoredPartition {
     garbage: u64,
     remembered: u64,
     remembered_bytes: u64,
+    keys: KeyCounts,
     presence: Presence,
 }
 
@@ -112,7 +114,7 @@ impl Data {
                 || STATE_TABLES
                     .iter()
                     .any(|known| known.name() == table.name())
-                || [META.name(), LONG_VALUES.name()].contains(&table.name());
+                || [META.name(), LONG_VALUES.name(), LOG_DELETIONS.name()].contains(&table.name());
             if !known {
                 return Err(StoreError::UnknownTable {
                     file: "data.redb",
@@ -130,7 +132,7 @@ impl Data {
                     .open_table(definition(table))
                     .map_err(StoreError::storage)?;
             }
-            for table in STATE_TABLES.into_iter().chain([LONG_VALUES]) {
+            for table in STATE_TABLES.into_iter().chain([LONG_VALUES, LOG_DELETIONS]) {
                 transaction.open_table(table).map_err(StoreError::storage)?;
             }
             let identity = StoredIdentity {
@@ -236,9 +238,10 @@ impl Data {
 
     fn put_search(&self, rows: &BTreeSet<Bytes>, is_complete: bool) -> Result<(), StoreError> {
         let transaction = self.begin()?;
-        put_rows(&transaction, Table::Search, |put| {
+        put_rows(&transaction, Table::Search, |packs| {
             let value = layout::index_value();
-            rows.iter().try_for_each(|key| put(key, Some(&value)))
+            let written = rows.iter().try_for_each(|key| packs.put(key, Some(&value)));
+            written.map_err(StoreError::storage)
         })?;
         if is_complete {
             put_meta(&transaction, SEARCH, &self.schema.index_version())?;
@@ -275,6 +278,7 @@ impl Data {
             state.garbage = stored.garbage;
             state.remembered = stored.remembered;
             state.remembered_bytes = stored.remembered_bytes;
+            state.keys = stored.keys;
             state.presence = stored.presence;
         }
         let table = transaction
@@ -335,15 +339,28 @@ impl Data {
         mark: &Mark,
     ) -> Result<(), StoreError> {
         let transaction = self.begin()?;
+        let view = self.view()?;
         for table in Table::ALL {
-            put_rows(&transaction, table, |put| rows.newest(table, put))?;
+            put_rows(&transaction, table, |packs| {
+                if table != Table::Log {
+                    return rows.newest(table, |key, value| {
+                        packs.put(key, value).map_err(StoreError::storage)
+                    });
+                }
+                let chunks = transaction.open_table(LOG_DELETIONS);
+                let mut log = LogWriter::new(packs, chunks.map_err(StoreError::storage)?, &view);
+                rows.newest(table, |key, value| log.put(key, value))?;
+                log.finish()
+            })?;
         }
+        // An open view would keep the old pages in use.
+        drop(view);
         put_state(&transaction, before, after)?;
         put_meta(&transaction, MARK, mark)?;
         transaction.commit().map_err(StoreError::storage)
     }
 
-    /// Returns a view of the current rows. Only the code that publishes snapshots may call it.
+    /// Returns a view of the current rows. Readers get theirs from a snapshot.
     pub(crate) fn view(&self) -> Result<Arc<DataView>, StoreError> {
         let transaction = self.database.begin_read().map_err(StoreError::storage)?;
         let open_table = |table| transaction.open_table(table).map_err(StoreError::storage);
@@ -353,6 +370,7 @@ impl Data {
         Ok(Arc::new(DataView {
             tables: tables.collect::<Result<_, _>>()?,
             long_values: open_table(LONG_VALUES)?,
+            log_deletions: open_table(LOG_DELETIONS)?,
             alarm: self.alarm.clone(),
             number: self.number,
             has_entities: PartitionId::all().map(|_| Default::default()).collect(),
@@ -403,7 +421,7 @@ impl Data {
 }
 
 const META_NAME: &str = "meta_v1";
-const PARTITIONS_NAME: &str = "partitions_v3";
+const PARTITIONS_NAME: &str = "partitions_v4";
 const FRONTIERS_NAME: &str = "frontiers_v1";
 const VECTORS_NAME: &str = "vectors_v1";
 const SETTLED_NAME: &str = "settled_v1";
@@ -416,23 +434,19 @@ fn decode<T: DeserializeOwned>(table: &'static str, bytes: &[u8]) -> Result<T, S
     codec::decode_versioned(FORMAT, bytes).map_err(|source| StoreError::Row { table, source })
 }
 
-/// Changes rows of a table. `change` passes each one to the function that it gets, in the order of
-/// their keys.
-fn put_rows(
-    transaction: &WriteTransaction,
+/// Changes rows of a table. `change` passes them to the merger in the order of their keys.
+fn put_rows<'txn>(
+    transaction: &'txn WriteTransaction,
     table: Table,
-    change: impl FnOnce(&mut PutRow<'_>) -> Result<(), StoreError>,
+    change: impl FnOnce(&mut Merger<'_, 'txn>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let open = |table| transaction.open_table(table).map_err(StoreError::storage);
     let (mut rows, mut pieces) = (open(definition(table))?, open(LONG_VALUES)?);
     let pieces = &mut pieces;
     let mut merger = Merger::new(&mut rows, LongValues { pieces, table });
-    change(&mut |key, value| merger.put(key, value).map_err(StoreError::storage))?;
+    change(&mut merger)?;
     merger.finish().map_err(StoreError::storage)
 }
-
-/// Writes the value of a row, or deletes the row if there is none.
-type PutRow<'a> = dyn FnMut(&[u8], Option<&[u8]>) -> Result<(), StoreError> + 'a;
 
 fn put_meta<T: Serialize>(
     transaction: &WriteTransaction,
@@ -483,6 +497,7 @@ fn put_state(
             garbage: state.garbage,
             remembered: state.remembered,
             remembered_bytes: state.remembered_bytes,
+            keys: state.keys,
             presence: state.presence,
         };
         let bytes = codec::encode_versioned(FORMAT, &stored)?;

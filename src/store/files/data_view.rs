@@ -10,6 +10,7 @@ use bytes::Bytes;
 use redb::{AccessGuard, ReadOnlyTable, ReadableTable};
 
 use super::{
+    log_deletions::MarkReader,
     long_values,
     packs::{self, PackIndex, Value},
 };
@@ -26,6 +27,7 @@ pub(crate) struct DataView {
     /// In the order of [`Table::ALL`].
     pub(super) tables: Vec<OpenTable>,
     pub(super) long_values: OpenTable,
+    pub(super) log_deletions: OpenTable,
     pub(super) alarm: Arc<Alarm>,
     pub(super) number: FileNumber,
     /// For each partition and each of the first collections: whether it has entities. A Redis
@@ -55,11 +57,35 @@ impl DataView {
         let Some(value) = packs::find(first.value(), pack.value(), key) else {
             return Ok(None);
         };
+        if self.is_deleted(table, key, &mut MarkReader::default())? {
+            return Ok(None);
+        }
         let value = match self.value(table, key, &value, pack.value())? {
             Cow::Borrowed(value) => Bytes::copy_from_slice(value),
             Cow::Owned(value) => Bytes::from(value),
         };
         Ok(Some(value))
+    }
+
+    /// Brings the pack with the entity `key` into the caches. The next reader reports errors.
+    pub(crate) fn load_pack(&self, key: &[u8]) {
+        if self.may_have_entity(key).unwrap_or(false) {
+            let _pack = packs::pack_of(self.table(Table::Entities), key);
+        }
+    }
+
+    /// Returns true for a row that is deleted, but still in its pack.
+    fn is_deleted(
+        &self,
+        table: Table,
+        key: &[u8],
+        marks: &mut MarkReader,
+    ) -> Result<bool, StoreError> {
+        if table != Table::Log {
+            return Ok(false);
+        }
+        let is_marked = marks.is_marked(&self.log_deletions, key);
+        is_marked.map_err(|error| self.failed(error))
     }
 
     /// Returns false if the collection of the entity `key` is empty in its partition.
@@ -124,6 +150,7 @@ impl DataView {
             pack: None,
             pack_index: PackIndex::default(),
             left: 0..0,
+            marks: MarkReader::default(),
             view: self,
         })
     }
@@ -146,12 +173,20 @@ pub(crate) struct StoredRange<'a> {
     pack: Option<AccessGuard<'a, &'static [u8]>>,
     pack_index: PackIndex,
     left: Range<usize>,
+    marks: MarkReader,
     view: &'a DataView,
 }
 
 impl StoredRange<'_> {
-    pub(crate) fn next(&mut self) -> Result<Option<StoredRow<'_>>, StoreError> {
-        while self.left.is_empty() {
+    /// Returns the number of the next row in the open pack. Opens the next pack if necessary.
+    fn advance(&mut self) -> Result<Option<usize>, StoreError> {
+        loop {
+            while let Some(row) = self.order.next_of(&mut self.left) {
+                let (key, _) = self.pack_index.row(row);
+                if !self.view.is_deleted(self.table, key, &mut self.marks)? {
+                    return Ok(Some(row));
+                }
+            }
             let pack = self.order.next_of(&mut self.packs).transpose();
             let Some((first, pack)) = pack.map_err(|error| self.view.failed(error))? else {
                 return Ok(None);
@@ -160,7 +195,10 @@ impl StoredRange<'_> {
             self.left = self.pack_index.between(&self.from, &self.to);
             self.pack = Some(pack);
         }
-        let row = self.order.next_of(&mut self.left);
+    }
+
+    pub(crate) fn next(&mut self) -> Result<Option<StoredRow<'_>>, StoreError> {
+        let row = self.advance()?;
         Ok(row.zip(self.pack.as_ref()).map(|(row, pack)| {
             let (key, value) = self.pack_index.row(row);
             StoredRow {

@@ -4,11 +4,12 @@ use std::{
     fs::{self, File, OpenOptions},
     io::{ErrorKind, Read, Write},
     path::Path,
+    sync::Arc,
 };
 
-use redb::{Database, DatabaseError, StorageBackend, backends::FileBackend};
+use redb::{Database, DatabaseError, StorageBackend};
 
-use super::{reserve, wal_file::WalFile, write_back::WriteBack};
+use super::{disk_reads::DiskReads, reserve, wal_file::WalFile, write_back::WriteBack};
 
 /// Opens the files of a store.
 pub(crate) trait Disk: Send + Sync + 'static {
@@ -18,6 +19,11 @@ pub(crate) trait Disk: Send + Sync + 'static {
 
     /// Opens or creates `data.redb` at `path`, with a cache of `cache_bytes`.
     fn open_data(&self, path: &Path, cache_bytes: usize) -> Result<Database, DatabaseError>;
+
+    /// Returns the measurements of the reads of `data.redb`.
+    fn reads(&self) -> Arc<DiskReads> {
+        Arc::default()
+    }
 
     /// Returns true if the disk has space for new data, besides the `pending` bytes that are not in
     /// `data.redb` yet. If nothing is left, it gives the reserve free for deletions.
@@ -36,8 +42,10 @@ const MIN_FREE_BYTES: usize = 4 * 1024 * 1024;
 const PROBE: &str = "room.probe";
 
 /// The file system.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FileSystem;
+#[derive(Debug, Default)]
+pub(crate) struct FileSystem {
+    reads: Arc<DiskReads>,
+}
 
 impl Disk for FileSystem {
     fn open_wal(&self, path: &Path) -> Result<Box<dyn StorageBackend>, std::io::Error> {
@@ -51,7 +59,11 @@ impl Disk for FileSystem {
         let file = open_file(path)?;
         Database::builder()
             .set_cache_size(cache_bytes)
-            .create_with_backend(WriteBack::new(FileBackend::new(file)?))
+            .create_with_backend(WriteBack::new(file, self.reads())?)
+    }
+
+    fn reads(&self) -> Arc<DiskReads> {
+        Arc::clone(&self.reads)
     }
 
     fn has_space(&self, directory: &Path, pending: u64) -> bool {

@@ -30,7 +30,7 @@ const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
 /// The format of the whole data directory. Raise it whenever the format of the data in either file
 /// changes, so that the store refuses directories of other versions.
-const DIRECTORY_FORMAT: u8 = 12;
+const DIRECTORY_FORMAT: u8 = 13;
 
 /// The length of the header with its padding. The segments follow it.
 const HEADER_BYTES: usize = 4 * 1024;

@@ -2,31 +2,73 @@
 //!
 //! A flush writes tens of megabytes. If they went to the disk at once, when redb syncs the file,
 //! the write-ahead log would wait for all of them.
+//!
+//! If a transaction changes more pages than half of its cache holds, redb writes each of them twice:
+//! when it leaves the cache, and again after the commit has read it for its checksum. The second
+//! write changes nothing, so it is skipped.
 
 use std::{
+    collections::HashSet,
+    fs::File,
     io::Error,
     ops::Bound,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
-use redb::{BackendError, StorageBackend, backends::FileBackend};
+use redb::{BackendError, DatabaseError, StorageBackend, backends::FileBackend};
+
+use super::disk_reads::DiskReads;
 
 /// The number of bytes after which they are synced.
 const PIECE_BYTES: usize = 256 * 1024;
+
+/// The size of a page of redb. Only such writes are skipped.
+const PAGE_BYTES: usize = 4_096;
 
 /// A file that syncs itself after every [`PIECE_BYTES`].
 #[derive(Debug)]
 pub(super) struct WriteBack {
     file: FileBackend,
+    /// The same file, for `reads`.
+    reader: File,
+    reads: Arc<DiskReads>,
     unsynced: AtomicUsize,
+    /// The offsets of the writes since redb last synced the file. After an error, redb no longer
+    /// uses this file. So these pages are on the disk, or on their way to it.
+    written: Mutex<HashSet<u64>>,
 }
 
 impl WriteBack {
-    pub(super) const fn new(file: FileBackend) -> Self {
-        Self {
-            file,
+    pub(super) fn new(file: File, reads: Arc<DiskReads>) -> Result<Self, DatabaseError> {
+        reads.opened(file.metadata()?.len());
+        Ok(Self {
+            reader: file.try_clone()?,
+            file: FileBackend::new(file)?,
+            reads,
             unsynced: AtomicUsize::new(0),
+            written: Mutex::default(),
+        })
+    }
+
+    /// Returns true if this transaction has already written the same bytes there.
+    fn is_repetition(&self, offset: u64, data: &[u8]) -> bool {
+        if self.written().insert(offset) {
+            return false;
         }
+        let mut stored = [0; PAGE_BYTES];
+        self.file.read(offset, &mut stored).is_ok() && stored == data
+    }
+
+    fn written(&self) -> MutexGuard<'_, HashSet<u64>> {
+        self.written.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn sync(&self) -> Result<(), Error> {
+        self.unsynced.store(0, Ordering::Relaxed);
+        self.file.sync_data()
     }
 }
 
@@ -36,7 +78,7 @@ impl StorageBackend for WriteBack {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
-        self.file.read(offset, out)
+        self.reads.read(&self.reader, offset, out)
     }
 
     fn set_len(&self, len: u64) -> Result<(), Error> {
@@ -44,15 +86,18 @@ impl StorageBackend for WriteBack {
     }
 
     fn sync_data(&self) -> Result<(), Error> {
-        self.unsynced.store(0, Ordering::Relaxed);
-        self.file.sync_data()
+        *self.written() = HashSet::new();
+        self.sync()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
+        if data.len() == PAGE_BYTES && self.is_repetition(offset, data) {
+            return Ok(());
+        }
         self.file.write(offset, data)?;
         let before = self.unsynced.fetch_add(data.len(), Ordering::Relaxed);
         if before + data.len() >= PIECE_BYTES {
-            self.sync_data()?;
+            self.sync()?;
         }
         Ok(())
     }
@@ -67,5 +112,28 @@ impl StorageBackend for WriteBack {
 
     fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
         self.file.unlock_range(start, end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_write_of_the_same_bytes_in_the_same_transaction_is_skipped()
+    -> Result<(), DatabaseError> {
+        let file = WriteBack::new(tempfile::tempfile()?, Arc::default())?;
+        let is_written = |byte| {
+            let before = file.unsynced.load(Ordering::Relaxed);
+            file.write(0, &[byte; PAGE_BYTES])?;
+            Ok::<_, Error>(file.unsynced.load(Ordering::Relaxed) > before)
+        };
+        assert_eq!(
+            [is_written(1)?, is_written(1)?, is_written(2)?],
+            [true, false, true]
+        );
+        file.sync_data()?;
+        assert!(is_written(2)?);
+        Ok(())
     }
 }

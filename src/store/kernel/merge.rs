@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::{Dot, Entity, Fence, Field, FieldCell, ReplicaId, Seq, VersionVector};
+use grapevine_crdt::{
+    Dot, Entity, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, ReplicaId, Seq,
+    VersionVector,
+};
 use grapevine_model::{Claim, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState};
 
 use super::{WriteBatch, replace::PreviousRows};
@@ -96,16 +99,21 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         partition: PartitionId,
         state: &mut PartitionState,
         (id, fence): (&EntityId, Option<&Fence>),
-        cells: impl Iterator<Item = &'c FieldCell>,
+        cells: impl Iterator<Item = &'c FieldCell> + Clone,
         stored: StoredEntity,
     ) -> Result<bool, StoreError> {
         let mut cells = cells.peekable();
         if cells.peek().is_none() {
             return Ok(false);
         }
-        let old = PreviousRows::new(id, &stored, self.schema);
+        let affected = affected_dots(&stored.entity, fence, cells.clone());
+        let old = PreviousRows::with_affected(id, &stored, self.schema, affected);
+        if let Some(cache) = self.entity_cache() {
+            cache.remove(&stored);
+        }
         let mut entity = stored.entity;
-        let before_bytes = value_bytes(&entity);
+        let is_new = entity.is_empty();
+        let before_bytes = entity.value_bytes();
         let history = self.schema.hooks(id.collection()).history;
         let before = history
             .filter(|_| self.history.versions > 0)
@@ -120,12 +128,11 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         if !changed {
             return Ok(false);
         }
-        let adds_values = value_bytes(&entity) > before_bytes;
-        if !self.has_space && id.collection().is_of_users() && (adds_values || old.dots.is_empty())
-        {
+        let adds_values = entity.value_bytes() > before_bytes;
+        if !self.has_space && id.collection().is_of_users() && (adds_values || is_new) {
             return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
         }
-        self.check_names(partition, id, &old.dots, &entity)?;
+        self.check_names(partition, id, &old, &entity)?;
         let row_bytes = self.replace(partition, state, id, &old, &entity)?;
         if let Some((replaced, before)) = before
             && let Some(replaced) = replaced(&before, &entity)?
@@ -179,13 +186,13 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         &self,
         partition: PartitionId,
         id: &EntityId,
-        old: &BTreeSet<Dot>,
+        old: &PreviousRows,
         entity: &Entity,
     ) -> Result<(), StoreError> {
         if self.source != Source::Peer {
             return Ok(());
         }
-        for dot in entity.dots().difference(old) {
+        for dot in old.dots_after(entity).difference(&old.dots) {
             let Some(row) = self.get(Table::Log, &layout::log_key(partition, *dot))? else {
                 continue;
             };
@@ -221,8 +228,25 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
     }
 }
 
-fn value_bytes(entity: &Entity) -> usize {
-    entity.cells().map(|(_, cell)| cell.value.size()).sum()
+/// Returns the only dots that a merge of `cells` can add to a large entity, or remove from it. They
+/// save sorting all its dots. `None` for a small entity, or if the merge can change any field.
+fn affected_dots<'c>(
+    entity: &Entity,
+    fence: Option<&Fence>,
+    cells: impl Iterator<Item = &'c FieldCell>,
+) -> Option<BTreeSet<Dot>> {
+    if entity.fields().len() < LARGE_ENTITY_FIELDS || fence != entity.fence() {
+        return None;
+    }
+    let mut dots = BTreeSet::new();
+    for FieldCell { field, cell } in cells {
+        if matches!(field, FieldKey::Clearing(_)) {
+            return None;
+        }
+        let stored = entity.field(field).into_iter().flat_map(Field::cells);
+        dots.extend(stored.chain([cell]).map(|cell| cell.dot));
+    }
+    Some(dots)
 }
 
 /// Raises the GC frontier. Returns true if it changed. Entries that the version vector does not

@@ -11,6 +11,7 @@
 //! `replace` is the only place where the row of an entity changes, together with its log rows,
 //! index rows and digest. `history` stores the earlier versions of entities.
 
+mod counts;
 mod gc;
 mod group;
 mod history;
@@ -24,6 +25,8 @@ mod transition;
 mod weight;
 mod write_batch;
 
+pub(crate) use counts::count_keys;
+pub use counts::has_key;
 pub use gc::GcStats;
 pub use group::{Changes, CommitGroup, Edit};
 pub use history::HistoryLimits;

@@ -14,7 +14,7 @@ use grapevine_model::{
     EntityCells, EntityId, GarbageKind, Generations, GroupSize, PartitionId, PartitionState,
 };
 
-use super::{WriteBatch, replace::PreviousRows};
+use super::{WriteBatch, count_keys, replace::PreviousRows};
 use crate::{
     Rows, StoreError, Table,
     layout::{self, StoredEntity},
@@ -198,6 +198,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         }
         Ok(PreviousRows {
             hash: row.as_deref().map_or(0, layout::stored_hash),
+            affected: None,
             dots,
             deleted: self.deleted(&key)?,
             has_conflicts: self.get(Table::Conflicts, &key)?.is_some(),
@@ -238,6 +239,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             let parsed = layout::parse_log_key(key);
             unclaimed += u64::from(parsed.is_ok_and(|dot| !state.vector.covers(dot)));
         })?;
+        state.keys = count_keys(self, partition)?;
         state.digest = digest;
         state.garbage = garbage;
         state.remembered = remembered;

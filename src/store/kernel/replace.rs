@@ -21,7 +21,9 @@ use crate::{
 pub(super) struct PreviousRows {
     /// The share of the entity in the digest.
     pub(super) hash: u128,
-    /// The dots that have a row in the log.
+    /// The only dots that the change can add or remove, if they are known.
+    pub(super) affected: Option<BTreeSet<Dot>>,
+    /// The dots that have a row in the log, as far as they are affected.
     pub(super) dots: BTreeSet<Dot>,
     pub(super) deleted: Option<GarbageKind>,
     pub(super) has_conflicts: bool,
@@ -34,15 +36,53 @@ pub(super) struct PreviousRows {
 impl PreviousRows {
     /// Computes the rows that belong to a sound entity.
     pub(super) fn new(id: &EntityId, stored: &StoredEntity, schema: &Schema) -> Self {
+        Self::with_affected(id, stored, schema, None)
+    }
+
+    /// Like [`Self::new`], before a change that adds or removes only the `affected` dots.
+    pub(super) fn with_affected(
+        id: &EntityId,
+        stored: &StoredEntity,
+        schema: &Schema,
+        affected: Option<BTreeSet<Dot>>,
+    ) -> Self {
         Self {
             hash: stored.hash,
-            dots: stored.entity.dots(),
+            dots: dots_among(&stored.entity, affected.as_ref()),
+            affected,
             deleted: GarbageKind::new(id, &stored.entity),
             has_conflicts: stored.entity.has_conflicts(),
             found_by: schema.index_rows(id, &stored.entity),
             generations: layout::counted_generations(id, stored.hash, &stored.entity),
         }
     }
+
+    /// Returns the affected dots of the entity after the change.
+    pub(super) fn dots_after(&self, entity: &Entity) -> BTreeSet<Dot> {
+        dots_among(entity, self.affected.as_ref())
+    }
+}
+
+fn dots_among(entity: &Entity, affected: Option<&BTreeSet<Dot>>) -> BTreeSet<Dot> {
+    let Some(affected) = affected else {
+        return entity.dots();
+    };
+    let last_dots = entity.last_dots();
+    let possible = affected
+        .iter()
+        .filter(|dot| last_dots.covers(**dot))
+        .count();
+    // Numbers are compared much faster than dots.
+    let seqs: BTreeSet<_> = affected.iter().map(|dot| dot.seq).collect();
+    let dots = entity.cells().map(|(_, cell)| cell.dot);
+    let mut found = BTreeSet::new();
+    for dot in dots.filter(|dot| seqs.contains(&dot.seq) && affected.contains(dot)) {
+        found.insert(dot);
+        if found.len() == possible {
+            break;
+        }
+    }
+    found
 }
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
@@ -56,7 +96,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         old: &PreviousRows,
         entity: &Entity,
     ) -> Result<usize, StoreError> {
-        let dots = entity.dots();
+        let dots = old.dots_after(entity);
         for dot in old.dots.difference(&dots) {
             self.put(Table::Log, layout::log_key(partition, *dot), None);
             let uncovered = !state.vector.covers(*dot);
@@ -85,10 +125,11 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         for row in found_by.difference(&old.found_by) {
             self.put(Table::Search, row.clone(), index_value(true));
         }
-        let hash = layout::entity_hash(id, entity)?;
+        let (hash, row) = layout::hash_and_encode(id, entity)?;
+        debug_assert_eq!(hash, layout::entity_hash(id, entity)?);
+        debug_assert_eq!(row, layout::encode_entity(hash, entity)?);
         state.digest = state.digest.wrapping_sub(old.hash).wrapping_add(hash);
-        let generations = layout::counted_generations(id, hash, entity);
-        self.count_in_group(partition, id, &old.generations, generations)?;
+        self.count(partition, state, id, old, (hash, entity))?;
         if partition == PartitionId::member_list() && *id == Layout::entity_id() {
             state.layout = StoredLayout::from_entity(entity);
         }
@@ -96,32 +137,13 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
             self.put(Table::Entities, key, None);
             return Ok(0);
         }
-        let row = layout::encode_entity(hash, entity)?;
+        if let Some(cache) = self.entity_cache() {
+            let entity = entity.clone();
+            cache.insert(&row, &StoredEntity { hash, entity });
+        }
         let row_bytes = row.len();
         self.put(Table::Entities, key, Some(row));
         Ok(row_bytes)
-    }
-
-    /// Updates the size of the group of an entity whose generations may have changed.
-    fn count_in_group(
-        &mut self,
-        partition: PartitionId,
-        id: &EntityId,
-        before: &Generations,
-        now: Generations,
-    ) -> Result<(), StoreError> {
-        if *before == now {
-            return Ok(());
-        }
-        let Some(key) = layout::size_key(partition, id) else {
-            return Ok(());
-        };
-        let row = self.get(Table::Sizes, &key)?;
-        let mut size = layout::parse_size_value(&row.unwrap_or_default());
-        size.remove(before);
-        size.add(now);
-        self.put(Table::Sizes, key, layout::size_value(&size)?);
-        Ok(())
     }
 
     /// Adds or deletes the index row for the deletions that an entity holds, and updates the
@@ -168,11 +190,7 @@ impl<R: Rows + ?Sized> WriteBatch<'_, R> {
         partition: PartitionId,
         id: &EntityId,
     ) -> Result<StoredEntity, StoreError> {
-        self.get(Table::Entities, &layout::entity_key(partition, id))?
-            .map_or_else(
-                || Ok(StoredEntity::default()),
-                |bytes| layout::decode_entity(&bytes),
-            )
+        Ok(layout::read_stored(self, partition, id)?.unwrap_or_default())
     }
 
     /// Calls `visit` for every row of a partition, including the changes of this batch.

@@ -6,11 +6,15 @@ use bytes::Bytes;
 use grapevine_model::PartitionSet;
 
 use super::WriteBatch;
-use crate::{Rows, StoreError, Table, Visit};
+use crate::{EntityCache, Rows, StoreError, Table, Visit};
 
 impl<R: Rows + ?Sized> Rows for WriteBatch<'_, R> {
     fn present(&self) -> PartitionSet {
         self.state().present()
+    }
+
+    fn entity_cache(&self) -> Option<&EntityCache> {
+        self.rows.entity_cache()
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {

@@ -491,13 +491,15 @@ fn dependencies(
     cells: &[FieldCell],
     replica: ReplicaId,
 ) -> CausalContext {
-    let mut all = stored
-        .cells()
-        .chain(cells.iter().map(|it| (&it.field, &it.cell)));
-    let has_parts =
-        all.any(|(key, cell)| key.attribute().is_some() && matches!(cell.value, Value::Part(_)));
-    let needs_all = id.collection().rules().keeps_conflicts || has_parts;
-    let dots = stored.cells().map(|(_, cell)| cell.dot);
-    dots.filter(|dot| needs_all || dot.replica == replica)
-        .collect()
+    let has_parts = || {
+        let new = cells.iter().map(|it| (&it.field, &it.cell));
+        let mut all = new.chain(stored.cells());
+        all.any(|(key, cell)| key.attribute().is_some() && matches!(cell.value, Value::Part(_)))
+    };
+    let last_dots = stored.last_dots();
+    if id.collection().rules().keeps_conflicts || has_parts() {
+        return last_dots;
+    }
+    let own = last_dots.iter().filter(|dot| dot.replica == replica);
+    own.collect()
 }

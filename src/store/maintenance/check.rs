@@ -294,6 +294,9 @@ fn check_sums<R: Rows + ?Sized>(
             find(format!("the hash of the {what} does not match its entries"));
         }
     }
+    if recorded.keys != crate::kernel::count_keys(rows, partition)? {
+        find("the numbers of keys do not match the entities".to_owned());
+    }
     if recorded.unclaimed != sums.unclaimed {
         find(format!(
             "{} stored writes are not covered by the vector, but the count is {}",

@@ -49,7 +49,7 @@ fn open(directory: &Path, schema: &'static Schema) -> Result<(Opener, Files), St
             cache_bytes: 64 * 1024 * 1024,
             ..StoreOptions::new(directory, schema)
         },
-        disk: Box::new(FileSystem),
+        disk: Box::<FileSystem>::default(),
         alarm: Arc::new(Alarm::new(queue.downgrade())),
     };
     let files = opener.open_existing()?;
@@ -62,6 +62,7 @@ fn view(data: &Data, state: State, mark: Mark) -> Result<Snapshot, StoreError> {
         changed: mark.number,
         active: Arc::default(),
         frozen: None,
+        entity_cache: Arc::default(),
         data: data.view()?,
         state,
     })

@@ -261,6 +261,7 @@ pub(super) fn check_state<R: Rows>(stored_rows: &R, state: &State) {
     );
     assert_eq!(conflicts, expected_conflicts, "the index of conflicts");
     assert_eq!(found_by, expected_found_by, "the search index");
+    check_key_counts(stored_rows, state);
     let mut computed = State::default();
     for (id, partition) in state.partitions() {
         let digest = digests.remove(&id).unwrap_or_default();
@@ -274,10 +275,7 @@ pub(super) fn check_state<R: Rows>(stored_rows: &R, state: &State) {
         let bytes = remembered_bytes.remove(&id).unwrap_or_default();
         assert_eq!(partition.remembered_bytes, bytes, "bytes of {id}");
         let frontier = &partition.frontier.vector;
-        assert!(
-            partition.vector.includes(frontier),
-            "the GC frontier of {id}"
-        );
+        assert!(partition.vector.includes(frontier), "frontier of {id}");
         let terms = partition.vector.iter();
         let sum = terms
             .map(|(replica, seq)| vector_term(replica, seq))
@@ -290,7 +288,7 @@ pub(super) fn check_state<R: Rows>(stored_rows: &R, state: &State) {
 
 /// Opens the write-ahead log of a closed store.
 pub(super) fn open_wal(directory: &Path) -> Result<Wal, Box<dyn std::error::Error>> {
-    let file = FileSystem.open_wal(&directory.join("wal.log"))?;
+    let file = FileSystem::default().open_wal(&directory.join("wal.log"))?;
     Ok(Wal::new(file, None, directory)?)
 }
 
@@ -350,4 +348,11 @@ pub(super) fn change_rows(
     write_rows(&data, table, deleted)?;
     let rows = rows.into_iter().map(|(key, value)| (key, Some(value)));
     Ok(write_rows(&data, table, rows)?)
+}
+
+fn check_key_counts<R: Rows>(stored_rows: &R, state: &State) {
+    for (id, partition) in state.partitions() {
+        let keys = crate::kernel::count_keys(stored_rows, id).expect("the rows are read");
+        assert_eq!(partition.keys, keys, "keys of {id}");
+    }
 }

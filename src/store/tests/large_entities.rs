@@ -1,10 +1,16 @@
 //! Entities with many writes, and entities that grew by merging.
 
-use grapevine_crdt::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
-use grapevine_model::{Collection, EntityId};
+use grapevine_crdt::{
+    Dot, Entity, LARGE_ENTITY_FIELDS, LwwMap, ReplicaId, Seq, Timestamp, VersionVector,
+};
+use grapevine_model::{
+    Collection, EntityId,
+    map::{FieldChanges, FieldValue, MapEdit},
+};
+use tempfile::tempdir;
 
-use super::fixture::apply_group;
-use crate::{DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, layout, read_delta};
+use super::fixture::{TestResult, apply_group, check_state, open, options};
+use crate::{DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, layout, read_delta};
 
 const REPLICA: ReplicaId = ReplicaId::from_bytes([1; 16]);
 
@@ -56,4 +62,55 @@ fn the_largest_entity_that_a_merge_stores_can_be_read() {
     entity.merge_under(None, cells);
     let row = layout::encode_entity(0, &entity).expect("the entity can be encoded");
     assert!(layout::decode_entity(&row).is_ok_and(|read| read.entity == entity));
+}
+
+/// Sets the fields with these numbers, or deletes them.
+async fn change(
+    store: &Store,
+    id: &EntityId,
+    fields: impl Iterator<Item = usize>,
+    value: Option<&[u8]>,
+) -> TestResult {
+    let value = value.map(|bytes| FieldValue::Bytes(bytes.to_vec()));
+    let changes: FieldChanges = fields.map(|it| (it.to_string(), value.clone())).collect();
+    let written = store.write(id.clone(), move |edit| {
+        let cells = MapEdit::new(edit.entity, edit.dot, edit.time, 0).change(&changes);
+        Ok::<_, String>((cells, ()))
+    });
+    Ok(written.await?)
+}
+
+#[tokio::test]
+async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> TestResult {
+    let directory = tempdir()?;
+    let (store, id) = (
+        open(options(directory.path()))?,
+        EntityId::new(Collection::Maps, "a")?,
+    );
+    change(&store, &id, 0..LARGE_ENTITY_FIELDS, Some(b"old")).await?;
+    let before = store.snapshot();
+    let old = before.entity(&id)?.ok_or("no map")?;
+    assert!(
+        before
+            .entity(&id)?
+            .is_some_and(|again| again.shares_fields(&old))
+    );
+    let encoded = layout::encode_entity(0, &old)?;
+    // The log keeps the dot of a write until its last field is replaced.
+    for (fields, value) in [
+        (0..2, Some(&b"new"[..])),
+        (0..1, Some(b"newer")),
+        (1..2, None),
+        (2..LARGE_ENTITY_FIELDS, None),
+    ] {
+        change(&store, &id, fields, value).await?;
+        let snapshot = store.snapshot();
+        check_state(&*snapshot, snapshot.state());
+        assert!(snapshot.entity(&id)?.is_some_and(|new| new != old));
+    }
+    assert_eq!(
+        layout::encode_entity(0, &before.entity(&id)?.ok_or("no map")?)?,
+        encoded
+    );
+    Ok(())
 }

@@ -35,8 +35,64 @@ fn rows_in(directory: &std::path::Path, table: &str) -> Result<u64, Box<dyn std:
     Ok(database.begin_read()?.open_table(definition)?.len()?)
 }
 
+fn log_key(number: u16) -> Vec<u8> {
+    [&[7], &number.to_be_bytes()[..]].concat()
+}
+
+/// Mostly deletions of a few rows, which are only marked.
+fn log_changes() -> impl Strategy<Value = Changes> {
+    let key = || (0..700_u16).prop_map(log_key);
+    let value = any::<u8>().prop_map(|byte| vec![byte; 20]);
+    prop_oneof![
+        3 => prop::collection::btree_map(key(), Just(None), 1..100),
+        1 => prop::collection::btree_map(key(), prop::option::weighted(0.1, value), 1..20),
+    ]
+}
+
+#[test]
+fn the_packs_of_the_log_are_rewritten_only_after_many_deletions() -> TestResult {
+    let directory = tempdir()?;
+    let packs_after = |changes: &mut dyn Iterator<Item = (u16, Option<Vec<u8>>)>| {
+        let changes = changes.map(|(number, value)| (log_key(number), value));
+        write_rows(&open_data(directory.path())?, Table::Log, changes)?;
+        rows_in(directory.path(), Table::Log.name())
+    };
+    // Each row fills a pack.
+    assert_eq!(
+        packs_after(&mut (0..256).map(|row| (row, Some(vec![7; 3_000]))))?,
+        256
+    );
+    assert_eq!(packs_after(&mut (0..63).map(|row| (row, None)))?, 256);
+    assert_eq!(packs_after(&mut [(200, None)].into_iter())?, 192);
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn readers_of_the_log_see_no_deleted_row(batches in prop::collection::vec(log_changes(), 1..10)) {
+        let directory = tempdir().expect("a temporary directory can be made");
+        let data = open_data(directory.path()).expect("the file can be created");
+        let first: Changes = (0..600).map(|number| (log_key(number), Some(vec![1; 20]))).collect();
+        let last: Changes = (0..700).map(|number| (log_key(number), None)).collect();
+        let mut expected = Changes::new();
+        for changes in [first].into_iter().chain(batches).chain([last]) {
+            write_rows(&data, Table::Log, changes.clone()).expect("the rows are written");
+            expected.extend(changes);
+            let stored = expected.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+            prop_assert!(read_rows(&data, Table::Log).expect("the rows can be read").into_iter().eq(stored));
+            let view = data.view().expect("the file can be read");
+            for (key, value) in &expected {
+                let found = view.get(Table::Log, key).expect("the row can be read");
+                prop_assert_eq!(found.as_deref(), value.as_deref());
+            }
+        }
+        drop(data);
+        for table in [Table::Log.name(), "log_deletions_v1"] {
+            prop_assert_eq!(rows_in(directory.path(), table).expect("a table"), 0);
+        }
+    }
 
     #[test]
     fn packs_hold_the_rows_of_all_changes(batches in prop::collection::vec(changes(), 1..8)) {

@@ -44,7 +44,11 @@ fn old_records_of_a_reused_segment_are_told_from_new_ones() -> TestResult {
     let directory = tempdir()?;
     let path = directory.path().join("wal.log");
     let id = uuid::Uuid::now_v7();
-    let mut wal = Wal::new(FileSystem.open_wal(&path)?, Some(id), directory.path())?;
+    let mut wal = Wal::new(
+        FileSystem::default().open_wal(&path)?,
+        Some(id),
+        directory.path(),
+    )?;
     let mark = |number, chain| Mark {
         number,
         chain,
@@ -173,7 +177,7 @@ fn an_isolated_write_makes_few_pages_dirty() -> TestResult {
         bytes?.parse().ok()
     };
     let directory = tempdir()?;
-    let file = FileSystem.open_wal(&directory.path().join("wal.log"))?;
+    let file = FileSystem::default().open_wal(&directory.path().join("wal.log"))?;
     file.write(0, &vec![0; 2 * 1024 * 1024])?;
     file.sync_data()?;
     // The pause is the input of this test.

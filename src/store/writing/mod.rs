@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod commit;
+pub(crate) mod prefetch;
 pub(crate) mod publication;
 pub(crate) mod queued_write;
 pub(crate) mod writer;

@@ -3,7 +3,7 @@
 //! The writer adds groups to the active generation. The flusher freezes it, writes it to
 //! `data.redb`, and replaces it by a new view of that file. Both work under one lock and publish a
 //! snapshot before they release it. So a reader never misses a row that moves, and never sees an
-//! old version of it. No other code begins a read transaction.
+//! old version of it. No other code gives a view to readers.
 
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard},
@@ -17,7 +17,7 @@ use grapevine_model::{CommitRecord, PartitionId};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    Changes, Commit, Snapshot, State,
+    Changes, Commit, EntityCache, Snapshot, State,
     error::Fault,
     files::{data::Mark, data_view::DataView, memtable::Generation},
     options::BatchLimits,
@@ -40,6 +40,7 @@ pub(crate) struct LiveData {
     active: Arc<Generation>,
     frozen: Option<Arc<FrozenGeneration>>,
     view: Arc<DataView>,
+    entity_cache: Arc<EntityCache>,
     /// The state that includes everything.
     state: State,
     /// The last published group.
@@ -90,6 +91,7 @@ impl LiveData {
             active,
             frozen: None,
             view,
+            entity_cache: Arc::default(),
             state,
             applied,
             mark,
@@ -133,6 +135,7 @@ impl LiveData {
             active: self.active.clone(),
             frozen: self.frozen.clone(),
             data: self.view.clone(),
+            entity_cache: self.entity_cache.clone(),
             state: self.state.clone(),
         })
     }
@@ -416,13 +419,14 @@ impl Publication {
 }
 
 /// Returns the pause before a group while the active generation is filled to `percent` and the
-/// frozen one is still being written. It grows from nothing at a half to [`MAX_PAUSE`].
+/// frozen one is still being written. It grows slowly from a half on, and steeply near the end.
 fn pause_at(percent: usize) -> Duration {
     let above_half = u32::try_from(percent.clamp(50, 100) - 50).unwrap_or(0);
-    MAX_PAUSE * above_half / 50
+    let near_end = above_half.saturating_sub(25);
+    PAUSE_STEP * (above_half + near_end * near_end)
 }
 
-const MAX_PAUSE: Duration = Duration::from_millis(5);
+const PAUSE_STEP: Duration = Duration::from_micros(100);
 
 /// The overhead of a group besides its rows: about the size of a record without cells.
 const GROUP_BYTES: u64 = 128;

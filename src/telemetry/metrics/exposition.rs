@@ -46,12 +46,7 @@ impl Exposition {
     }
 
     /// Adds a counter of time, in seconds.
-    pub(crate) fn count_seconds(
-        &mut self,
-        name: &'static str,
-        help: &'static str,
-        value: Duration,
-    ) {
+    pub fn count_seconds(&mut self, name: &'static str, help: &'static str, value: Duration) {
         let counter = Counter::<f64, AtomicU64>::default();
         counter.inc_by(value.as_secs_f64());
         self.metric(name, help, counter);

@@ -8,17 +8,9 @@ use super::{
 };
 use crate::{Page, PageRequest, Reader, ServiceError};
 
-/// The collections whose entities are keys, in the order in which they are listed.
-pub const KEY_COLLECTIONS: [Collection; 4] = [
-    Collection::Kv,
-    Collection::Maps,
-    Collection::Sets,
-    Collection::Counters,
-];
-
 impl Reader {
     /// Lists the keys in `collection` that `includes` accepts, each as its bytes. The collection is
-    /// one of [`KEY_COLLECTIONS`]. A key that several collections have is listed in the one that it
+    /// one of [`grapevine_model::KEY_COLLECTIONS`]. A key that several collections have is listed in the one that it
     /// shows.
     pub async fn key_names(
         self,

@@ -150,6 +150,8 @@ pub(super) enum LookupScope {
     /// The same, but not the value if there is nothing else. The command reads the value when it
     /// changes it.
     Others,
+    /// Like [`Self::Others`], for a command that changes the map.
+    OthersThanMap,
 }
 
 impl KeyEntities {
@@ -168,7 +170,7 @@ impl KeyEntities {
             counter: Entity::default(),
             now_ms: source.now_ms(),
         };
-        if sees(Collection::Maps) {
+        if sees(Collection::Maps) && needed != LookupScope::OthersThanMap {
             entities.map = source.entity(&at(id, Collection::Maps))?;
         }
         if sees(Collection::Counters) && needed != LookupScope::Visible {
@@ -183,6 +185,12 @@ impl KeyEntities {
         if sees(Collection::Kv) && (has_others || needed != LookupScope::Others) {
             entities.value = source.entity(id)?;
         }
+        if sees(Collection::Maps)
+            && needed == LookupScope::OthersThanMap
+            && (has_others || !entities.value.is_empty())
+        {
+            entities.map = source.entity(&at(id, Collection::Maps))?;
+        }
         if !size.is_empty() {
             let key = SetKey::new(id.key())?;
             let state = SetState::new(size, source.entity(&key.id())?, entities.now_ms);
@@ -196,7 +204,8 @@ impl KeyEntities {
         }
         if sees(Collection::Counters)
             && needed == LookupScope::Visible
-            && matches!(entities.visible(), VisibleValue::Nothing)
+            // A look-up costs less than a view of a large map.
+            && (!entities.map.is_empty() || matches!(entities.visible(), VisibleValue::Nothing))
         {
             entities.counter = source.entity(&at(id, Collection::Counters))?;
         }

@@ -64,6 +64,7 @@ impl KeyOperation {
         let needed = match self {
             Self::Read(_) | Self::RequireAbsent => LookupScope::Visible,
             Self::Set { exists: None, .. } | Self::Add(_) => LookupScope::Others,
+            Self::ChangeFields(_) | Self::AddToField(..) => LookupScope::OthersThanMap,
             _ => LookupScope::All,
         };
         let entities = KeyEntities::find(id, writer, needed)?;
