@@ -26,6 +26,9 @@ const SUBSCRIBED: [&str; 7] = [
 /// The commands that run at once in a transaction, not at its end.
 const AT_ONCE: [&str; 6] = ["exec", "discard", "multi", "watch", "quit", "reset"];
 
+/// Maximum number of `INFO` and `PUBSUB` in a transaction, whose replies all wait in memory.
+const MAX_REPORTS: usize = 4;
+
 /// A command that runs alone, after those before it.
 type RunsAlone = (CommandIndex, Vec<Bytes>);
 
@@ -130,7 +133,20 @@ pub(super) async fn alone(
 async fn exec(client: &mut Client, pipeline: &mut Pipeline) -> Result<Reply, RedisError> {
     let transaction = client.transaction.take();
     let mut transaction = transaction.ok_or(RedisError::new("ERR EXEC without MULTI"))?;
-    for (index, arguments) in transaction.finish()? {
+    let commands: Vec<_> = transaction.finish()?.into_iter().collect();
+    let is_report = |index: CommandIndex| {
+        matches!(COMMANDS[index].run, Run::Alone(Alone::Info | Alone::PubSub))
+    };
+    if commands
+        .iter()
+        .filter(|(index, _)| is_report(*index))
+        .count()
+        > MAX_REPORTS
+    {
+        let text = format!("ERR a transaction can have INFO or PUBSUB at most {MAX_REPORTS} times");
+        return Err(RedisError::from(text).aborted());
+    }
+    for (index, arguments) in commands {
         let Some((index, arguments)) = add(client, index, arguments, pipeline) else {
             continue;
         };

@@ -140,7 +140,11 @@ impl Pipeline {
         } else if self.writes.is_empty() {
             Vec::new()
         } else {
-            self.read(service, caller).await?
+            let results = self.read(service, caller).await?.into_iter();
+            let replies: Vec<_> = results
+                .collect::<Result<_, _>>()
+                .map_err(transaction_error)?;
+            replies.into_iter().map(Ok).collect()
         };
         let mut replies = Vec::with_capacity(self.steps.len());
         for result in results {

@@ -95,9 +95,12 @@ impl Client {
 
     /// Clients send `INFO` when they connect, so it must not fail if the keys cannot be counted.
     async fn keyspace(&self) -> Vec<String> {
-        match self.dbsize().await {
+        let Ok(caller) = self.caller() else {
+            return Vec::new();
+        };
+        match self.service.count_keys(caller).await {
             // Programs that read the line need all three numbers.
-            Ok(Reply::Integer(keys @ 1..)) => vec![format!("db0:keys={keys},expires=0,avg_ttl=0")],
+            Ok(Some(keys @ 1..)) => vec![format!("db0:keys={keys},expires=0,avg_ttl=0")],
             Ok(_) | Err(_) => Vec::new(),
         }
     }

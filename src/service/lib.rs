@@ -53,9 +53,9 @@ pub use caller::{AccessEnded, Caller};
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     CardCommand, Command, ContactCommand, ContactStep, CounterCommand, ExpiryCondition,
-    ImportedCard, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
-    KvCommand, MAX_TTL_S, MapCommand, OfflineCommand, RecoverCommand, Replies, Reply, SetCommand,
-    SetOperation, TopicCommand, Write, message_tag, photo_tag, value_tag,
+    ImportedCard, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, KvCommand, MAX_TTL_S,
+    MapCommand, OfflineCommand, RecoverCommand, Replies, Reply, SetCommand, SetOperation,
+    TopicCommand, Write, message_tag, photo_tag, value_tag,
 };
 pub use concern::WriteTracker;
 pub use error::{IDEMPOTENCY_KEY, ServiceError};

@@ -28,7 +28,7 @@ use grapevine_model::{
 use serde::{Deserialize, Serialize};
 
 use self::{
-    lookup::{KeyEntities, LookupScope, SnapshotSource},
+    lookup::{KeyEntities, LookupScope, SnapshotSource, Source},
     operation::encode,
 };
 use super::{Command, Reply, Write, Writer, sets};
@@ -232,6 +232,12 @@ impl KeysCommand {
         let mut operations = operations.iter().map(|(_, operation)| operation);
         operations
             .any(|it| matches!(it, KeyOperation::RequireAbsent) || !it.other_keys().is_empty())
+    }
+
+    /// Returns true if the command deletes a key.
+    pub(super) fn deletes(&self) -> bool {
+        let mut operations = self.0.iter();
+        operations.any(|(_, operation)| matches!(operation, KeyOperation::Delete))
     }
 
     /// Returns the entities that the keys may have, except the members of sets.

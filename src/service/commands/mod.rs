@@ -40,10 +40,7 @@ pub use self::{
     contacts::{ContactCommand, photo_tag},
     counters::CounterCommand,
     imports::ImportedCard,
-    keys::{
-        ExpiryCondition, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand,
-        SetOperation,
-    },
+    keys::{ExpiryCondition, KeyOperation, KeyQuery, KeyReply, KeyType, KeysCommand, SetOperation},
     kv::{KvCommand, MAX_TTL_S, value_tag},
     maps::MapCommand,
     recovery::RecoverCommand,

@@ -22,6 +22,12 @@ use crate::{
 /// sets together.
 pub(super) const MAX_CLEARED_MEMBERS: u64 = 10_000;
 
+/// The approximate size limit for those members.
+const MAX_CLEARED_BYTES: usize = 32 * 1_024 * 1_024;
+
+/// The number of members between two checks of that limit.
+const MEMBERS_PER_CHECK: usize = 64;
+
 type Result<T> = core::result::Result<T, ServiceError>;
 
 /// A change of a set.
@@ -152,36 +158,40 @@ pub(super) fn clear(
         None,
         limit(state.stored()),
     )?;
-    remove(set, members, writer).map(drop)
+    for some in members.chunks(MEMBERS_PER_CHECK) {
+        if members.len() > 1 && writer.read_bytes >= MAX_CLEARED_BYTES {
+            writer.large_sets.insert(set.clone(), state.size());
+            break;
+        }
+        remove(set, some.iter().cloned(), writer)?;
+    }
+    Ok(())
 }
 
-/// Removes as many members of `sets` as fit in a commit. The last member of each set stays, so that
-/// the command still finds its key. `cursor` is the result of the step before.
+/// Removes as many members of `sets` as fit in a commit. The first member of each set stays, so that
+/// the key keeps its type. `cursor` is the result of the step before.
 pub(super) fn shrink(
     sets: impl Iterator<Item = SetKey>,
     cursor: Option<&str>,
     writer: &mut Writer<'_, '_, '_, '_>,
 ) -> Result<Option<String>> {
     let (mut budget, mut has_progressed) = (limit(MAX_CLEARED_MEMBERS), cursor.is_some());
+    // The reads of the command itself were undone.
+    writer.read_bytes = 0;
     for set in sets {
         let state = state(&set, writer)?;
         let after = cursor.filter(|cursor| cursor.starts_with(&set.prefix()));
         let members = first_members(writer.batch.rows(), (&set, None), after, budget)?;
-        let last = members.last().map(|last| last.key().to_owned());
-        budget -= members.len();
-        let mut size = state.size();
+        let first = first_members(writer.batch.rows(), (&set, Some(&state)), None, 1)?;
         for member in members {
-            has_progressed |= writer.write(&member, |edit| {
-                let is_in = state.contains(edit.entity);
-                if is_in && size <= 1 {
-                    return Ok((Vec::new(), false));
-                }
-                size -= u64::from(is_in);
-                Ok((set::remove(edit.entity, edit.dot), true))
-            })?;
-        }
-        if budget == 0 {
-            return Ok(last);
+            if !first.contains(&member) {
+                writer.write(&member, |edit| Ok((set::remove(edit.entity, edit.dot), ())))?;
+                has_progressed = true;
+            }
+            budget -= 1;
+            if budget == 0 || writer.read_bytes >= MAX_CLEARED_BYTES {
+                return Ok(Some(member.key().to_owned()));
+            }
         }
     }
     let stuck = || ServiceError::internal("the stored size of a set does not match its members");

@@ -38,12 +38,15 @@ pub(super) fn run(
             return Err(ServiceError::too_large(None, detail));
         }
         writer.cleared_members = 0;
+        writer.large_sets.clear();
+        let deletes = matches!(&write.command, Command::Keys(command) if command.deletes());
         let reply = match write.command {
             Command::Keys(command) => Reply::Keys(command.run_once(writer)?),
             command => command.run(&write.id, &write.preconditions, writer)?,
         };
-        // A large set that has expired can wait for its clean-up.
-        if writer.large_sets.values().any(|size| *size > 0) {
+        // A large set that has expired can wait for its clean-up. But a deletion must cancel it, or
+        // a renewal on another node would bring it back.
+        if writer.large_sets.values().any(|size| deletes || *size > 0) {
             let detail = format!(
                 "a command in a transaction can delete sets of at most {MAX_CLEARED_MEMBERS} \
                  members together; delete them outside of the transaction"

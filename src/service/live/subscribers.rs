@@ -22,6 +22,9 @@ use crate::{
 /// The subscribers of a member that does not respond in this time are left out.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Maximum number of comparisons of characters for the reply to one message.
+const MAX_MATCH_STEPS: usize = 4_000_000;
+
 /// The subject of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
@@ -51,11 +54,19 @@ impl Subscribers {
     }
 
     /// Returns the number of subscriptions that get a message in `channel`. `matches` gets each
-    /// pattern.
+    /// pattern. Patterns beyond a limit of work do not count.
     pub fn receivers(&self, channel: &Bytes, matches: impl Fn(&[u8]) -> bool) -> u64 {
         let counts = self.lock();
         let patterns = counts.range(Subject::Pattern(Bytes::new())..);
-        let patterns = patterns.filter(|(it, _)| matches!(it, Subject::Pattern(it) if matches(it)));
+        let mut steps_left = MAX_MATCH_STEPS;
+        let patterns = patterns.filter(|(subject, _)| {
+            let (Subject::Pattern(pattern) | Subject::Channel(pattern)) = subject;
+            // Only what follows a star is compared more than once.
+            let after_star = pattern.iter().skip_while(|byte| **byte != b'*').count();
+            let left = steps_left.checked_sub(pattern.len() + after_star * channel.len());
+            steps_left = left.unwrap_or(steps_left);
+            left.is_some() && matches(pattern)
+        });
         let direct = counts.get(&Subject::Channel(channel.clone()));
         patterns.map(|(_, count)| count).chain(direct).sum()
     }

@@ -9,7 +9,12 @@ use tokio_util::sync::CancellationToken;
 use super::{
     CallKind, Messages, capacity::CapacityCall, changes::Changes, rows::RowsCall, vectors::Vectors,
 };
-use crate::{Service, commands::{CountKeys, WriteCall}, concern::Confirm, live::subscribers::SubscribersCall};
+use crate::{
+    Service,
+    commands::{CountKeys, WriteCall},
+    concern::Confirm,
+    live::subscribers::SubscribersCall,
+};
 
 /// The time between two checks for connections that nobody uses.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(5);

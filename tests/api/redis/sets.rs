@@ -77,6 +77,11 @@ async fn a_large_set_expires_by_one_write_and_its_key_can_be_used_again() {
     let before = writes();
     assert_eq!(client.request("EXPIREAT k 1").await, ":1\r\n");
     assert_eq!(writes() - before, u64::from(!is_sharded_run()));
+    // The deletion would cancel nothing, and a renewal on another node would undo it.
+    for command in ["MULTI", "DEL k"] {
+        client.request(command).await;
+    }
+    assert!(client.request("EXEC").await.starts_with("-EXECABORT "));
     for command in ["MULTI", "SADD k 1 new", "SCARD k", "TTL k"] {
         client.request(command).await;
     }
@@ -85,6 +90,43 @@ async fn a_large_set_expires_by_one_write_and_its_key_can_be_used_again() {
     assert_eq!(client.request("SET k text").await, OK);
     let listed = expect(send(world.request(0, "", "GET", "/v1/sets")).await, 200).await;
     assert_eq!(listed["items"], json!([]));
+    world.close().await;
+}
+
+#[tokio::test]
+async fn a_set_of_long_members_is_deleted_in_several_commits() {
+    let world = world().await;
+    let mut client = connect(&world).await;
+    // Together they have 36 MiB.
+    for number in 0..600 {
+        let member = format!("{number:03}").repeat(21_000);
+        assert_eq!(client.request(&format!("SADD k {member}")).await, ":1\r\n");
+    }
+    for command in ["MULTI", "DEL k"] {
+        client.request(command).await;
+    }
+    assert!(client.request("EXEC").await.starts_with("-EXECABORT "));
+    assert_eq!(client.request("DEL k").await, ":1\r\n");
+    assert_eq!(client.request("SCARD k").await, ":0\r\n");
+    world.close().await;
+}
+
+#[tokio::test]
+async fn a_number_stays_a_number_while_the_large_set_behind_it_is_deleted() {
+    let world = world().await;
+    let mut client = connect(&world).await;
+    client.request("SADD k !first").await;
+    send(world.request(0, "", "PUT", "/v1/kv/k").body("5")).await;
+    for first in (0..10_000).step_by(1_000) {
+        let members: Vec<_> = (first..first + 1_000).map(|it| it.to_string()).collect();
+        let request = world.request(0, "", "POST", "/v1/sets/k/add");
+        expect(
+            send(request.json(&json!({ "members": members }))).await,
+            200,
+        )
+        .await;
+    }
+    assert_eq!(client.request("INCR k").await, ":6\r\n");
     world.close().await;
 }
 

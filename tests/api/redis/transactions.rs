@@ -51,5 +51,12 @@ async fn a_key_outside_of_the_access_token_aborts_the_transaction() {
         "{reply}"
     );
     assert_eq!(client.request("EXISTS {k}own/a").await, ":0\r\n");
+    for commands in [&["GET {k}own/a", "GET {k}other"][..], &["INFO"; 5]] {
+        for command in ["MULTI"].iter().chain(commands) {
+            client.request(command).await;
+        }
+        let reply = client.request("EXEC").await;
+        assert!(reply.starts_with("-EXECABORT "), "{reply}");
+    }
     world.close().await;
 }

@@ -29,6 +29,11 @@ pub(super) trait Source {
 
     /// Counts bytes that were read through [`Self::rows`].
     fn note_read(&mut self, bytes: usize);
+
+    /// Refuses to read another key if too much was read, unless [`Self::entity`] does that.
+    fn check(&self) -> Result<(), ServiceError> {
+        Ok(())
+    }
 }
 
 /// Returns the time of a set: that of its first member in the order of the list. So it is the same
@@ -77,18 +82,15 @@ pub(super) struct SnapshotSource<'a> {
     pub(super) read_bytes: &'a mut usize,
 }
 
-impl SnapshotSource<'_> {
-    /// Refuses to read another key if too much was read.
-    pub(super) fn check(&self) -> Result<(), ServiceError> {
+impl Source for SnapshotSource<'_> {
+    fn check(&self) -> Result<(), ServiceError> {
         if *self.read_bytes > MAX_READ_BYTES {
             let detail = "the keys hold too much data together; ask for fewer keys at a time";
             return Err(ServiceError::too_large(None, detail));
         }
         Ok(())
     }
-}
 
-impl Source for SnapshotSource<'_> {
     fn now_ms(&self) -> u64 {
         self.reader.now_ms
     }

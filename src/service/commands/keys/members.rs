@@ -97,6 +97,7 @@ impl SetOperation {
     ) -> Result<KeyReply> {
         let mut sets = Vec::new();
         for id in keys {
+            source.check()?;
             let entities = KeyEntities::find(id, source, LookupScope::Visible)?;
             if entities.visible().has_other_type(Some(KeyType::Set)) {
                 return Ok(KeyReply::WrongType);
