@@ -2,9 +2,9 @@
 local keys = tonumber(os.getenv("KEYS"))
 local alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
--- The length of the text must be a multiple of three.
 local function base64(text)
-    return (text:gsub("...", function(three)
+    local padding = -#text % 3
+    local encoded = (text .. string.rep("\0", padding)):gsub("...", function(three)
         local a, b, c = three:byte(1, 3)
         local number = a * 65536 + b * 256 + c
         local digits = ""
@@ -14,12 +14,17 @@ local function base64(text)
             number = (number - digit) / 64
         end
         return digits
-    end))
+    end)
+    return encoded:sub(1, #encoded - padding) .. string.rep("=", padding)
 end
 
-local value = base64(string.rep("0123456789", 10) .. "01")
+local value = base64(string.rep("0123456789", 10))
+
+function init()
+    math.randomseed(tonumber(tostring({}):match("0x(%x+)"), 16) % 2147483647)
+end
 
 function request()
-    local key = base64(string.format("%012d", math.random(0, keys - 1)))
+    local key = base64(string.format("key:%012d", math.random(0, keys - 1)))
     return wrk.format("POST", "/v3/kv/put", nil, '{"key":"' .. key .. '","value":"' .. value .. '"}')
 end

@@ -2,6 +2,8 @@
 local keys = tonumber(os.getenv("KEYS"))
 local value = string.rep("0123456789", 10)
 
+wrk.headers["Grapevine-Write-Concern"] = os.getenv("CONCERN")
+
 function init()
     math.randomseed(tonumber(tostring({}):match("0x(%x+)"), 16) % 2147483647)
 end
