@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn the_encoding_of_a_preface_stays_the_same() {
         let bytes = Preface::ours(true, Reply::Undecryptable).encode();
-        assert_eq!(bytes, *b"GRPV\x00\x07\x01\x02");
+        assert_eq!(bytes, *b"GRPV\x00\x08\x01\x02");
         for sealed in [true, false] {
             for reply in [Reply::Accepted, Reply::Incompatible, Reply::Undecryptable] {
                 let preface = Preface::ours(sealed, reply);
@@ -108,9 +108,9 @@ mod tests {
     #[test]
     fn bytes_that_are_not_a_preface_are_refused() {
         assert_eq!(Preface::decode(*b"GET / HT"), None);
-        assert_eq!(Preface::decode(*b"GRPV\x00\x07\x02\x00"), None);
-        assert_eq!(Preface::decode(*b"GRPV\x00\x07\x00\x03"), None);
-        let later = Preface::decode(*b"GRPV\x00\x08\xff\xff").expect("a later version");
-        assert_eq!(later.version, 8);
+        assert_eq!(Preface::decode(*b"GRPV\x00\x08\x02\x00"), None);
+        assert_eq!(Preface::decode(*b"GRPV\x00\x08\x00\x03"), None);
+        let later = Preface::decode(*b"GRPV\x00\x09\xff\xff").expect("a later version");
+        assert_eq!(later.version, 9);
     }
 }
