@@ -467,14 +467,15 @@ impl Node {
         }
         let (rows, replayed) = self.disk.replay();
         self.rows = rows;
-        let mut state = State::default();
+        let (mut state, has_layout) = (State::default(), replayed.layout().is_some());
         if fault != Some(Fault::ForgetsClock) {
             state.observe(replayed.clock());
         }
         for (partition, replayed) in replayed.partitions() {
-            // The count of operations need not survive a restart.
+            // Only a release needs the count of operations to survive a failed commit: it may wait
+            // in the queue meanwhile. The real store always keeps the count.
             let restored = PartitionState {
-                steps: 0,
+                steps: if has_layout { replayed.steps } else { 0 },
                 ..PartitionState::clone(replayed)
             };
             state.set(partition, restored);

@@ -87,3 +87,8 @@ fn run(seed: u64) -> Result<u64, String> {
 fn each_partition_ends_on_its_owners_with_exactly_the_durable_writes() {
     assert_seeds_pass(run, DEFAULT_SEEDS, "each_partition_ends");
 }
+
+#[test]
+fn a_release_that_waits_through_a_failed_commit_sees_the_write_before_it() {
+    assert_eq!(run(3790).err(), None);
+}
