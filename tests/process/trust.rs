@@ -52,8 +52,8 @@ impl Operator {
     }
 
     fn fingerprint(&self, secret: &str) -> String {
-        let shown = stdout_of(&self.run(&format!("secret show {secret}")));
-        shown.trim().to_owned()
+        let output = stdout_of(&self.run(&format!("secret show {secret}")));
+        output.trim().to_owned()
     }
 
     /// Replaces the secrets of the node `name` by those in the files `secrets`.

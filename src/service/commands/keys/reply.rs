@@ -31,7 +31,7 @@ pub enum KeyReply {
     Members(Vec<Vec<u8>>),
     /// Fields with their values.
     Fields(Vec<(String, Vec<u8>)>),
-    /// Whether each of some members is in the set.
+    /// One flag for each member of the command: true if the set has it.
     AreMembers(Vec<bool>),
     /// Nothing was changed, because the key has another type.
     WrongType,
