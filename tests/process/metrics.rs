@@ -160,7 +160,7 @@ async fn the_dashboard_the_alerts_and_the_documentation_use_only_metrics_that_ex
         ("grapevine_gossip_received_messages_total", 1.0),
         ("grapevine_caught_up", 1.0),
         (r#"grapevine_collection_cells_total{kind="values"}"#, 0.0),
-        (r#"grapevine_build_info{version="0.1.0"}"#, 1.0),
+        (r#"grapevine_build_info{version="0.2.0"}"#, 1.0),
     ] {
         let value = scraped.value(series);
         assert!(
