@@ -7,7 +7,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use super::{
     batch, bundle, cert, cluster, completions, contacts, counter, dev,
     dump::{self, load},
-    health, kv, lease, lock, map, ping, recover, secret, serve, set,
+    health, kv, lease, lock, man, map, ping, recover, secret, serve, set,
     store::{backup, compact, repair_clock, verify},
     stress,
     terminal::failure,
@@ -86,6 +86,7 @@ enum Command {
     Secret(secret::SecretCommand),
     Cert(cert::Cert),
     Completions(completions::Completions),
+    Man(man::Man),
 }
 
 /// Adds the other names to a command and its subcommands.
@@ -103,9 +104,9 @@ pub fn run() -> ExitCode {
     let matches = with_aliases(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // Only the user may read the files that a command writes: data, backups, dumps, tokens. The
-    // program that `lock` runs keeps the mask of the user.
+    // program that `lock` runs and the manual pages keep the mask of the user.
     #[cfg(unix)]
-    if !matches!(cli.command, Command::Lock(_)) {
+    if !matches!(cli.command, Command::Lock(_) | Command::Man(_)) {
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     }
     let runtime = match grapevine_store::runtime_builder().build() {
@@ -143,6 +144,7 @@ pub fn run() -> ExitCode {
             Command::Load(load) => done(load.run().await),
             Command::Token(token) => token.run().await,
             Command::Completions(completions) => done(completions.run::<Cli>()),
+            Command::Man(man) => done(man.run::<Cli>()),
         }
     });
     runtime.shutdown_timeout(THREADS_ABANDONED_AFTER);

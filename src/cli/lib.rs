@@ -25,6 +25,7 @@ mod kv;
 mod lease;
 mod listen;
 mod lock;
+mod man;
 mod map;
 mod nodes;
 mod ping;

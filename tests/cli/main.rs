@@ -10,5 +10,6 @@ mod contacts;
 mod dev;
 mod dump;
 mod following;
+mod man;
 mod serve;
 mod stress;
