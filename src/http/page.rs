@@ -62,13 +62,14 @@ const POLICY: HeaderValue = HeaderValue::from_static(
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
 
+// The folders are symbolic links: `cargo package` takes only what is below the crate's folder.
 #[derive(Embed)]
-#[folder = "../../web/page/"]
+#[folder = "web/page/"]
 #[exclude = "*.d.ts"]
 struct PageFiles;
 
 #[derive(Embed)]
-#[folder = "../../web/client/"]
+#[folder = "web/client/"]
 #[include = "*.js"]
 struct ClientFiles;
 
