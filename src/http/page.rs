@@ -1,8 +1,7 @@
 //! The web page, the JavaScript client, and their files.
 //!
-//! These are the files of the folder `web/`, under the same names. A release build contains them. A
-//! debug build reads them from the disk for each request, so a change shows without a build. They
-//! are the same for everybody, so they need no access token.
+//! These are the files of the folder `web/`, under the same names. They are the same for everybody,
+//! so they need no access token.
 
 use std::{
     borrow::Cow,
@@ -21,7 +20,7 @@ use axum::{
 };
 use flate2::{Compression, write::GzEncoder};
 use grapevine_service::Tag;
-use rust_embed::Embed;
+use grapevine_web::{ClientFiles, PageFiles};
 
 use super::{
     HttpState,
@@ -61,17 +60,6 @@ const POLICY: HeaderValue = HeaderValue::from_static(
 );
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
-
-// The folders are symbolic links: `cargo package` takes only what is below the crate's folder.
-#[derive(Embed)]
-#[folder = "web/page/"]
-#[exclude = "*.d.ts"]
-struct PageFiles;
-
-#[derive(Embed)]
-#[folder = "web/client/"]
-#[include = "*.js"]
-struct ClientFiles;
 
 /// The routes of the page. They are not part of the API, so its description does not have them.
 pub(super) fn routes() -> Router<Arc<HttpState>> {
