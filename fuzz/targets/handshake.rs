@@ -3,6 +3,7 @@
 
 use grapevine_cluster::transport::{Connection, Role, admit};
 use grapevine_secret::{Keyring, Secret, Secrets};
+use grapevine_sync::VersionRange;
 use tokio::io::AsyncReadExt as _;
 
 pub(super) fn run(bytes: &[u8]) {
@@ -19,7 +20,14 @@ pub(super) fn run(bytes: &[u8]) {
                 remote: "fuzz".to_owned(),
             };
             runtime.block_on(async {
-                let admitted = admit(connection, role, &keyring, "grapevine").await;
+                let admitted = admit(
+                    connection,
+                    role,
+                    &keyring,
+                    "grapevine",
+                    VersionRange::SUPPORTED,
+                )
+                .await;
                 if let Ok(mut admitted) = admitted {
                     let mut rest = Vec::new();
                     let _garbage = admitted.connection.reading.read_to_end(&mut rest).await;

@@ -7,10 +7,12 @@ pub mod engine;
 mod messages;
 mod report;
 mod shard_report;
+mod versions;
 
 pub use messages::{
     Channel, CompactDelta, CompactFrontier, CompactState, EncodingHints, LARGE_FRAME_BYTES,
-    MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PROTOCOL_VERSION, PeerInfo,
+    MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PeerInfo,
 };
 pub use report::{CompactCut, MAX_REPORTED, Report};
 pub use shard_report::{ShardReport, ShardStatus};
+pub use versions::{PROTOCOL_VERSION, VersionRange};

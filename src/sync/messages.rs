@@ -18,9 +18,6 @@ use uuid::Uuid;
 
 use crate::Report;
 
-/// The version of this protocol. Peers with another version are refused.
-pub const PROTOCOL_VERSION: u16 = 8;
-
 /// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
 /// frame, because an entity is never split. Its size is limited by
 /// the store's `MAX_MERGED_BYTES`.
@@ -36,8 +33,8 @@ pub const MAX_LARGE_FRAMES_BYTES: usize = 2 * MAX_FRAME_BYTES;
 /// How a node introduces itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerInfo {
-    /// Its [`PROTOCOL_VERSION`].
-    pub version: u16,
+    /// The protocol version that both sides have agreed on for this connection.
+    pub version: u8,
     /// The name of its cluster. Peers of another cluster are refused.
     pub cluster: String,
     /// The name of the node.

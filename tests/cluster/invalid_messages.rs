@@ -247,7 +247,7 @@ async fn a_frame_over_the_limit_ends_the_link_of_a_known_peer() {
         .await
         .expect("the node reads the connection");
     hello
-        .write_u16(PROTOCOL_VERSION)
+        .write_all(&[PROTOCOL_VERSION; 2])
         .await
         .expect("the node reads the connection");
     hello

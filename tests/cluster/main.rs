@@ -36,3 +36,4 @@ mod ship;
 mod slow;
 mod topics;
 mod transport;
+mod versions;

@@ -18,7 +18,7 @@ use grapevine_cluster::{
 use grapevine_config::{ConfigError, NodeConfig};
 use grapevine_node::{Node, NodeError};
 use grapevine_secret::{Keyring, Secret, Secrets};
-use grapevine_sync::PROTOCOL_VERSION;
+use grapevine_sync::{PROTOCOL_VERSION, VersionRange};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -217,8 +217,8 @@ async fn a_node_with_another_secret_or_none_or_of_another_cluster_is_refused() {
 }
 
 /// The bytes with which each side begins a connection.
-fn preface(version: u16, sealed: u8, reply: u8) -> Vec<u8> {
-    [&b"GRPV"[..], &version.to_be_bytes(), &[sealed, reply]].concat()
+fn preface(version: u8, sealed: u8, reply: u8) -> Vec<u8> {
+    [*b"GRPV", [version, version, sealed, reply]].concat()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,16 +236,11 @@ async fn a_peer_of_another_version_is_refused_with_a_reason() {
             .await
             .expect("the connection is open");
         let received = read_until_closed(&mut stream).await;
-        assert_eq!(received, preface(PROTOCOL_VERSION, sealed, 1));
-        let refused = refuses(&node, "it speaks version").await;
-        let versions = (PROTOCOL_VERSION + 1, PROTOCOL_VERSION);
-        assert_eq!(
-            refused.reason,
-            format!(
-                "it speaks version {} of the protocol, we speak {}",
-                versions.0, versions.1
-            )
-        );
+        let VersionRange { min, max } = VersionRange::SUPPORTED;
+        assert_eq!(received, [*b"GRPV", [min, max, sealed, 1]].concat());
+        let later = PROTOCOL_VERSION + 1;
+        let ranges = format!("versions {later} to {later}, this node {min} to {max};");
+        refuses(&node, &ranges).await;
         node.shutdown().await;
     }
 }
@@ -323,7 +318,14 @@ async fn raw_member(node: &Node) -> io::Result<TcpStream> {
     let mut far = TcpStream::connect(node.peer_addr()).await?;
     let (keyring, cluster) = (keyring(&[7], node), cluster_of(node));
     let admitting = tokio::spawn(async move {
-        admit(connection, Role::Dialled { attempt: 0 }, &keyring, &cluster).await
+        admit(
+            connection,
+            Role::Dialled { attempt: 0 },
+            &keyring,
+            &cluster,
+            VersionRange::SUPPORTED,
+        )
+        .await
     });
     let mut bytes = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
     near.read_exact(&mut bytes).await?;
@@ -466,7 +468,14 @@ async fn silent_connections_do_not_keep_members_out() {
         remote: String::new(),
     };
     let role = Role::Dialled { attempt: 0 };
-    let let_in = admit(connection, role, &keyring(&[7], &ann), &cluster_of(&ann)).await;
+    let let_in = admit(
+        connection,
+        role,
+        &keyring(&[7], &ann),
+        &cluster_of(&ann),
+        VersionRange::SUPPORTED,
+    )
+    .await;
     assert!(let_in.is_ok(), "{let_in:?}");
     // The silent connections are closed after their timeout, and then new ones are accepted.
     let began = Instant::now();
@@ -496,7 +505,14 @@ async fn a_node_with_two_secrets_reaches_a_node_that_has_either_of_them() {
         .await
         .expect("the node listens");
     let role = Role::Dialled { attempt: 0 };
-    let error = admit(connection, role, &keyring(&[9], &new), &cluster_of(&new)).await;
+    let error = admit(
+        connection,
+        role,
+        &keyring(&[9], &new),
+        &cluster_of(&new),
+        VersionRange::SUPPORTED,
+    )
+    .await;
     let error = error.expect_err("the peer has neither secret");
     assert!(matches!(error, AdmissionError::Unwelcome), "{error}");
     close(vec![old, new]).await;
@@ -540,7 +556,14 @@ async fn a_running_cluster_gets_its_first_secret_without_an_interruption() {
     let connection = TcpConnector.connect(&ann.peer_addr().to_string()).await;
     let connection = connection.expect("the node listens");
     let role = Role::Dialled { attempt: 0 };
-    let refused = admit(connection, role, &unsealed, &cluster_of(&ann)).await;
+    let refused = admit(
+        connection,
+        role,
+        &unsealed,
+        &cluster_of(&ann),
+        VersionRange::SUPPORTED,
+    )
+    .await;
     assert!(matches!(refused, Err(AdmissionError::Sealed)));
     sees_alive(&ann, &both).await;
     close(vec![ann, old]).await;

@@ -8,7 +8,7 @@ use grapevine_cluster::transport::{
 };
 use grapevine_model::{PARTITIONS, PartitionSummary, Root};
 use grapevine_secret::{Keyring, Secret, Secrets};
-use grapevine_sync::{MAX_FRAME_BYTES, Message};
+use grapevine_sync::{MAX_FRAME_BYTES, Message, VersionRange};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -35,8 +35,20 @@ async fn sealed((left, right): (Connection, Connection)) -> (Connection, Connect
     let (keyring, _keys) = Keyring::new(&secrets, "grapevine");
     let dialled = Role::Dialled { attempt: 0 };
     let (left, right) = tokio::join!(
-        admit(left, dialled, &keyring, "grapevine"),
-        admit(right, Role::Accepted, &keyring, "grapevine"),
+        admit(
+            left,
+            dialled,
+            &keyring,
+            "grapevine",
+            VersionRange::SUPPORTED
+        ),
+        admit(
+            right,
+            Role::Accepted,
+            &keyring,
+            "grapevine",
+            VersionRange::SUPPORTED
+        ),
     );
     let (left, right) = (
         left.expect("both sides have the secret"),

@@ -24,7 +24,7 @@ use grapevine_node::Node;
 use grapevine_secret::{Keyring, Secret, Secrets};
 use grapevine_store::CommitGroup;
 use grapevine_sync::{
-    CompactDelta, CompactFrontier, EncodingHints, Message, PROTOCOL_VERSION, PeerInfo,
+    CompactDelta, CompactFrontier, EncodingHints, Message, PROTOCOL_VERSION, PeerInfo, VersionRange,
 };
 use grapevine_util::codec;
 use tokio::{
@@ -169,7 +169,7 @@ async fn write_the_seeds() {
     put(
         "handshake",
         "open",
-        [b"GRPV", &PROTOCOL_VERSION.to_be_bytes()[..], &[0, 0]].concat(),
+        [*b"GRPV", [PROTOCOL_VERSION, PROTOCOL_VERSION, 0, 0]].concat(),
     );
     let hello = Message::Hello(PeerInfo {
         version: PROTOCOL_VERSION,
@@ -300,7 +300,14 @@ async fn the_seeds_are_valid_input() {
             writing: Box::new(tokio::io::sink()),
             remote: "a file".to_owned(),
         };
-        let admitted = admit(connection, Role::Accepted, &keyring, "grapevine").await;
+        let admitted = admit(
+            connection,
+            Role::Accepted,
+            &keyring,
+            "grapevine",
+            VersionRange::SUPPORTED,
+        )
+        .await;
         admitted.unwrap_or_else(|error| panic!("{name}: {error}"));
     }
     let cards = CardFile::read(&seed("vcard/two"), None, 10).expect("the seed is valid");

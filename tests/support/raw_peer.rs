@@ -9,7 +9,7 @@ use grapevine_cluster::transport::{
 use grapevine_crdt::ReplicaId;
 use grapevine_node::Node;
 use grapevine_secret::Keyring;
-use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo};
+use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo, VersionRange};
 use tokio::time::timeout;
 
 use super::{nodes::cluster_of, wait::DEADLINE};
@@ -83,7 +83,14 @@ pub(crate) async fn admitted(node: &Node, keyring: &Keyring) -> Connection {
         .await
         .expect("the node listens");
     let role = Role::Dialled { attempt: 0 };
-    let admitted = admit(connection, role, keyring, &cluster_of(node)).await;
+    let admitted = admit(
+        connection,
+        role,
+        keyring,
+        &cluster_of(node),
+        VersionRange::SUPPORTED,
+    )
+    .await;
     admitted.expect("the node accepts the secret").connection
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use grapevine_secret::Keyring;
-use grapevine_sync::engine::EngineConfig;
+use grapevine_sync::{VersionRange, engine::EngineConfig};
 
 use crate::transport::LinkConfig;
 
@@ -33,6 +33,8 @@ pub struct DriverConfig {
     pub local: LocalPeer,
     /// The keys of the cluster secret. Without any, every node on the network can connect.
     pub keyring: Keyring,
+    /// The protocol versions that this node offers.
+    pub versions: VersionRange,
     /// The greatest difference allowed between a peer's wall clock and ours, in milliseconds.
     pub max_clock_skew_ms: u64,
     /// The engine's settings.
@@ -61,6 +63,7 @@ impl DriverConfig {
         Self {
             local,
             keyring: Keyring::without_secret(),
+            versions: VersionRange::SUPPORTED,
             max_clock_skew_ms,
             engine: EngineConfig::default(),
             link: LinkConfig::default(),

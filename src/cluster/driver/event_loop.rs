@@ -325,7 +325,7 @@ impl EventLoop {
                 sender,
             } => {
                 let event = Event::PeerUp(info.clone());
-                let (name, replica) = (info.name.clone(), info.replica);
+                let (name, replica, protocol) = (info.name.clone(), info.replica, info.version);
                 for replaced in self.peers.replaced_by(&info) {
                     self.peers.disconnect(replaced);
                     self.step(Event::PeerDown(replaced), None);
@@ -337,7 +337,7 @@ impl EventLoop {
                     // The engine reads the store after this, so the peer hears of every commit.
                     self.commits
                         .get_or_insert_with(|| self.shared.store.subscribe(MAX_COMMITS_WAITING));
-                    tracing::info!(peer = name, %replica, "a peer is connected");
+                    tracing::info!(peer = name, %replica, protocol, "a peer is connected");
                     self.step(event, None);
                     self.peers_changed();
                 }

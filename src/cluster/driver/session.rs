@@ -226,11 +226,17 @@ pub(super) async fn establish(
     purpose: Purpose,
 ) -> Result<Handshake, HandshakeError> {
     let (config, began) = (&shared.config, Instant::now());
-    let admission = admit(connection, role, &config.keyring, &config.local.cluster);
+    let admission = admit(
+        connection,
+        role,
+        &config.keyring,
+        &config.local.cluster,
+        config.versions,
+    );
     let admitted = timeout(config.handshake_timeout, admission)
         .await
         .map_err(|_| HandshakeError::Silent)??;
-    let sealed_with = admitted.sealed_with;
+    let (version, sealed_with) = (admitted.version, admitted.sealed_with);
     let traffic = shared.accounts.open();
     let link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
     let Link {
@@ -238,7 +244,8 @@ pub(super) async fn establish(
         mut receiver,
         remote,
     } = link;
-    let introductions = exchange_hello(shared, &sender, &mut receiver, purpose, began).await?;
+    let introductions =
+        exchange_hello(shared, &sender, &mut receiver, version, purpose, began).await?;
     let (ours, theirs, purpose, base_ms) = introductions;
     shared.accounts.name(&traffic, &theirs.name);
     Ok(Handshake {
@@ -261,6 +268,7 @@ fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
         HandshakeError::Admission(error) => match error {
             AdmissionError::Foreign
             | AdmissionError::Version { .. }
+            | AdmissionError::Altered
             | AdmissionError::Unsealed
             | AdmissionError::Sealed
             | AdmissionError::Stranger
@@ -313,10 +321,11 @@ async fn exchange_hello(
     shared: &Shared,
     sender: &LinkSender,
     receiver: &mut LinkReceiver,
+    version: u8,
     purpose: Purpose,
     began: Instant,
 ) -> Result<(PeerInfo, PeerInfo, Purpose, i64), HandshakeError> {
-    let local_hello = shared.hello().ok_or(HandshakeError::NotReady)?;
+    let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
         Purpose::Data => Message::Hello(local_hello.clone()),
         Purpose::Calls(channel) => Message::CallHello(local_hello.clone(), channel),

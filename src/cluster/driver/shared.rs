@@ -14,7 +14,7 @@ use grapevine_model::{Horizon, PartitionId};
 use grapevine_secret::Fingerprint;
 use grapevine_store::Store;
 use grapevine_sync::{
-    Message, PROTOCOL_VERSION, PeerInfo,
+    Message, PeerInfo,
     engine::{EvictionId, Now},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
@@ -110,12 +110,13 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Returns our introduction; `None` before the first write of this incarnation.
-    pub(super) fn hello(&self) -> Option<PeerInfo> {
+    /// Returns our introduction for a connection with this protocol version; `None` before the
+    /// first write of this incarnation.
+    pub(super) fn hello(&self, version: u8) -> Option<PeerInfo> {
         let replica = self.store.replica()?;
         let local = self.local.load();
         Some(PeerInfo {
-            version: PROTOCOL_VERSION,
+            version,
             cluster: local.cluster.clone(),
             name: local.name.clone(),
             replica,

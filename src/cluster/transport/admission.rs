@@ -1,10 +1,11 @@
-//! The start of a connection: both sides send their protocol version and, with a cluster secret,
+//! The start of a connection: both sides agree on a protocol version and, with a cluster secret,
 //! prove that they have it.
 //!
 //! With a secret, this is Noise `NNpsk0` (the Noise Protocol Framework, revision 34, sections 7.5
-//! and 9) with X25519, ChaCha20-Poly1305 and BLAKE2s. Each side sends a preface and a message of 48
+//! and 9) with X25519, ChaCha20-Poly1305 and BLAKE2s. Each side sends a preface and a message of 56
 //! bytes. Each connection has fresh keys, so a secret that is stolen later does not decrypt it. The
-//! prologue authenticates the version, the sealing and the name of the cluster.
+//! prologue is the name of the cluster. Each message carries a copy of its sender's preface, so
+//! nobody on the network path can force an older version.
 //!
 //! Invariants: a stranger receives no more bytes than it sent. To refuse it, this node computes one
 //! hash and one decryption for each secret, but no key exchange. A stranger cannot make this node
@@ -13,7 +14,7 @@
 use std::io;
 
 use grapevine_secret::{Fingerprint, Key, Keyring, SecretKeys};
-use grapevine_sync::PROTOCOL_VERSION;
+use grapevine_sync::VersionRange;
 use snow::{Builder, HandshakeState};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -25,9 +26,9 @@ use super::{
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
-/// The size of each of the two handshake messages: an ephemeral key, and the tag of an empty
-/// payload.
-pub const HANDSHAKE_MESSAGE_BYTES: usize = 48;
+/// The size of each of the two handshake messages: an ephemeral key, the encrypted preface, and a
+/// tag.
+pub const HANDSHAKE_MESSAGE_BYTES: usize = 32 + PREFACE_BYTES + 16;
 
 /// Which side opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub enum Role {
 pub struct AdmittedConnection {
     /// The connection. With a secret, its bytes are encrypted and decrypted below this layer.
     pub connection: Connection,
+    /// The newest protocol version that both sides speak.
+    pub version: u8,
     /// The fingerprint of the secret that encrypts it.
     pub sealed_with: Option<Fingerprint>,
 }
@@ -58,12 +61,17 @@ pub enum AdmissionError {
     /// Its first bytes are not a preface.
     #[error("it does not speak this protocol")]
     Foreign,
-    /// The other side has another protocol version.
-    #[error("it speaks version {theirs} of the protocol, we speak {PROTOCOL_VERSION}")]
+    /// The two sides have no protocol version in common.
+    #[error("it speaks protocol versions {theirs}, this node {ours}; upgrade the older node")]
     Version {
-        /// Its version.
-        theirs: u16,
+        /// The range of this node.
+        ours: VersionRange,
+        /// The range of the other side.
+        theirs: VersionRange,
     },
+    /// The open preface differs from its copy in the handshake message.
+    #[error("its first bytes were changed on the network path")]
+    Altered,
     /// The other side has no secret, but this node has one.
     #[error("it has no cluster secret, but this node has one")]
     Unsealed,
@@ -87,59 +95,64 @@ pub enum AdmissionError {
     Handshake(String),
 }
 
-/// Does the admission of `connection`. The caller limits its time.
+/// Does the admission of `connection` for a node that speaks `versions`. The caller limits its
+/// time.
 pub async fn admit(
     mut connection: Connection,
     role: Role,
     keyring: &Keyring,
     cluster: &str,
+    versions: VersionRange,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let keys = keyring.keys();
     match role {
         Role::Dialled { attempt } => {
             let index = attempt.checked_rem(keys.len()).unwrap_or_default();
             let keys = keys.get(index).and_then(Option::as_ref);
-            dial(connection, keys, cluster).await
+            dial(connection, keys, cluster, versions).await
         }
         Role::Accepted => {
-            let mut preface = [0; PREFACE_BYTES];
-            read(&mut connection, &mut preface).await?;
-            let theirs = Preface::decode(preface).ok_or(AdmissionError::Foreign)?;
+            let theirs = read_preface(&mut connection).await?;
             let accepts_kind = keys.iter().any(|keys| keys.is_some() == theirs.sealed);
-            let sealed = theirs.sealed == accepts_kind;
-            if let Err(error) = check(theirs, sealed) {
-                let response = Preface::ours(sealed, Reply::Incompatible).encode();
-                send(&mut connection, &response).await?;
-                return Err(error);
-            }
-            if sealed {
-                respond(connection, &keys, cluster).await
+            let ours = Preface::new(versions, theirs.sealed == accepts_kind, Reply::Accepted);
+            let version = match negotiate(ours, theirs) {
+                Ok(version) => version,
+                Err(error) => {
+                    let refusal = Preface::new(versions, ours.sealed, Reply::Incompatible);
+                    send(&mut connection, &refusal.encode()).await?;
+                    return Err(error);
+                }
+            };
+            if ours.sealed {
+                respond(connection, &keys, cluster, ours, theirs, version).await
             } else {
-                let response = Preface::ours(false, Reply::Accepted).encode();
-                send(&mut connection, &response).await?;
-                Ok(open(connection))
+                send(&mut connection, &ours.encode()).await?;
+                Ok(open(connection, version))
             }
         }
     }
 }
 
-const fn open(connection: Connection) -> AdmittedConnection {
+const fn open(connection: Connection, version: u8) -> AdmittedConnection {
     AdmittedConnection {
         connection,
+        version,
         sealed_with: None,
     }
 }
 
-const fn check(theirs: Preface, sealed: bool) -> Result<(), AdmissionError> {
-    if theirs.version != PROTOCOL_VERSION {
+/// Returns the protocol version of the connection.
+fn negotiate(ours: Preface, theirs: Preface) -> Result<u8, AdmissionError> {
+    let Some(version) = ours.versions.negotiate(theirs.versions) else {
         return Err(AdmissionError::Version {
-            theirs: theirs.version,
+            ours: ours.versions,
+            theirs: theirs.versions,
         });
-    }
-    match (theirs.sealed, sealed) {
+    };
+    match (theirs.sealed, ours.sealed) {
         (true, false) => Err(AdmissionError::Sealed),
         (false, true) => Err(AdmissionError::Unsealed),
-        (true, true) | (false, false) => Ok(()),
+        (true, true) | (false, false) => Ok(version),
     }
 }
 
@@ -147,35 +160,30 @@ async fn dial(
     mut connection: Connection,
     keys: Option<&SecretKeys>,
     cluster: &str,
+    versions: VersionRange,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    let preface = Preface::ours(keys.is_some(), Reply::Accepted).encode();
-    let mut outgoing = preface.to_vec();
+    let ours = Preface::new(versions, keys.is_some(), Reply::Accepted);
+    let mut outgoing = ours.encode().to_vec();
     let mut noise = None;
     if let Some(keys) = keys {
         let mut state = handshake(&keys.peer, cluster, true)?;
-        let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
-        let written = state.write_message(&[], &mut message).map_err(failed)?;
-        outgoing.extend_from_slice(&message[..written]);
+        outgoing.extend(encrypt_preface(&mut state, ours)?);
         noise = Some((state, keys.fingerprint));
     }
     send(&mut connection, &outgoing).await?;
-    let mut preface = [0; PREFACE_BYTES];
-    read(&mut connection, &mut preface).await?;
-    let theirs = Preface::decode(preface).ok_or(AdmissionError::Foreign)?;
-    check(theirs, noise.is_some())?;
+    let theirs = read_preface(&mut connection).await?;
+    let version = negotiate(ours, theirs)?;
     match theirs.reply {
         Reply::Accepted => {}
         Reply::Incompatible | Reply::Undecryptable => return Err(AdmissionError::Unwelcome),
     }
     let Some((mut state, fingerprint)) = noise else {
-        return Ok(open(connection));
+        return Ok(open(connection, version));
     };
     let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
     read(&mut connection, &mut message).await?;
-    state
-        .read_message(&message, &mut [])
-        .map_err(|_| AdmissionError::Stranger)?;
-    seal(connection, state, fingerprint)
+    verify_preface(&mut state, &message, theirs)?;
+    seal(connection, state, fingerprint, version)
 }
 
 /// Answers only after the other side has proved that it has one of our secrets.
@@ -183,45 +191,79 @@ async fn respond(
     mut connection: Connection,
     keys: &[Option<SecretKeys>],
     cluster: &str,
+    ours: Preface,
+    theirs: Preface,
+    version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
     read(&mut connection, &mut message).await?;
     for keys in keys.iter().flatten() {
         let mut state = handshake(&keys.peer, cluster, false)?;
-        if state.read_message(&message, &mut []).is_err() {
-            continue;
+        match verify_preface(&mut state, &message, theirs) {
+            Err(AdmissionError::Stranger) => continue,
+            verified => verified?,
         }
-        let mut outgoing = Preface::ours(true, Reply::Accepted).encode().to_vec();
-        let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
-        let written = state.write_message(&[], &mut message).map_err(failed)?;
-        outgoing.extend_from_slice(&message[..written]);
+        let mut outgoing = ours.encode().to_vec();
+        outgoing.extend(encrypt_preface(&mut state, ours)?);
         send(&mut connection, &outgoing).await?;
-        return seal(connection, state, keys.fingerprint);
+        return seal(connection, state, keys.fingerprint, version);
     }
-    let refusal = Preface::ours(true, Reply::Undecryptable).encode();
-    send(&mut connection, &refusal).await?;
+    let refusal = Preface::new(ours.versions, true, Reply::Undecryptable);
+    send(&mut connection, &refusal.encode()).await?;
     Err(AdmissionError::Stranger)
+}
+
+async fn read_preface(connection: &mut Connection) -> Result<Preface, AdmissionError> {
+    let mut bytes = [0; PREFACE_BYTES];
+    read(connection, &mut bytes).await?;
+    Preface::decode(bytes).ok_or(AdmissionError::Foreign)
+}
+
+/// Returns our handshake message. Its payload is a copy of our preface.
+fn encrypt_preface(
+    state: &mut HandshakeState,
+    ours: Preface,
+) -> Result<[u8; HANDSHAKE_MESSAGE_BYTES], AdmissionError> {
+    let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
+    let written = state.write_message(&ours.encode(), &mut message);
+    written.map(|_| message).map_err(failed)
+}
+
+/// Reads the handshake message of the other side, and compares its copy with the open preface.
+fn verify_preface(
+    state: &mut HandshakeState,
+    message: &[u8],
+    theirs: Preface,
+) -> Result<(), AdmissionError> {
+    let mut copy = [0; PREFACE_BYTES];
+    let read = state.read_message(message, &mut copy);
+    read.map_err(|_| AdmissionError::Stranger)?;
+    if copy == theirs.encode() {
+        Ok(())
+    } else {
+        Err(AdmissionError::Altered)
+    }
 }
 
 fn seal(
     connection: Connection,
     state: HandshakeState,
     fingerprint: Fingerprint,
+    version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let state = state.into_stateless_transport_mode().map_err(failed)?;
     Ok(AdmittedConnection {
         connection: sealed::wrap(connection, state),
+        version,
         sealed_with: Some(fingerprint),
     })
 }
 
 fn handshake(key: &Key, cluster: &str, initiator: bool) -> Result<HandshakeState, AdmissionError> {
-    let preface = Preface::ours(true, Reply::Accepted).encode();
-    let prologue = [&preface[..], cluster.as_bytes()].concat();
     let parameters = PATTERN.parse().map_err(failed)?;
     let builder = Builder::new(parameters)
         .psk(0, key.bytes())
-        .and_then(|builder| builder.prologue(&prologue))
+        .and_then(|builder| builder.prologue(cluster.as_bytes()))
         .map_err(failed)?;
     let state = if initiator {
         builder.build_initiator()

@@ -1,11 +1,11 @@
-//! The preface: the first bytes of each side of a connection. They name the protocol, its version,
-//! and whether the following bytes are sealed.
+//! The preface: the first bytes of each side of a connection. They name the protocol, the
+//! versions that the sender speaks, and whether the following bytes are sealed.
 //!
 //! It is read before anything else, so two nodes that cannot understand each other can report why.
 //! In a sealed connection, the handshake authenticates it, so nobody on the network path can change
-//! it unnoticed.
+//! it unnoticed. Its layout must stay the same in all versions.
 
-use grapevine_sync::PROTOCOL_VERSION;
+use grapevine_sync::VersionRange;
 
 /// The size of a preface.
 pub const PREFACE_BYTES: usize = 8;
@@ -14,11 +14,11 @@ const MAGIC: [u8; 4] = *b"GRPV";
 const PLAINTEXT: u8 = 0;
 const SEALED: u8 = 1;
 
-/// The preface: four bytes of magic, the version (2 bytes, big-endian), whether the sender seals,
+/// The preface: four bytes of magic, the oldest and the newest version, whether the sender seals,
 /// and its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Preface {
-    pub(super) version: u16,
+    pub(super) versions: VersionRange,
     pub(super) sealed: bool,
     pub(super) reply: Reply,
 }
@@ -28,16 +28,16 @@ pub(super) struct Preface {
 pub(super) enum Reply {
     /// The connection may go on.
     Accepted,
-    /// Refused: the version or the sealing differs.
+    /// Refused: there is no common version, or the sealing differs.
     Incompatible,
     /// Refused: the handshake message could not be decrypted.
     Undecryptable,
 }
 
 impl Preface {
-    pub(super) const fn ours(sealed: bool, reply: Reply) -> Self {
+    pub(super) const fn new(versions: VersionRange, sealed: bool, reply: Reply) -> Self {
         Self {
-            version: PROTOCOL_VERSION,
+            versions,
             sealed,
             reply,
         }
@@ -45,35 +45,24 @@ impl Preface {
 
     pub(super) const fn encode(self) -> [u8; PREFACE_BYTES] {
         let [one, two, three, four] = MAGIC;
-        let [high, low] = self.version.to_be_bytes();
+        let VersionRange { min, max } = self.versions;
         let sealed = if self.sealed { SEALED } else { PLAINTEXT };
         let reply = match self.reply {
             Reply::Accepted => 0,
             Reply::Incompatible => 1,
             Reply::Undecryptable => 2,
         };
-        [one, two, three, four, high, low, sealed, reply]
+        [one, two, three, four, min, max, sealed, reply]
     }
 
-    /// Returns `None` if the bytes are not a preface. If the protocol version is not ours, only the
-    /// version number is reliable.
+    /// Returns `None` if the bytes are not a preface.
     pub(super) fn decode(bytes: [u8; PREFACE_BYTES]) -> Option<Self> {
-        let [one, two, three, four, high, low, sealed, reply] = bytes;
-        if [one, two, three, four] != MAGIC {
+        let [one, two, three, four, min, max, sealed, reply] = bytes;
+        if [one, two, three, four] != MAGIC || min > max {
             return None;
         }
-        let version = u16::from_be_bytes([high, low]);
-        if version != PROTOCOL_VERSION {
-            let sealed = sealed == SEALED;
-            let reply = Reply::Incompatible;
-            return Some(Self {
-                version,
-                sealed,
-                reply,
-            });
-        }
         Some(Self {
-            version,
+            versions: VersionRange { min, max },
             sealed: match sealed {
                 PLAINTEXT => false,
                 SEALED => true,
@@ -95,11 +84,12 @@ mod tests {
 
     #[test]
     fn the_encoding_of_a_preface_stays_the_same() {
-        let bytes = Preface::ours(true, Reply::Undecryptable).encode();
-        assert_eq!(bytes, *b"GRPV\x00\x08\x01\x02");
+        let versions = VersionRange { min: 9, max: 11 };
+        let bytes = Preface::new(versions, true, Reply::Undecryptable).encode();
+        assert_eq!(bytes, *b"GRPV\x09\x0b\x01\x02");
         for sealed in [true, false] {
             for reply in [Reply::Accepted, Reply::Incompatible, Reply::Undecryptable] {
-                let preface = Preface::ours(sealed, reply);
+                let preface = Preface::new(versions, sealed, reply);
                 assert_eq!(Preface::decode(preface.encode()), Some(preface));
             }
         }
@@ -108,9 +98,8 @@ mod tests {
     #[test]
     fn bytes_that_are_not_a_preface_are_refused() {
         assert_eq!(Preface::decode(*b"GET / HT"), None);
-        assert_eq!(Preface::decode(*b"GRPV\x00\x08\x02\x00"), None);
-        assert_eq!(Preface::decode(*b"GRPV\x00\x08\x00\x03"), None);
-        let later = Preface::decode(*b"GRPV\x00\x09\xff\xff").expect("a later version");
-        assert_eq!(later.version, 9);
+        assert_eq!(Preface::decode(*b"GRPV\x09\x0b\x02\x00"), None);
+        assert_eq!(Preface::decode(*b"GRPV\x09\x0b\x00\x03"), None);
+        assert_eq!(Preface::decode(*b"GRPV\x0b\x09\x00\x00"), None);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A peer whose clock could damage ours is refused before any data is exchanged.
 
-use crate::{PROTOCOL_VERSION, PeerInfo};
+use crate::PeerInfo;
 
 /// How far a hybrid logical clock may be ahead of our wall clock: 10 minutes, in milliseconds.
 pub const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
@@ -13,11 +13,13 @@ pub const MAX_HELLO_TEXT_BYTES: usize = 256;
 /// Why a peer is refused. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It uses another version of the protocol.
-    #[error("it speaks version {theirs} of the protocol, we speak {PROTOCOL_VERSION}")]
+    /// It does not use the agreed version of the protocol.
+    #[error("it uses version {theirs} of the protocol, but version {agreed} was agreed")]
     Version {
-        /// Its version.
-        theirs: u16,
+        /// The version of the connection.
+        agreed: u8,
+        /// The version in its introduction.
+        theirs: u8,
     },
     /// It belongs to another cluster.
     #[error("it belongs to the cluster {theirs:?}, this node to {ours:?}")]
@@ -59,8 +61,9 @@ pub fn check_hello(
     theirs: &PeerInfo,
     max_clock_skew_ms: u64,
 ) -> Result<(), Refusal> {
-    if theirs.version != PROTOCOL_VERSION {
+    if theirs.version != ours.version {
         return Err(Refusal::Version {
+            agreed: ours.version,
             theirs: theirs.version,
         });
     }
@@ -103,6 +106,7 @@ mod tests {
     use grapevine_crdt::{ReplicaId, Timestamp};
 
     use super::*;
+    use crate::PROTOCOL_VERSION;
 
     const SKEW_MS: u64 = 60_000;
 
@@ -139,7 +143,10 @@ mod tests {
     fn a_peer_with_an_invalid_introduction_is_refused() {
         assert_eq!(
             refused(|theirs| theirs.version = 1),
-            Err(Refusal::Version { theirs: 1 })
+            Err(Refusal::Version {
+                agreed: PROTOCOL_VERSION,
+                theirs: 1
+            })
         );
         assert_eq!(
             refused(|theirs| theirs.cluster = "other".to_owned()),

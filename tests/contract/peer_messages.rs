@@ -1,0 +1,254 @@
+//! The bytes of each message between peers. A change needs a new protocol version, and the build
+//! must still write and read these bytes while it offers version 9.
+
+use std::fmt::Write as _;
+
+use grapevine_crdt::{
+    CausalContext, Cell, Dot, Fence, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
+    VersionVector,
+};
+use grapevine_model::{
+    Collection, CommitRecord, CompactVector, Cursor, EntityCells, EntityId, EntityState, LayoutId,
+    ListingPage, PartitionSet, PartitionSummary, Root, Table,
+};
+use grapevine_sync::{
+    Channel, CompactDelta, CompactFrontier, CompactState, EncodingHints, Message, PeerInfo, Report,
+    ShardStatus,
+};
+use grapevine_util::codec;
+use serde::{Serialize, de::DeserializeOwned};
+use uuid::Uuid;
+
+/// One message on each line, in hexadecimal.
+const GOLDEN: &str = include_str!("../data/protocol/9.txt");
+
+/// Makes a value whose fields are private.
+fn from_fields<T: DeserializeOwned>(fields: &impl Serialize) -> T {
+    let bytes = codec::encode(fields).expect("the fields are small");
+    codec::decode(&bytes).expect("the type has these fields")
+}
+
+/// Returns one message of each kind. Neighbouring fields differ, so a new order changes the bytes.
+#[expect(clippy::too_many_lines, reason = "a value for each message")]
+fn messages() -> Vec<Message> {
+    let (replica, store) = (ReplicaId::from_bytes([0xA1; 16]), Uuid::from_u128(0xB2));
+    let (dot, clock) = (Dot::new(replica, Seq::new(3)), Timestamp::from_u64(4));
+    let id = EntityId::new(Collection::Kv, "k").expect("the key is valid");
+    let (pull, page, partition, root) = (5, 6, id.partition(), Root(7));
+    let whole: VersionVector = [(replica, dot.seq)].into_iter().collect();
+    let vector = CompactVector::whole(&whole);
+    let frontier = CompactFrontier {
+        vector: CompactVector::default(),
+        rank: Rank::new(8),
+    };
+    let hints = EncodingHints {
+        frontier: 9,
+        has_earlier_vector: true,
+        whole: false,
+    };
+    let summary = PartitionSummary {
+        vector_hash: 10,
+        digest: 11,
+        open: true,
+    };
+    let layout = LayoutId { time: clock, dot };
+    let fence = Some(Fence {
+        token: 12,
+        lease: "l".to_owned(),
+    });
+    let cells = vec![FieldCell {
+        field: FieldKey::Register("v".to_owned()),
+        cell: Cell {
+            rank: Rank::new(13),
+            dot,
+            seen: CausalContext::default(),
+            value: Value::Bytes(vec![0xEE]),
+        },
+    }];
+    let entities = vec![EntityCells {
+        id: id.clone(),
+        fence: fence.clone(),
+        cells: cells.clone(),
+    }];
+    let info = PeerInfo {
+        version: 9,
+        cluster: "c".to_owned(),
+        name: "n".to_owned(),
+        replica,
+        store,
+        http: "h".to_owned(),
+        peer: "p".to_owned(),
+        metered: true,
+        unix_ms: 14,
+        clock,
+    };
+    let delta = CompactDelta {
+        entities: entities.clone(),
+        vector: vector.clone(),
+        stamp: 15,
+        next: Some(Cursor(dot)),
+        frontier: Some(frontier.clone()),
+    };
+    let names = vec![from_fields(&(dot, 16_u64))];
+    let state = CompactState {
+        entities: vec![EntityState {
+            id: id.clone(),
+            names,
+            fence,
+            cells,
+        }],
+        vector: vector.clone(),
+        frontier: frontier.clone(),
+        next: Some(id.clone()),
+    };
+    let listing = ListingPage {
+        entries: vec![(id.clone(), 17)],
+        next: None,
+    };
+    let records = vec![CommitRecord {
+        partition,
+        replica,
+        after: Seq::new(2),
+        upto: dot.seq,
+        needs: CausalContext::default(),
+        entities: entities.clone(),
+    }];
+    let status = ShardStatus {
+        layout,
+        present: PartitionSet::from(partition),
+        bootstrapping: PartitionSet::default(),
+        releasing: PartitionSet::SYSTEM,
+    };
+    let named = vec![(replica, vec![(partition, dot.seq)])];
+    let report = Report {
+        origin: replica,
+        store,
+        serial: 18,
+        root,
+        cut: from_fields(&(named, vec![partition], 19_u64, 20_u128)),
+        settled: true,
+        exported: false,
+        catching_up: true,
+        links: vec![replica],
+        poll: Some(21),
+        polls_seen: vec![(replica, 22)],
+        shards: Some(from_fields(&(status, vec![(23_u128, 24_u64, true)]))),
+    };
+    vec![
+        Message::Hello(info.clone()),
+        Message::Probe { root },
+        Message::InSync { root },
+        Message::Summaries {
+            root,
+            partitions: vec![summary],
+        },
+        Message::Pull {
+            pull,
+            page,
+            partition,
+            vector: vector.clone(),
+            open: true,
+            fresh: false,
+            base: CompactVector::default(),
+            cursor: Some(Cursor(dot)),
+            hints,
+        },
+        Message::Delta {
+            delta,
+            pull,
+            page,
+            partition,
+            clock,
+        },
+        Message::Behind {
+            pull,
+            page,
+            partition,
+            vector: vector.clone(),
+            frontier,
+        },
+        Message::RejoinPull {
+            pull,
+            page,
+            partition,
+            vector,
+            cursor: Some(id.clone()),
+            hints,
+        },
+        Message::Unknown {
+            pull,
+            page,
+            partition,
+            unclaimed: true,
+            table: Table::new(&whole, [replica]),
+        },
+        Message::State {
+            state,
+            pull,
+            page,
+            partition,
+            clock,
+        },
+        Message::List {
+            pull,
+            page,
+            partition,
+            cursor: Some(id.clone()),
+        },
+        Message::Listing {
+            listing,
+            pull,
+            page,
+            partition,
+        },
+        Message::Fetch {
+            pull,
+            page,
+            partition,
+            ids: vec![id],
+        },
+        Message::Cells {
+            entities,
+            pull,
+            page,
+            partition,
+            clock,
+            handled: 1,
+        },
+        Message::Push { clock, records },
+        Message::Gossip {
+            message: "g".into(),
+        },
+        Message::CallHello(info, Channel::Replicas),
+        Message::Call {
+            message: "c".into(),
+        },
+        Message::Reports(vec![report]),
+        Message::Confirm {
+            release: 25,
+            layout,
+            partition,
+            summary,
+        },
+        Message::Confirmed {
+            release: 25,
+            layout,
+            partition,
+            is_confirmed: true,
+        },
+    ]
+}
+
+#[test]
+fn the_bytes_of_each_message_stay_the_same() {
+    let mut lines = String::new();
+    for message in messages() {
+        let bytes = codec::encode(&message).expect("the message is small");
+        assert_eq!(codec::decode(&bytes).ok(), Some(message));
+        for byte in bytes {
+            write!(lines, "{byte:02x}").expect("writing to a string never fails");
+        }
+        lines.push('\n');
+    }
+    assert!(lines == GOLDEN, "the messages are now:\n{lines}");
+}
