@@ -27,7 +27,14 @@ fn backup(node: &NodeProcess, file: &Path) -> Value {
 }
 
 fn restore(file: &Path, data: &Path) -> Output {
-    run(grapevine().args(["restore", text(file), "--data", text(data), "--json"]))
+    run(grapevine().args([
+        "restore",
+        text(file),
+        "--data",
+        text(data),
+        "--insecure",
+        "--json",
+    ]))
 }
 
 #[cfg(unix)]

@@ -13,7 +13,14 @@ use crate::support::{
 };
 
 fn restore(file: &Path, data: &Path, more: &[&str]) -> Value {
-    let arguments = ["restore", text(file), "--data", text(data), "--json"];
+    let arguments = [
+        "restore",
+        text(file),
+        "--data",
+        text(data),
+        "--insecure",
+        "--json",
+    ];
     report(&run(grapevine().args(arguments).args(more)))
 }
 
