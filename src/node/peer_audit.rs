@@ -17,6 +17,7 @@ use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::{Entity, ReplicaId};
 use grapevine_model::{Collection, EntityId, Grant, GrantId, PartitionId, TokenEpoch};
 use grapevine_store::{Listing, PartitionState, Snapshot, Store, StoreError};
+use grapevine_util::codec;
 use uuid::Uuid;
 
 use super::worker::{Worker, blocking};
@@ -44,9 +45,19 @@ struct Inventory {
 struct Entry {
     /// A description; `None` if it was revoked or removed.
     detail: Option<String>,
+    /// Only for a token.
+    grant: Option<Grant>,
     /// The replica and the rank of the latest cell.
     writer: ReplicaId,
     rank: u64,
+}
+
+impl Entry {
+    /// Returns true if the tokens differ only in the confirmation, which the encoding leaves out.
+    fn confirms(&self, previous: &Self) -> bool {
+        let encoded = |entry: &Self| codec::encode(&entry.grant).ok();
+        self.grant != previous.grant && encoded(self) == encoded(previous)
+    }
 }
 
 impl PeerAudit {
@@ -151,6 +162,7 @@ impl Inventory {
             let change = match (previous.map(|it| &it.detail), &entry.detail) {
                 (Some(None), None) => continue,
                 (_, None) => "removed",
+                _ if previous.is_some_and(|it| entry.confirms(it)) => "confirmed",
                 (Some(Some(_)), Some(_)) => "changed",
                 (Some(None) | None, Some(_)) => "added",
             };
@@ -182,6 +194,7 @@ impl Inventory {
 
 /// Returns `None` for the other records of the two collections, such as the layout.
 fn entry(id: &EntityId, entity: &Entity) -> Option<Entry> {
+    let mut grant = None;
     let detail = if id.collection() == Collection::Members {
         Uuid::parse_str(id.key()).ok()?;
         Member::read(entity).map(|member| {
@@ -192,13 +205,16 @@ fn entry(id: &EntityId, entity: &Entity) -> Option<Entry> {
     } else if *id == TokenEpoch::entity_id() {
         Some("all tokens were revoked, except those that an admin confirms".to_owned())
     } else {
-        let grant = Grant::read(GrantId::parse(id.key())?, entity);
-        grant.map(|grant| format!("name {:?}, role {}", grant.name(), grant.role()))
+        grant = Grant::read(GrantId::parse(id.key())?, entity);
+        grant
+            .as_ref()
+            .map(|grant| format!("name {:?}, role {}", grant.name(), grant.role()))
     };
     let cells = entity.cells().map(|(_, cell)| cell);
     let latest = cells.max_by_key(|cell| (cell.rank, cell.dot))?;
     Some(Entry {
         detail,
+        grant,
         writer: latest.dot.replica,
         rank: latest.rank.get(),
     })

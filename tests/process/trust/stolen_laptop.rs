@@ -135,6 +135,20 @@ async fn the_runbook_locks_out_the_thief_and_tokens_that_arrive_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn another_node_audits_the_confirmation_of_a_token() {
+    let operator = Operator::new(&["secret"]);
+    stdout_of(&operator.run("token bootstrap --data home --out admin.token"));
+    stdout_of(&operator.run("token new --role read --data home --out till.token"));
+    let id = operator.token_id("till.token");
+    let home = operator.start("home", &["secret"], &[]);
+    let ship = operator.start("ship", &["secret"], &[home.seed()]);
+    until_logged(&ship, &[AUDIT, "added", &id]).await;
+    operator.text(&home, "admin.token", "token revoke-all --out new.token");
+    operator.text(&home, "new.token", &format!("token confirm {id}"));
+    until_logged(&ship, &[AUDIT, r#""outcome":"confirmed""#, &id]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_token_whose_secret_a_member_has_replaced_cannot_be_confirmed() {
     let operator = Operator::new(&["secret"]);
     stdout_of(&operator.run("token bootstrap --data home --out admin.token"));
