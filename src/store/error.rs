@@ -110,8 +110,8 @@ pub enum StoreError {
     },
     /// Another version of the program wrote the data directory, in another format.
     #[error(
-        "{} was written by another version of Grapevine; use a new directory, and carry the data over with \
-         `grapevine dump` of that version and `grapevine load` of this one",
+        "{} was written by another version of Grapevine: a newer one, or a build before 0.2.0; \
+         start that version, or restore a backup into a new directory",
         directory.display()
     )]
     OtherVersion {

@@ -1,5 +1,5 @@
-//! What others rely on: the layers of the code, the API description, and that no input makes a node
-//! panic.
+//! What others rely on: the layers of the code, the API description, the formats of releases, and
+//! that no input makes a node panic.
 
 #[path = "../support/mod.rs"]
 mod support;
@@ -7,3 +7,5 @@ mod support;
 mod corpus;
 mod layers;
 mod openapi;
+mod peer_messages;
+mod releases;

@@ -1,0 +1,255 @@
+//! This build opens the files of every release in `tests/data/releases`, and serves their clients.
+//!
+//! `.ci/fixtures` makes a release's folder. Its `checks.json` has requests with their expected
+//! responses. The clock of each node starts at the time of the recording, so nothing expires.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Instant,
+};
+
+use flate2::read::GzDecoder;
+use grapevine_contacts::SCHEMA;
+use grapevine_node::Node;
+use grapevine_secret::Secrets;
+use grapevine_store::bundle::{FileKeys, restore};
+use grapevine_util::{clock::WallClock, codec};
+use redb::{Database, TableDefinition};
+use reqwest::{Client, Method};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::task::spawn_blocking;
+
+use crate::support::{
+    client::NodeClient,
+    nodes::{Site, close, url},
+    wait::until,
+};
+
+/// The table of `lease.redb` that has the inode, and the format byte of its rows.
+const LEASE_META: TableDefinition<'static, &'static str, &'static [u8]> =
+    TableDefinition::new("meta_v1");
+const LEASE_FORMAT: u8 = 4;
+
+/// The content of `checks.json`.
+#[derive(Deserialize)]
+struct Recording {
+    unix_ms: u64,
+    cluster: String,
+    admin_token: String,
+    checks: Vec<Check>,
+}
+
+/// A request, and what its response must have.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Check {
+    method: String,
+    path: String,
+    headers: BTreeMap<String, String>,
+    body: String,
+    status: u16,
+    /// The response may have more fields.
+    json: Option<Value>,
+    contains: Vec<String>,
+    lacks: Vec<String>,
+    /// Backups and bundles do not have this data.
+    needs_directory: bool,
+}
+
+/// A clock that runs from a time in the past.
+struct RecordedClock(u64, Instant);
+
+impl WallClock for RecordedClock {
+    fn unix_ms(&self) -> u64 {
+        self.0 + u64::try_from(self.1.elapsed().as_millis()).expect("tests are short")
+    }
+}
+
+/// One cluster of a release, and a place for its nodes.
+struct Fixture {
+    folder: PathBuf,
+    recording: Recording,
+    secrets: Secrets,
+    clock: Arc<RecordedClock>,
+    site: Site,
+}
+
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(folder).expect("the folder exists");
+    entries.map(|entry| entry.expect("the folder can be read").path())
+}
+
+/// A voter gives up its vote if its lease file has another inode than the recorded one. An upgrade
+/// keeps the inode, but unpacking does not.
+fn record_inode(path: &Path) {
+    let inode = fs::metadata(path).expect("the file exists").ino();
+    let row = codec::encode_versioned(LEASE_FORMAT, &inode).expect("a number can be encoded");
+    let database = Database::open(path).expect("the file opens");
+    let writing = database.begin_write().expect("the file can be written");
+    let mut meta = writing.open_table(LEASE_META).expect("the table opens");
+    let replaced = meta
+        .insert("inode", row.as_slice())
+        .map(|old| old.is_some());
+    assert!(replaced.expect("the row can be written"));
+    drop(meta);
+    writing.commit().expect("the file can be written");
+}
+
+impl Fixture {
+    /// Returns the cluster `kind` of each release.
+    fn all(kind: &str) -> Vec<Self> {
+        let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/releases");
+        let read = |release: PathBuf| {
+            let folder = release.join(kind);
+            let json = fs::read(folder.join("checks.json")).expect("the file exists");
+            let recording: Recording = serde_json::from_slice(&json).expect("the file is valid");
+            let secret = fs::read_to_string(release.join("secret")).expect("the file exists");
+            Self {
+                secrets: Secrets::parse(&secret).expect("the secret is valid"),
+                clock: Arc::new(RecordedClock(recording.unix_ms, Instant::now())),
+                site: Site::new(),
+                folder,
+                recording,
+            }
+        };
+        let all: Vec<_> = entries(&releases).map(read).collect();
+        assert!(!all.is_empty());
+        all
+    }
+
+    /// Unpacks the data directory of the node `name`.
+    fn unpack(&self, name: &str) {
+        let data = self.site.data(name);
+        fs::create_dir(&data).expect("the directory can be made");
+        for packed in entries(&self.folder.join(name)) {
+            let target = data.join(packed.file_stem().expect("the name ends with .gz"));
+            let mut target = File::create(target).expect("the file can be made");
+            let mut source = GzDecoder::new(File::open(&packed).expect("the file exists"));
+            io::copy(&mut source, &mut target).expect("the file can be unpacked");
+        }
+        record_inode(&data.join("lease.redb"));
+    }
+
+    async fn start(&self, name: &str, seeds: &[&Node]) -> Node {
+        let mut config = self.site.config(name, seeds);
+        config.cluster.clone_from(&self.recording.cluster);
+        config.cluster_secrets = self.secrets.clone();
+        let started = Node::start_with_clock(config, self.clock.clone()).await;
+        started.unwrap_or_else(|error| panic!("{}: {error}", self.folder.display()))
+    }
+
+    /// Runs the checks in their order. Each waits, because leases and replicas need a moment.
+    async fn check(&self, node: &Node, has_directory: bool) {
+        let client = Client::builder().no_proxy().build().expect("a client");
+        let (base, token) = (url(node), &self.recording.admin_token);
+        let checks = self.recording.checks.iter();
+        for check in checks.filter(|check| has_directory || !check.needs_directory) {
+            let what = format!(
+                "{} {} of {}",
+                check.method,
+                check.path,
+                self.folder.display()
+            );
+            until(&what, || check.run(&client, &base, token)).await;
+        }
+    }
+}
+
+impl Check {
+    /// Returns the response as an error if it is not the expected one.
+    async fn run(&self, client: &Client, base: &str, token: &str) -> Result<(), String> {
+        let method = self.method.parse().expect("the method is valid");
+        let mut request = client.request(method, format!("{base}{}", self.path));
+        if !self.headers.contains_key("Authorization") {
+            request = request.bearer_auth(token);
+        }
+        for (name, value) in &self.headers {
+            request = request.header(name, value);
+        }
+        let response = request.body(self.body.clone()).send().await;
+        let response = response.expect("the node responds");
+        let status = response.status();
+        let text = response.text().await.expect("the response is complete");
+        let actual = serde_json::from_str(&text).unwrap_or_default();
+        let is_expected = status == self.status
+            && self.json.iter().all(|json| includes(&actual, json))
+            && self.contains.iter().all(|part| text.contains(part))
+            && !self.lacks.iter().any(|part| text.contains(part));
+        is_expected.then_some(()).ok_or(format!("{status} {text}"))
+    }
+}
+
+/// Returns true if the values are equal, except for fields that only `actual` has.
+fn includes(actual: &Value, expected: &Value) -> bool {
+    match (actual, expected) {
+        (Value::Object(actual), Value::Object(expected)) => expected
+            .iter()
+            .all(|(name, field)| actual.get(name).is_some_and(|it| includes(it, field))),
+        (Value::Array(actual), Value::Array(expected)) => {
+            let mut pairs = actual.iter().zip(expected);
+            actual.len() == expected.len() && pairs.all(|(left, right)| includes(left, right))
+        }
+        _ => actual == expected,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_of_every_release_opens() {
+    for fixture in Fixture::all("replicated") {
+        fixture.unpack("home");
+        let home = fixture.start("home", &[]).await;
+        fixture.check(&home, true).await;
+        home.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sharded_cluster_of_every_release_starts_and_delivers_its_hint() {
+    for fixture in Fixture::all("sharded") {
+        fixture.unpack("home");
+        fixture.unpack("ship");
+        let home = fixture.start("home", &[]).await;
+        let ship = fixture.start("ship", &[&home]).await;
+        fixture.check(&home, true).await;
+        close(vec![home, ship]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_of_every_release_is_restored() {
+    for fixture in Fixture::all("replicated") {
+        let (file, data) = (fixture.folder.join("backup"), fixture.site.data("new"));
+        let keys = FileKeys {
+            secrets: fixture.secrets.keys(""),
+            file_key: None,
+            needs_seal: true,
+        };
+        let clock = fixture.clock.clone();
+        let restoring = move || restore(&file, &keys, &data, clock, SCHEMA, |_| Ok(()));
+        let restored = spawn_blocking(restoring).await.expect("no panic");
+        restored.expect("the backup is restored");
+        let node = fixture.start("new", &[]).await;
+        fixture.check(&node, false).await;
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_bundle_of_every_release_is_imported() {
+    for fixture in Fixture::all("replicated") {
+        let node = fixture.start("new", &[]).await;
+        let bundle = fs::read(fixture.folder.join("bundle")).expect("the file exists");
+        let body = Some(("application/octet-stream", bundle));
+        let client = NodeClient::new(url(&node));
+        let imported = client.bytes(Method::POST, "/v1/bundle", body).await;
+        imported.expect("the bundle is imported");
+        fixture.check(&node, false).await;
+        node.shutdown().await;
+    }
+}
