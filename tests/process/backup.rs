@@ -27,14 +27,7 @@ fn backup(node: &NodeProcess, file: &Path) -> Value {
 }
 
 fn restore(file: &Path, data: &Path) -> Output {
-    run(grapevine().args([
-        "restore",
-        text(file),
-        "--data",
-        text(data),
-        "--insecure",
-        "--json",
-    ]))
+    run(grapevine().args(["restore", text(file), "--data", text(data), "--json"]))
 }
 
 #[cfg(unix)]

@@ -394,7 +394,6 @@ async fn tokens_go_on_after_the_restore_of_a_whole_cluster() {
     let start = Start::new("bob", directory.path(), &[]);
     stdout_of(&run(grapevine().args([
         "restore",
-        "--insecure",
         text(&file),
         "--data",
         text(&start.data),

@@ -143,7 +143,7 @@ async fn the_backups_that_the_layout_names_restore_a_cluster() {
         let start = Start::new(&format!("new-{name}"), directory.path(), &seeds);
         let restore =
             ["restore", text(&file(&name)), "--data", text(&start.data)].map(String::from);
-        stdout_of(&run(grapevine().args(restore).arg("--insecure")));
+        stdout_of(&run(grapevine().args(restore)));
         nodes.push(NodeProcess::start(start));
     }
     for name in names {

@@ -3,11 +3,11 @@
 
 use std::{env, io, path::PathBuf, sync::Arc};
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use clap::Args;
 use grapevine_cluster::make_copy;
 use grapevine_contacts::SCHEMA;
-use grapevine_model::rfc3339;
+use grapevine_model::{PartitionId, rfc3339};
 use grapevine_secret::Secrets;
 use grapevine_store::{
     Store,
@@ -27,9 +27,9 @@ use crate::{
 /// The environment variable with the cluster secret.
 const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
 
-/// Without a seal, nothing shows whether the cluster of a backup has a secret.
-const UNSEALED: &str = "the backup is not sealed, so it may be forged; if its cluster has no \
-    secret, add --insecure";
+/// A cluster with tokens has a secret, so its backups are sealed.
+const UNSEALED_TOKENS: &str = "the backup has access tokens but no seal, so it may be forged; if \
+    its cluster ran with --insecure, add that flag";
 
 /// Write a consistent backup of all data of a node to a file
 ///
@@ -76,11 +76,11 @@ impl Backup {
 /// A node that starts with this directory is a new member with the data of the backup. It dials the
 /// members in the backup, also without seeds, takes over their deletions, and sends them its writes.
 /// With --copy it can never join them. A damaged file and a directory that is not empty are refused
-/// before anything is written. So is a file that the given secret has not sealed.
+/// before anything is written. With a secret, so is a file that this secret has not sealed.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     grapevine restore monday.backup --data /var/lib/grapevine --secret-file secret\n  \
-    grapevine restore monday.backup --data monday --copy --secret-file secret")]
+    grapevine restore monday.backup --data monday --copy")]
 pub(crate) struct Restore {
     /// Backup, or a bundle that was exported without --since
     #[arg(value_name = "FILE")]
@@ -97,8 +97,7 @@ pub(crate) struct Restore {
         value_name = "FILE"
     )]
     secret_file: Option<PathBuf>,
-    /// Accept a backup without a seal, from a cluster that has no secret; anyone can write such a
-    /// file
+    /// Accept the access tokens of a backup without a seal, from a cluster that ran with --insecure
     #[arg(long)]
     insecure: bool,
     /// Make a separate copy, for tests or to look at old data, instead of a member
@@ -126,9 +125,8 @@ impl Restore {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let keys = self.keys()?;
         let access = SecretFile::default().access(&self.file);
-        if matches!(access, Ok(FileAccess::Unsealed)) && !self.insecure {
-            bail!("cannot restore {}: {UNSEALED}", self.file.display());
-        }
+        let is_unsealed = matches!(access, Ok(FileAccess::Unsealed));
+        let refuses_tokens = is_unsealed && !self.insecure;
         let Self {
             file,
             data,
@@ -139,6 +137,9 @@ impl Restore {
         let restoring = move || {
             let mut new_cluster = None;
             let finish = |store: &Store| {
+                if refuses_tokens && has_tokens(store) {
+                    return Err(io::Error::other(UNSEALED_TOKENS));
+                }
                 let cluster = copy.then(|| Handle::current().block_on(make_copy(store)));
                 new_cluster = cluster.transpose().map_err(io::Error::other)?;
                 Ok(())
@@ -160,6 +161,11 @@ impl Restore {
             "entities": contents.entities,
         });
         summary.print(&result)?;
+        if is_unsealed {
+            eprintln!(
+                "grapevine: the backup has no seal; do not use it if its cluster had a secret"
+            );
+        }
         if copy {
             eprintln!("grapevine: this is a copy; it can never join the cluster {original}");
         } else {
@@ -170,4 +176,11 @@ impl Restore {
         }
         Ok(())
     }
+}
+
+/// Returns true if anything was ever written to the partition of the access tokens.
+fn has_tokens(store: &Store) -> bool {
+    let snapshot = store.snapshot();
+    let tokens = snapshot.state().partition(PartitionId::tokens());
+    !tokens.vector.is_empty() || tokens.unclaimed > 0
 }

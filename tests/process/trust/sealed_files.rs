@@ -54,19 +54,9 @@ async fn a_foreign_or_unsealed_file_is_refused_and_a_flag_takes_only_its_data() 
         assert_eq!(operator.members(&home, "home.token").len(), 1, "{name}");
     }
     let restore = "restore unsealed.bundle --data later";
-    assert_refused(&operator.run(restore), "--insecure");
+    assert_refused(&operator.run(restore), "tokens but no seal");
     assert!(!operator.path("later").exists());
     stdout_of(&operator.run(&format!("{restore} --insecure")));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_unsealed_backup_without_tokens_is_restored_only_with_a_flag() {
-    let operator = Operator::new(&[]);
-    let forger = operator.start("forger", &[], &[]);
-    stdout_of(&operator.run(&format!("backup -o backup --node {}", forger.url())));
-    assert_refused(&operator.run("restore backup --data home"), "not sealed");
-    assert!(!operator.path("home").exists());
-    stdout_of(&operator.run("restore backup --data home --insecure"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,14 +13,7 @@ use crate::support::{
 };
 
 fn restore(file: &Path, data: &Path, more: &[&str]) -> Value {
-    let arguments = [
-        "restore",
-        text(file),
-        "--data",
-        text(data),
-        "--insecure",
-        "--json",
-    ];
+    let arguments = ["restore", text(file), "--data", text(data), "--json"];
     report(&run(grapevine().args(arguments).args(more)))
 }
 
