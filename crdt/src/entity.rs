@@ -11,95 +11,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    CausalContext, Cell, Dot, Fence, Field, FieldKey, MAX_WRITER_BYTES, Malformed, Rank, ReplicaId,
-    Seq, Timestamp, Value, VersionVector, shared_fields::SharedFields,
+    CausalContext, Cell, Dot, Fence, Field, FieldCell, FieldKey, Rank, ReplicaId, Timestamp, Value,
+    VersionVector, cell_index::CellTotals, shared_fields::SharedFields,
 };
-
-/// One cell with the field it belongs to: the unit of a delta.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct FieldCell {
-    /// The field.
-    pub field: FieldKey,
-    /// The cell.
-    pub cell: Cell,
-}
-
-impl FieldCell {
-    /// Checks that an honest writer can have made the cell. A cell that fails came from outside,
-    /// and must be refused: it could merge differently on different replicas.
-    ///
-    /// ```
-    /// use grapevine_crdt::{Dot, Entity, LwwMap, Malformed, ReplicaId, Seq};
-    ///
-    /// let (a, b) = (ReplicaId::from_bytes([1; 16]), ReplicaId::from_bytes([2; 16]));
-    /// let mut removal = LwwMap::new(&Entity::default()).remove(Dot::new(a, Seq::new(1)));
-    /// assert_eq!(removal[0].check(), Ok(()));
-    /// removal[0].cell.dot.replica = b;
-    /// assert_eq!(removal[0].check(), Err(Malformed::ForeignSlot));
-    /// ```
-    pub fn check(&self) -> Result<(), Malformed> {
-        let Self { field, cell } = self;
-        if cell.dot.seq == Seq::ZERO {
-            return Err(Malformed::ZeroSeq);
-        }
-        if field
-            .only_writer()
-            .is_some_and(|writer| writer != cell.dot.replica)
-        {
-            return Err(Malformed::ForeignSlot);
-        }
-        if field.writer_bytes() > MAX_WRITER_BYTES {
-            return Err(Malformed::LongWriter);
-        }
-        let cancels_one_value = matches!(
-            (field, &cell.value),
-            (FieldKey::Register(_), Value::Tombstone)
-        ) && cell.seen.len() == 1;
-        if !matches!(field, FieldKey::Attribute(_)) && !cell.seen.is_empty() && !cancels_one_value {
-            return Err(Malformed::UnwantedMemory);
-        }
-        if cell.seen.covers(cell.dot) {
-            return Err(Malformed::OwnWriteSeen);
-        }
-        match (field, &cell.value) {
-            (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(dots))
-                if dots.covers(cell.dot) =>
-            {
-                Err(Malformed::OwnWriteSeen)
-            }
-            (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(_))
-                if cell.rank.get() != cell.dot.seq.get() =>
-            {
-                Err(Malformed::ForeignRank)
-            }
-            (
-                FieldKey::Register(_) | FieldKey::Attribute(_),
-                Value::Bytes(_) | Value::Part(_) | Value::Tombstone,
-            )
-            | (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(_))
-            | (
-                FieldKey::Increments(_)
-                | FieldKey::Decrements(_)
-                | FieldKey::IncrementsBaseline(_)
-                | FieldKey::DecrementsBaseline(_)
-                | FieldKey::Tally(_)
-                | FieldKey::TallyBaseline(_)
-                | FieldKey::ForgottenRequests,
-                Value::Counted,
-            )
-            | (FieldKey::Request(..), Value::Request(_)) => Ok(()),
-            (
-                _,
-                Value::Bytes(_)
-                | Value::Tombstone
-                | Value::Dots(_)
-                | Value::Counted
-                | Value::Request(_)
-                | Value::Part(_),
-            ) => Err(Malformed::ForeignValue),
-        }
-    }
-}
 
 /// The fields of one entity. A clone shares them until one of the two changes.
 ///
@@ -123,15 +37,6 @@ impl FieldCell {
 pub struct Entity {
     fence: Option<Fence>,
     pub(crate) fields: SharedFields,
-}
-
-/// The result of one pass over all cells of an entity.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct CellSummary {
-    value_bytes: usize,
-    /// True if there is a tombstone, a removal or a clearing.
-    has_deletions: bool,
-    has_conflicts: bool,
 }
 
 impl Entity {
@@ -230,54 +135,33 @@ impl Entity {
         dots
     }
 
+    /// Returns true if the entity has a cell of the write `dot`.
+    #[must_use]
+    pub fn has_dot(&self, dot: Dot) -> bool {
+        match self.fields.index() {
+            Some(index) => index.has_dot(dot),
+            None => self.cells().any(|(_, cell)| cell.dot == dot),
+        }
+    }
+
     /// Returns the last dot of each replica.
     #[must_use]
     pub fn last_dots(&self) -> CausalContext {
-        self.fields
-            .memoize(|memo| &memo.last_dots, || self.find_last_dots())
-    }
-
-    fn find_last_dots(&self) -> CausalContext {
-        let mut last_dots = CausalContext::default();
-        let mut dots = self.cells().map(|(_, cell)| cell.dot);
-        let Some(mut last) = dots.next() else {
-            return last_dots;
-        };
-        // Most neighbours are of one replica.
-        for dot in dots {
-            if dot.replica == last.replica {
-                last.seq = last.seq.max(dot.seq);
-            } else {
-                last_dots.insert(core::mem::replace(&mut last, dot));
-            }
+        match self.fields.index() {
+            Some(index) => index.last_dots(),
+            None => self.cells().map(|(_, cell)| cell.dot).collect(),
         }
-        last_dots.insert(last);
-        last_dots
     }
 
     /// Returns the approximate size of all values in bytes: see [`Value::size`].
     #[must_use]
     pub fn value_bytes(&self) -> usize {
-        self.summary().value_bytes
+        self.totals().value_bytes
     }
 
-    fn summary(&self) -> CellSummary {
-        let summarize = || {
-            let mut summary = CellSummary::default();
-            for (key, field) in self.fields() {
-                summary.has_deletions |=
-                    matches!(key, FieldKey::Removal(_) | FieldKey::Clearing(_));
-                for (index, cell) in field.cells().enumerate() {
-                    let is_tombstone = matches!(cell.value, Value::Tombstone);
-                    summary.value_bytes += cell.value.size();
-                    summary.has_deletions |= is_tombstone;
-                    summary.has_conflicts |=
-                        index > 0 && !is_tombstone && key.attribute().is_some();
-                }
-            }
-            summary
-        };
-        self.fields.memoize(|memo| &memo.cells, summarize)
+    fn totals(&self) -> CellTotals {
+        let indexed = self.fields.index().map(|index| index.totals);
+        indexed.unwrap_or_else(|| CellTotals::new(&self.fields))
     }
 
     /// Merges one cell, which was written under the fence of this entity. For any other cell, use
@@ -296,14 +180,7 @@ impl Entity {
             (FieldKey::Clearing(_), Value::Dots(dots)) => Some(dots.clone()),
             _ => None,
         };
-        let rule = key.rule();
-        let fields = self.fields.make_mut();
-        let changed = if let Some(field) = fields.get_mut(&key) {
-            field.merge(rule, cell)
-        } else {
-            fields.insert(key, Field::new(cell));
-            true
-        };
+        let changed = self.fields.merge(key, cell);
         if let (true, Some(cleared)) = (changed, cleared) {
             self.retain(|_, cell| !cleared.covers(cell.dot));
         }
@@ -395,7 +272,7 @@ impl Entity {
     }
 
     /// Returns the removals, each with the dots that it covers.
-    fn removals(&self) -> impl Iterator<Item = (&Cell, &CausalContext)> {
+    pub(crate) fn removals(&self) -> impl Iterator<Item = (&Cell, &CausalContext)> {
         self.fields_from(FieldKey::Removal(ReplicaId::from_bytes([0; 16])))
             .map_while(|(key, field)| match (key, &field.winner().value) {
                 (FieldKey::Removal(_), Value::Dots(dots)) => Some((field.winner(), dots)),
@@ -516,112 +393,19 @@ impl Entity {
         if self.fence.is_some() && self.cells().nth(1).is_none() {
             return false;
         }
-        self.summary().has_deletions || (!self.is_empty() && !self.is_visible())
+        self.totals().deletions > 0 || (!self.is_empty() && !self.is_visible())
     }
 
     /// Returns true if an attribute has a value among its conflicts. Tombstones among the conflicts
     /// do not count, because each replica garbage-collects them at a different time.
     #[must_use]
     pub fn has_conflicts(&self) -> bool {
-        self.summary().has_conflicts
+        self.totals().conflicts > 0
     }
-
-    /// Garbage-collects the cells that every member has received and nobody needs, and returns
-    /// them. `stable` covers the writes that every member of the cluster has received.
-    ///
-    /// A cell is deleted only if `stable` covers it and everything that it had seen, removed or
-    /// cleared. These rules apply too:
-    ///
-    /// - A hidden entity is deleted as a whole or not at all. If it has a fence, one cell stays,
-    ///   which shows nothing. Otherwise an earlier holder of the lease could write again.
-    /// - In a visible entity, clearings are deleted, and removals that cover none of its values.
-    ///   Another removal must stay: the entity could be hidden again later, but only on the
-    ///   replicas that still hold the removal.
-    /// - Tombstones are deleted only if no removal is left. A tombstone that hides a value stays.
-    ///
-    /// Laws: the result of [`Self::digested`] stays the same. The entity stays visible or hidden,
-    /// as long as it holds any cell.
-    pub fn collect(&mut self, stable: &VersionVector) -> Vec<FieldCell> {
-        let mut gone = Vec::new();
-        let mut retain = |entity: &mut Self, goes: &dyn Fn(&FieldKey, &Cell) -> bool| {
-            entity.retain(|field, cell| {
-                let goes = goes(field, cell) && is_stable(cell, stable);
-                if goes {
-                    gone.push(FieldCell {
-                        field: field.clone(),
-                        cell: cell.clone(),
-                    });
-                }
-                !goes
-            });
-        };
-        if !self.is_visible() {
-            if self.cells().all(|(_, cell)| is_stable(cell, stable)) {
-                let stays = self.fence.as_ref().and_then(|_| self.last_deletion());
-                retain(self, &|key, cell| stays != Some((key.clone(), cell.dot)));
-            }
-            return gone;
-        }
-        let values: Vec<Dot> = self
-            .cells()
-            .filter(|(key, cell)| is_content(key) && cell.value != Value::Tombstone)
-            .map(|(_, cell)| cell.dot)
-            .collect();
-        retain(self, &|key, cell| match (key, &cell.value) {
-            (FieldKey::Clearing(_), _) => true,
-            (FieldKey::Removal(_), Value::Dots(dots)) => {
-                !values.iter().any(|value| dots.covers(*value))
-            }
-            _ => false,
-        });
-        if self.removals().next().is_none() {
-            let needed = self
-                .fields
-                .iter()
-                .filter(|(_, field)| field.hides_a_value());
-            let needed: BTreeSet<(FieldKey, Dot)> = needed
-                .map(|(key, field)| (key.clone(), field.winner().dot))
-                .collect();
-            retain(self, &|key, cell| {
-                cell.value == Value::Tombstone && !needed.contains(&(key.clone(), cell.dot))
-            });
-        }
-        gone
-    }
-
-    /// Returns the name of the last cell of a hidden entity that has no value. There is always one,
-    /// because something hides the values.
-    fn last_deletion(&self) -> Option<(FieldKey, Dot)> {
-        let hiding = self
-            .cells()
-            .filter(|(key, cell)| !is_content(key) || cell.value == Value::Tombstone);
-        let last =
-            hiding.max_by_key(|(key, cell)| (!matches!(key, FieldKey::Clearing(_)), cell.dot));
-        last.map(|(key, cell)| (key.clone(), cell.dot))
-    }
-}
-
-/// Returns true if every member has received the write of `cell` and all writes that the cell
-/// names.
-fn is_stable(cell: &Cell, stable: &VersionVector) -> bool {
-    let named: Option<&CausalContext> = match &cell.value {
-        Value::Dots(dots) => Some(dots),
-        Value::Bytes(_)
-        | Value::Tombstone
-        | Value::Counted
-        | Value::Request(_)
-        | Value::Part(_) => None,
-    };
-    stable.covers(cell.dot)
-        && cell
-            .seen
-            .iter()
-            .chain(named.into_iter().flat_map(CausalContext::iter))
-            .all(|dot| stable.covers(dot))
 }
 
 /// Returns true if the cells of this field are content that a user wrote, and not bookkeeping.
-const fn is_content(key: &FieldKey) -> bool {
+pub(crate) const fn is_content(key: &FieldKey) -> bool {
     match key {
         FieldKey::Register(_)
         | FieldKey::Attribute(_)

@@ -19,11 +19,14 @@
 //! "Delta State Replicated Data Types" (2018); Kulkarni et al., "Logical Physical Clocks" (2014).
 
 mod cell;
+mod cell_index;
 mod context;
 mod dot;
 mod entity;
+mod entity_gc;
 mod fence;
 mod field;
+mod field_cell;
 mod hlc;
 mod lww_map;
 mod malformed;
@@ -39,9 +42,10 @@ mod version_vector;
 pub use cell::{Cell, Rank, Value};
 pub use context::CausalContext;
 pub use dot::{Dot, Origin, ReplicaId, Seq};
-pub use entity::{Entity, FieldCell};
+pub use entity::Entity;
 pub use fence::{Fence, MAX_LEASE_BYTES};
 pub use field::{Field, FieldKey, MergeRule};
+pub use field_cell::FieldCell;
 pub use hlc::{ClockError, HybridClock, Timestamp};
 pub use lww_map::LwwMap;
 pub use malformed::Malformed;

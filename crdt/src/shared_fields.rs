@@ -1,17 +1,21 @@
 //! The fields of an entity. Clones share them until one changes, so a clone costs no copy.
 //!
 //! A large entity also remembers the results that need all its cells. So a request for one field
-//! of a cached entity visits no others.
+//! of a cached entity visits no others, and neither does a merge of one cell.
 
 use core::{fmt, ops::Deref};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     sync::{Arc, OnceLock},
 };
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{CausalContext, Field, FieldKey, entity::CellSummary, or_map::MapSummary};
+use crate::{
+    Cell, Field, FieldKey,
+    cell_index::{CellIndex, Sign},
+    or_map::MapSummary,
+};
 
 /// The number of fields from which an entity is *large*.
 pub const LARGE_ENTITY_FIELDS: usize = 256;
@@ -28,36 +32,70 @@ struct Shared {
     memo: OnceLock<Box<Memo>>,
 }
 
-/// The remembered results.
-#[derive(Clone, Default)]
-pub(crate) struct Memo {
-    pub(crate) cells: OnceLock<CellSummary>,
-    pub(crate) last_dots: OnceLock<CausalContext>,
-    pub(crate) map: OnceLock<MapSummary>,
+/// The remembered results of a large entity.
+#[derive(Clone)]
+struct Memo {
+    index: CellIndex,
+    map: OnceLock<MapSummary>,
 }
 
 impl SharedFields {
-    /// Returns the fields for a change. It copies them if a clone exists.
+    /// Returns the fields for any change. It copies them if a clone exists.
     pub(crate) fn make_mut(&mut self) -> &mut Fields {
         let shared = Arc::make_mut(self.0.get_or_insert_default());
         shared.memo.take();
         &mut shared.fields
     }
 
-    /// Returns the result of `compute`, which must depend only on the fields. A large entity
-    /// remembers it in `slot`.
-    pub(crate) fn memoize<T: Clone>(
-        &self,
-        slot: impl FnOnce(&Memo) -> &OnceLock<T>,
-        compute: impl FnOnce() -> T,
-    ) -> T {
-        match &self.0 {
-            Some(shared) if shared.fields.len() >= LARGE_ENTITY_FIELDS => {
-                let memo = shared.memo.get_or_init(Box::default);
-                slot(memo).get_or_init(compute).clone()
+    /// Merges a cell into its field. Returns true if the field changed.
+    pub(crate) fn merge(&mut self, key: FieldKey, cell: Cell) -> bool {
+        let Shared { fields, memo } = Arc::make_mut(self.0.get_or_insert_default());
+        let mut count = |key: &FieldKey, field: &Field, sign| {
+            if let Some(memo) = memo.get_mut() {
+                memo.index.count(key, field, sign);
+                memo.map.take();
             }
-            Some(_) | None => compute(),
+        };
+        match fields.entry(key) {
+            Entry::Vacant(entry) => {
+                let field = Field::new(cell);
+                count(entry.key(), &field, Sign::Plus);
+                entry.insert(field);
+                true
+            }
+            Entry::Occupied(mut entry) => {
+                let rule = entry.key().rule();
+                count(entry.key(), entry.get(), Sign::Minus);
+                let changed = entry.get_mut().merge(rule, cell);
+                count(entry.key(), entry.get(), Sign::Plus);
+                changed
+            }
         }
+    }
+
+    /// Returns the index of a large entity.
+    #[inline]
+    pub(crate) fn index(&self) -> Option<&CellIndex> {
+        self.memo().map(|memo| &memo.index)
+    }
+
+    /// Returns the summary of a large entity as a map. `compute` must depend only on the fields.
+    pub(crate) fn map_summary(
+        &self,
+        compute: impl FnOnce(&CellIndex) -> MapSummary,
+    ) -> Option<&MapSummary> {
+        let memo = self.memo()?;
+        Some(memo.map.get_or_init(|| compute(&memo.index)))
+    }
+
+    #[inline]
+    fn memo(&self) -> Option<&Memo> {
+        let Shared { fields, memo } = self.0.as_deref()?;
+        let new = || {
+            let (index, map) = (CellIndex::new(fields), OnceLock::new());
+            Box::new(Memo { index, map })
+        };
+        (fields.len() >= LARGE_ENTITY_FIELDS).then(|| &**memo.get_or_init(new))
     }
 }
 

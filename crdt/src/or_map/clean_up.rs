@@ -17,7 +17,8 @@ impl OrMap<'_> {
         let values = self
             .entries
             .iter()
-            .map(|entry| (entry.generation, entry.bytes.len()));
+            .map(|entry| (entry.generation, entry.bytes.len()))
+            .chain(self.omitted.iter().copied());
         for (generation, bytes) in values.chain(self.runs().map(|run| (run.generation, 0))) {
             if let Some(deadline_ms) = generation.deadline.unix_ms() {
                 *times.entry(deadline_ms).or_default() += bytes;

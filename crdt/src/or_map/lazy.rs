@@ -10,7 +10,7 @@ use super::{
     Deadline, Generation, OrMap,
     part::{field_name, lifetimes_key, value_key},
 };
-use crate::{Entity, LARGE_ENTITY_FIELDS};
+use crate::{Entity, FieldKey, cell_index::CellIndex};
 
 /// The results that need a view of the whole map.
 #[derive(Clone, Debug)]
@@ -20,15 +20,28 @@ pub(crate) struct MapSummary {
 }
 
 impl MapSummary {
-    fn new(entity: &Entity) -> Self {
-        let summarize = || {
-            let map = OrMap::new(entity);
-            Self {
-                latest: map.generations().max(),
-                clean_up_times: map.clean_up_times(),
-            }
-        };
-        entity.fields.memoize(|memo| &memo.map, summarize)
+    /// Returns the summary of a large entity.
+    fn of_large(entity: &Entity) -> Option<&Self> {
+        entity.fields.map_summary(|index| Self::new(entity, index))
+    }
+
+    /// Visits no ordinary value, unless an offline edit may cancel it.
+    fn new(entity: &Entity, index: &CellIndex) -> Self {
+        // The keys of the ordinary values begin with `=`, and `>` is the next character.
+        let before = entity.fields.range(..value_key(""));
+        let after = entity.fields_from(FieldKey::Attribute(">".to_owned()));
+        let others: Vec<_> = before.chain(after).collect();
+        let mut map = OrMap::from_fields(entity, others.into_iter());
+        if map.cancellations.is_empty() {
+            let resolve = |(generation, bytes)| (map.lifetimes.resolve(generation), bytes);
+            map.omitted = index.generations().map(resolve).collect();
+        } else {
+            map = OrMap::new(entity);
+        }
+        Self {
+            latest: map.generations().max(),
+            clean_up_times: map.clean_up_times(),
+        }
     }
 }
 
@@ -51,8 +64,7 @@ impl<'a> LazyOrMap<'a> {
     /// Creates the map that `entity` shows at `now_ms`.
     #[must_use]
     pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
-        let is_large = entity.fields().len() >= LARGE_ENTITY_FIELDS;
-        let latest = is_large.then(|| MapSummary::new(entity).latest).flatten();
+        let latest = MapSummary::of_large(entity).and_then(|summary| summary.latest);
         Self {
             entity,
             now_ms,
@@ -65,7 +77,10 @@ impl<'a> LazyOrMap<'a> {
     /// Returns [`OrMap::clean_up_times`] of `entity`.
     #[must_use]
     pub fn clean_up_times(entity: &Entity) -> BTreeMap<u64, usize> {
-        MapSummary::new(entity).clean_up_times
+        match MapSummary::of_large(entity) {
+            Some(summary) => summary.clean_up_times.clone(),
+            None => OrMap::new(entity).clean_up_times(),
+        }
     }
 
     /// Returns [`OrMap::deadline`].
@@ -104,7 +119,7 @@ impl<'a> LazyOrMap<'a> {
             }
         }
         let mut map = OrMap::from_fields(entity, fields.into_iter());
-        map.latest_of_all = Some(latest);
+        map.omitted.push((latest, 0));
         Cow::Owned(map)
     }
 }
@@ -114,7 +129,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{Dot, FieldCell, ReplicaId, Seq, Timestamp};
+    use crate::{CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, ReplicaId, Seq, Timestamp};
 
     const NAMES: [&str; 4] = ["", "1", "10", "new"];
 
@@ -155,6 +170,8 @@ mod tests {
                 prop_assert_eq!(get(&partial), get(&whole));
                 prop_assert_eq!(lazy.deadline(), whole.deadline(now_ms));
                 prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());
+                prop_assert_eq!(entity.fields.index(), Some(&CellIndex::new(&entity.fields)));
+                prop_assert_eq!(entity.last_dots(), entity.dots().into_iter().collect::<CausalContext>());
                 let cells = write(&whole, kind, name, dot(replica, now_ms), now_ms);
                 if kind < 4 {
                     prop_assert_eq!(&write(&partial, kind, name, dot(replica, now_ms), now_ms), &cells);

@@ -33,6 +33,7 @@ pub(crate) use lazy::MapSummary;
 pub(crate) use lifetimes::Generation;
 pub use lifetimes::{Deadline, GenerationId};
 pub use part::Part;
+pub(crate) use part::value_generation;
 pub use shared_lifetimes::SharedLifetimes;
 pub(crate) use slot::Count;
 pub use view::{Entry, LiveField, OrMap};

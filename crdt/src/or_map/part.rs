@@ -90,6 +90,15 @@ pub(super) fn is_value_key(key: &FieldKey) -> bool {
     key.attribute().is_some_and(|key| key.starts_with('='))
 }
 
+/// Returns the generation of a value under a key of [`value_key`], with the deadline that its writer
+/// knew.
+pub(crate) fn value_generation(key: &FieldKey, cell: &Cell) -> Option<Generation> {
+    match content(cell)? {
+        Content::Value(generation, _) => is_value_key(key).then_some(*generation),
+        Content::Slot(_) | Content::Lifetimes(_) | Content::Cancellation(_) => None,
+    }
+}
+
 /// Returns the key for a value that must be cancellable without the earlier values of its replica.
 pub(super) fn single_value_key(name: &str, dot: Dot) -> FieldKey {
     FieldKey::Attribute(format!("~{name}{}", dot_text(dot)))

@@ -36,8 +36,8 @@ pub struct OrMap<'a> {
     pub(super) slots: Vec<StoredSlot<'a>>,
     pub(super) lifetimes: Lifetimes,
     pub(super) cancellations: Vec<&'a Cancellation>,
-    /// In a view of some fields: the latest generation of the whole map.
-    pub(super) latest_of_all: Option<Generation>,
+    /// In a view of some fields: generations of the other fields, each with the bytes of its values.
+    pub(super) omitted: Vec<(Generation, usize)>,
 }
 
 /// A value that is not cancelled.
@@ -95,7 +95,7 @@ impl<'a> OrMap<'a> {
             slots: Vec::new(),
             lifetimes: Lifetimes::default(),
             cancellations: Vec::new(),
-            latest_of_all: None,
+            omitted: Vec::new(),
         };
         for (key, cell) in fields.flat_map(|(key, field)| field.cells().map(move |it| (key, it))) {
             match content(cell) {
@@ -256,7 +256,8 @@ impl<'a> OrMap<'a> {
     pub(crate) fn generations(&self) -> impl Iterator<Item = Generation> {
         let of_values = self.entries.iter().map(|entry| entry.generation);
         let of_runs = self.runs().map(|run| run.generation);
-        of_values.chain(of_runs).chain(self.latest_of_all)
+        let omitted = self.omitted.iter().map(|(generation, _)| *generation);
+        of_values.chain(of_runs).chain(omitted)
     }
 
     /// Returns the end of each slot that has increments.

@@ -67,22 +67,8 @@ fn dots_among(entity: &Entity, affected: Option<&BTreeSet<Dot>>) -> BTreeSet<Dot
     let Some(affected) = affected else {
         return entity.dots();
     };
-    let last_dots = entity.last_dots();
-    let possible = affected
-        .iter()
-        .filter(|dot| last_dots.covers(**dot))
-        .count();
-    // Numbers are compared much faster than dots.
-    let seqs: BTreeSet<_> = affected.iter().map(|dot| dot.seq).collect();
-    let dots = entity.cells().map(|(_, cell)| cell.dot);
-    let mut found = BTreeSet::new();
-    for dot in dots.filter(|dot| seqs.contains(&dot.seq) && affected.contains(dot)) {
-        found.insert(dot);
-        if found.len() == possible {
-            break;
-        }
-    }
-    found
+    let dots = affected.iter().copied();
+    dots.filter(|dot| entity.has_dot(*dot)).collect()
 }
 
 impl<R: Rows + ?Sized> WriteBatch<'_, R> {
