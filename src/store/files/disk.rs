@@ -59,7 +59,7 @@ impl Disk for FileSystem {
         let file = open_file(path)?;
         Database::builder()
             .set_cache_size(cache_bytes)
-            .create_with_backend(WriteBack::new(file, self.reads())?)
+            .create_with_backend(WriteBack::new(path, file, self.reads())?)
     }
 
     fn reads(&self) -> Arc<DiskReads> {

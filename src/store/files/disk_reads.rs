@@ -1,7 +1,4 @@
 //! The reads of `data.redb` that miss the page cache of the operating system.
-//!
-//! A read of many pages costs a disk little more than one of a single page. So after a start, each
-//! miss also loads the pages around it, until the page cache can have the whole file.
 
 use std::{
     fs::File,
@@ -26,12 +23,6 @@ const BUSY_FACTOR: u64 = 10;
 /// The longest time for which the disk counts as busy after the last read.
 const MAX_BUSY_US: u64 = 10_000_000;
 
-/// The size of the part of the file that a miss loads after a start.
-const READ_AROUND_BYTES: u64 = 128 * 1024;
-
-/// The free memory of a system that does not tell it, such as a sandbox of systemd.
-const ASSUMED_MEMORY_BYTES: u64 = 4 << 30;
-
 /// Reads from a file, and measures how long the reads wait for the disk.
 #[derive(Debug)]
 pub(crate) struct DiskReads {
@@ -40,8 +31,6 @@ pub(crate) struct DiskReads {
     waited_us: AtomicU64,
     /// Microseconds after `began`.
     busy_until_us: AtomicU64,
-    /// The bytes that misses may still load around their pages.
-    read_around_budget: AtomicU64,
 }
 
 impl Default for DiskReads {
@@ -51,7 +40,6 @@ impl Default for DiskReads {
             count: AtomicU64::new(0),
             waited_us: AtomicU64::new(0),
             busy_until_us: AtomicU64::new(0),
-            read_around_budget: AtomicU64::new(0),
         }
     }
 }
@@ -66,12 +54,6 @@ enum PageCache {
 }
 
 impl DiskReads {
-    /// Notes that a file of this length was opened. It may fill half of the free memory.
-    pub(super) fn opened(&self, length: u64) {
-        let budget = length.min(available_memory().unwrap_or(ASSUMED_MEMORY_BYTES) / 2);
-        self.read_around_budget.store(budget, Relaxed);
-    }
-
     /// Fills `out` from `offset` on. Other tasks of the runtime go on while it waits for the disk.
     pub(super) fn read(&self, file: &File, offset: u64, out: &mut [u8]) -> Result<(), Error> {
         let page_cache = read_cached(file, offset, out);
@@ -80,12 +62,6 @@ impl DiskReads {
         }
         let mut read = || {
             let began = Instant::now();
-            let spend = |budget: u64| budget.checked_sub(READ_AROUND_BYTES);
-            let budget = &self.read_around_budget;
-            if page_cache == PageCache::Miss && budget.fetch_update(Relaxed, Relaxed, spend).is_ok()
-            {
-                read_around(file, offset);
-            }
             file.read_exact_at(out, offset)?;
             let took = began.elapsed();
             if page_cache == PageCache::Miss || took >= MIN_DISK_READ {
@@ -144,27 +120,6 @@ fn read_cached(file: &File, offset: u64, out: &mut [u8]) -> PageCache {
     }
 }
 
-/// Begins to load the pages around `offset`, and does not wait for them.
-#[cfg(target_os = "linux")]
-fn read_around(file: &File, offset: u64) {
-    let start = offset - offset % READ_AROUND_BYTES;
-    let length = READ_AROUND_BYTES.try_into().ok();
-    let _only_advice = rustix::fs::fadvise(file, start, length, rustix::fs::Advice::WillNeed);
-}
-
-/// Returns the memory that the page cache can use, in bytes, if the system says so.
-fn available_memory() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    let kibibytes: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kibibytes.saturating_mul(1024))
-}
-
-#[cfg(not(target_os = "linux"))]
-const fn read_around(_file: &File, _offset: u64) {}
-
 #[cfg(not(target_os = "linux"))]
 const fn read_cached(_file: &File, _offset: u64, _out: &mut [u8]) -> PageCache {
     PageCache::Unknown
@@ -192,7 +147,6 @@ mod tests {
         let bytes: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
         file.write_all_at(&bytes, 0)?;
         file.sync_all()?;
-        reads.opened(1 << 20);
         #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
         // The second read finds only its beginning in memory.

@@ -10,6 +10,7 @@ mod log_deletions;
 mod long_values;
 pub(crate) mod memtable;
 mod packs;
+mod prewarm;
 pub(crate) mod recovery;
 pub(crate) mod reserve;
 mod shard;

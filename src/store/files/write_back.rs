@@ -12,6 +12,7 @@ use std::{
     fs::File,
     io::Error,
     ops::Bound,
+    path::Path,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicUsize, Ordering},
@@ -20,7 +21,7 @@ use std::{
 
 use redb::{BackendError, DatabaseError, StorageBackend, backends::FileBackend};
 
-use super::disk_reads::DiskReads;
+use super::{disk_reads::DiskReads, prewarm::Prewarm};
 
 /// The number of bytes after which they are synced.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -35,6 +36,7 @@ pub(super) struct WriteBack {
     /// The same file, for `reads`.
     reader: File,
     reads: Arc<DiskReads>,
+    prewarm: Prewarm,
     unsynced: AtomicUsize,
     /// The offsets of the writes since redb last synced the file. After an error, redb no longer
     /// uses this file. So these pages are on the disk, or on their way to it.
@@ -42,11 +44,15 @@ pub(super) struct WriteBack {
 }
 
 impl WriteBack {
-    pub(super) fn new(file: File, reads: Arc<DiskReads>) -> Result<Self, DatabaseError> {
-        reads.opened(file.metadata()?.len());
+    pub(super) fn new(
+        path: &Path,
+        file: File,
+        reads: Arc<DiskReads>,
+    ) -> Result<Self, DatabaseError> {
         Ok(Self {
             reader: file.try_clone()?,
             file: FileBackend::new(file)?,
+            prewarm: Prewarm::new(path, reads.totals().0),
             reads,
             unsynced: AtomicUsize::new(0),
             written: Mutex::default(),
@@ -78,6 +84,7 @@ impl StorageBackend for WriteBack {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
+        self.prewarm.observe(self.reads.totals().0);
         self.reads.read(&self.reader, offset, out)
     }
 
@@ -122,7 +129,7 @@ mod tests {
     #[test]
     fn only_a_write_of_the_same_bytes_in_the_same_transaction_is_skipped()
     -> Result<(), DatabaseError> {
-        let file = WriteBack::new(tempfile::tempfile()?, Arc::default())?;
+        let file = WriteBack::new(Path::new("unused"), tempfile::tempfile()?, Arc::default())?;
         let is_written = |byte| {
             let before = file.unsynced.load(Ordering::Relaxed);
             file.write(0, &[byte; PAGE_BYTES])?;
