@@ -306,7 +306,7 @@ impl Engine {
         let (urgency, pause_ms) = if self.is_polled() {
             (Urgency::Polled, POLLED_PERIOD_MS.min(period_ms))
         } else if self.has_new_status(last) {
-            (Urgency::Prompt, POLLED_PERIOD_MS.min(period_ms))
+            (Urgency::Prompt, self.status_pause_ms())
         } else if self.reports.has_pulled {
             (Urgency::Prompt, period_ms)
         } else {

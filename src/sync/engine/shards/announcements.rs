@@ -24,6 +24,11 @@ const REPORTS_PER_PERIOD: u64 = 25;
 /// The longest pause between two reports of writes, in report periods.
 const MAX_PAUSE_PERIODS: u64 = 30;
 
+/// The same two limits for reports of moved partitions. Without them, the first rebalance of 30 nodes
+/// causes thousands of reports in a second, and its releases time out behind them.
+const STATUS_REPORTS_PER_PERIOD: u64 = 200;
+const MAX_STATUS_PAUSE_PERIODS: u64 = 5;
+
 /// The newest report of this node that all peers get.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Broadcast {
@@ -122,6 +127,19 @@ impl Engine {
             self.make_report(step, Urgency::Routine);
             self.shards.broadcast.reported_ms = step.now.monotonic_ms;
         }
+    }
+
+    /// Returns the least time between two reports of changed partitions.
+    pub(in crate::engine) fn status_pause_ms(&self) -> u64 {
+        let (peers, period_ms) = (
+            self.peers.all_up().len() as u64,
+            self.config.report_period_ms,
+        );
+        let pause_ms = period_ms.saturating_mul((peers + 1) * peers) / STATUS_REPORTS_PER_PERIOD;
+        pause_ms.clamp(
+            period_ms / 10,
+            period_ms.saturating_mul(MAX_STATUS_PAUSE_PERIODS),
+        )
     }
 
     /// Returns the least time between two reports of writes to this many peers.
