@@ -30,6 +30,8 @@ use crate::{
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection without calls is closed after this time, because its keep-alives cost traffic.
 const IDLE_AFTER: Duration = Duration::from_secs(20);
+/// The keep-alives between replicas are rare. In this time, they cost as much as a new connection.
+const REPLICAS_IDLE_AFTER: Duration = Duration::from_secs(120);
 /// The same times on a metered link, which is often slow too.
 const METERED_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 const METERED_IDLE_AFTER: Duration = Duration::from_secs(2);
@@ -142,10 +144,10 @@ impl CallClient {
 
     /// Closes the connections that nobody uses, and forgets those that have ended.
     pub fn close_idle(&self) {
-        let idle_after = if self.is_metered() {
-            METERED_IDLE_AFTER
-        } else {
-            IDLE_AFTER
+        let idle_after = match self.0.channel {
+            _ if self.is_metered() => METERED_IDLE_AFTER,
+            Channel::Leases => IDLE_AFTER,
+            Channel::Replicas => REPLICAS_IDLE_AFTER,
         };
         lock(&self.0.connections).retain(|_, dialed| {
             if let Some(Ok(connection)) = &*dialed.borrow()
