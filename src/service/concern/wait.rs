@@ -7,7 +7,9 @@ use std::{
 };
 
 use futures_util::{
-    FutureExt as _, StreamExt as _, future::try_join_all, stream::FuturesUnordered,
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, try_join_all},
+    stream::FuturesUnordered,
 };
 use grapevine_api::WriteConcern;
 use grapevine_crdt::VersionVector;
@@ -170,50 +172,52 @@ impl Service {
 
     /// Asks the replicas until `required` stores have confirmed each partition of `writes`. Returns
     /// the lowest number of stores that a partition has then, or at `deadline`.
-    async fn count_stores(
-        &self,
-        writes: &mut Tracked,
+    fn count_stores<'a>(
+        &'a self,
+        writes: &'a mut Tracked,
         required: usize,
         deadline: Instant,
-    ) -> usize {
-        while self.read_vectors(writes, deadline).await.is_err() {
-            sleep_until(deadline.min(Instant::now() + RETRY_AFTER)).await;
-            if Instant::now() >= deadline {
-                return 0;
-            }
-        }
-        let mut tally = Tally::new(writes.needs.partitions());
-        let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
-        loop {
-            let lacking = tally.below(required);
-            if lacking.is_empty() {
-                return tally.fewest();
-            }
-            let replicas = self.confirming_replicas();
-            for (store, partitions) in replicas.iter().flat_map(|it| it.by_store(lacking)) {
-                let partitions = partitions.difference(tally.confirmed_by(store));
-                let is_paused = || self.confirmations.replicas.is_paused(store);
-                if !partitions.is_empty() && !is_paused() && called.insert(store) {
-                    let needs = writes.needs.within(partitions);
-                    calls.push(self.confirm_on(store, needs, deadline));
+    ) -> BoxFuture<'a, usize> {
+        Box::pin(async move {
+            while self.read_vectors(writes, deadline).await.is_err() {
+                sleep_until(deadline.min(Instant::now() + RETRY_AFTER)).await;
+                if Instant::now() >= deadline {
+                    return 0;
                 }
             }
-            tokio::select! {
-                biased;
-                Some((store, confirmed)) = calls.next() => {
-                    called.remove(&store);
-                    tally.add(store, confirmed);
+            let mut tally = Tally::new(writes.needs.partitions());
+            let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
+            loop {
+                let lacking = tally.below(required);
+                if lacking.is_empty() {
+                    return tally.fewest();
                 }
-                () = sleep_until(deadline.min(Instant::now() + RETRY_AFTER)) => {}
-            }
-            if Instant::now() >= deadline {
-                // On a busy node, confirmations may be ready and not counted yet.
-                while let Some(Some((store, confirmed))) = calls.next().now_or_never() {
-                    tally.add(store, confirmed);
+                let replicas = self.confirming_replicas();
+                for (store, partitions) in replicas.iter().flat_map(|it| it.by_store(lacking)) {
+                    let partitions = partitions.difference(tally.confirmed_by(store));
+                    let is_paused = || self.confirmations.replicas.is_paused(store);
+                    if !partitions.is_empty() && !is_paused() && called.insert(store) {
+                        let needs = writes.needs.within(partitions);
+                        calls.push(self.confirm_on(store, needs, deadline));
+                    }
                 }
-                return tally.fewest();
+                tokio::select! {
+                    biased;
+                    Some((store, confirmed)) = calls.next() => {
+                        called.remove(&store);
+                        tally.add(store, confirmed);
+                    }
+                    () = sleep_until(deadline.min(Instant::now() + RETRY_AFTER)) => {}
+                }
+                if Instant::now() >= deadline {
+                    // On a busy node, confirmations may be ready and not counted yet.
+                    while let Some(Some((store, confirmed))) = calls.next().now_or_never() {
+                        tally.add(store, confirmed);
+                    }
+                    return tally.fewest();
+                }
             }
-        }
+        })
     }
 
     /// Replaces the unread partitions of `writes` by their version vectors: those of this node, and

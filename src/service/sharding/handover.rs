@@ -67,34 +67,36 @@ impl Service {
     }
 
     /// Returns the writes in the last release that live members made which this node cannot ask.
-    async fn released_elsewhere(
-        &self,
-        caller: &Caller,
-        released: BoxFuture<'_, Option<String>>,
+    fn released_elsewhere<'a>(
+        &'a self,
+        caller: &'a Caller,
+        released: BoxFuture<'a, Option<String>>,
         partitions: PartitionSet,
-    ) -> SessionToken {
-        let mut members = self.cluster.members().await;
-        members.retain(|member| member.alive);
-        let alive: BTreeSet<Origin> = members.iter().map(|it| it.replica.into()).collect();
-        let map = self.router.map();
-        let nodes = || map.iter().flat_map(|map| map.nodes.values());
-        members.retain(|member| !nodes().any(|node| node.is_up && node.name == member.name));
-        let mut token = SessionToken::default();
-        if members.is_empty() {
-            return token;
-        }
-        let released = released.await;
-        let released = released.and_then(|text| SessionToken::from_text(&text).ok());
-        let mut released = released.unwrap_or_default();
-        released.retain(|origin| alive.contains(&origin));
-        let writes = self.resolve(caller, &released, partitions).await;
-        for (partition, vector) in writes.unwrap_or_default().0 {
-            for (writer, seq) in vector.iter() {
-                if members.iter().any(|member| member.replica == writer) {
-                    token.insert(partition, Dot::new(writer, seq));
+    ) -> BoxFuture<'a, SessionToken> {
+        Box::pin(async move {
+            let mut members = self.cluster.members().await;
+            members.retain(|member| member.alive);
+            let alive: BTreeSet<Origin> = members.iter().map(|it| it.replica.into()).collect();
+            let map = self.router.map();
+            let nodes = || map.iter().flat_map(|map| map.nodes.values());
+            members.retain(|member| !nodes().any(|node| node.is_up && node.name == member.name));
+            let mut token = SessionToken::default();
+            if members.is_empty() {
+                return token;
+            }
+            let released = released.await;
+            let released = released.and_then(|text| SessionToken::from_text(&text).ok());
+            let mut released = released.unwrap_or_default();
+            released.retain(|origin| alive.contains(&origin));
+            let writes = self.resolve(caller, &released, partitions).await;
+            for (partition, vector) in writes.unwrap_or_default().0 {
+                for (writer, seq) in vector.iter() {
+                    if members.iter().any(|member| member.replica == writer) {
+                        token.insert(partition, Dot::new(writer, seq));
+                    }
                 }
             }
-        }
-        token
+            token
+        })
     }
 }

@@ -129,21 +129,23 @@ impl Service {
 
     /// Asks all members until they have the layout of this node. Without it, a new node would
     /// report its empty partitions as replicas.
-    async fn survey_under_layout(&self) -> Result<Survey, ServiceError> {
-        let deadline = Instant::now() + LAYOUT_TIMEOUT;
-        loop {
-            let survey = self.survey().await?;
-            let id = self.stored_layout().map(|stored| stored.id);
-            let Some((member, _)) = survey.iter().find(|(_, it)| it.layout != id) else {
-                return Ok(survey);
-            };
-            if Instant::now() >= deadline {
-                let name = &member.name;
-                let detail = format!("the member {name} has another layout; try again later");
-                return Err(refusal(detail));
+    fn survey_under_layout(&self) -> BoxFuture<'_, Result<Survey, ServiceError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + LAYOUT_TIMEOUT;
+            loop {
+                let survey = self.survey().await?;
+                let id = self.stored_layout().map(|stored| stored.id);
+                let Some((member, _)) = survey.iter().find(|(_, it)| it.layout != id) else {
+                    return Ok(survey);
+                };
+                if Instant::now() >= deadline {
+                    let name = &member.name;
+                    let detail = format!("the member {name} has another layout; try again later");
+                    return Err(refusal(detail));
+                }
+                sleep(SURVEY_PERIOD).await;
             }
-            sleep(SURVEY_PERIOD).await;
-        }
+        })
     }
 
     /// Asks all members. Fails unless each of them has a direct link to every other.

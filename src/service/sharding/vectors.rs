@@ -129,6 +129,8 @@ impl Stale {
     }
 }
 
+type ReportedStates = Vec<(PartitionId, Arc<PartitionState>)>;
+
 impl Service {
     /// Updates the known vectors of `partitions`, each from the first replica that includes it.
     /// That is one round of calls while the sources respond.
@@ -226,29 +228,31 @@ impl Service {
     }
 
     /// Returns the states of those of `partitions` that `replica` has.
-    async fn fetch_reports(
+    fn fetch_reports(
         &self,
         replica: Uuid,
         partitions: PartitionSet,
         waits: bool,
-    ) -> Result<Vec<(PartitionId, Arc<PartitionState>)>, CallFailure> {
-        let earlier = self.router.known.reported(partitions);
-        let call = Vectors {
-            partitions,
-            fingerprints: earlier.iter().map(|state| fingerprint(state)).collect(),
-            waits,
-        };
-        let within = VECTORS_TIMEOUT + MAX_CHANGE_WAIT * u32::from(waits);
-        let VectorsResponse {
-            mut changed,
-            absent,
-        } = self.call(replica, &call, within).await?;
-        let present = partitions.iter().zip(earlier);
-        let present = present.filter(|(id, _)| !absent.contains(*id));
-        let reports = present.map(|(id, earlier)| {
-            let report = changed.remove(&id);
-            (id, report.map_or(earlier, |it| Arc::new(it.into())))
-        });
-        Ok(reports.collect())
+    ) -> BoxFuture<'_, Result<ReportedStates, CallFailure>> {
+        Box::pin(async move {
+            let earlier = self.router.known.reported(partitions);
+            let call = Vectors {
+                partitions,
+                fingerprints: earlier.iter().map(|state| fingerprint(state)).collect(),
+                waits,
+            };
+            let within = VECTORS_TIMEOUT + MAX_CHANGE_WAIT * u32::from(waits);
+            let VectorsResponse {
+                mut changed,
+                absent,
+            } = self.call(replica, &call, within).await?;
+            let present = partitions.iter().zip(earlier);
+            let present = present.filter(|(id, _)| !absent.contains(*id));
+            let reports = present.map(|(id, earlier)| {
+                let report = changed.remove(&id);
+                (id, report.map_or(earlier, |it| Arc::new(it.into())))
+            });
+            Ok(reports.collect())
+        })
     }
 }

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
+use futures_util::future::BoxFuture;
 use grapevine_crdt::Entity;
 use grapevine_model::{Collection, EntityId, ExpiryRow, KEY_COLLECTIONS, PartitionSet, Role};
 use grapevine_store::{Rows, Snapshot, Table, has_key};
@@ -105,33 +106,38 @@ fn count_expired(
 impl Service {
     /// Returns the number of keys; `None` if the access token is limited, so that only a list of its
     /// keys can tell.
-    pub async fn count_keys(&self, caller: &Caller) -> Result<Option<u64>, ServiceError> {
-        caller.require(Role::Read)?;
-        if caller.limit().is_some() {
-            return Ok(None);
-        }
-        if !self.router.is_sharded() {
-            return CountKeys(PartitionSet::USER).run(self).await.map(Some);
-        }
-        let (mut attempts, mut left, mut count) =
-            (Attempts::new(&self.router), PartitionSet::USER, 0);
-        while !left.is_empty() {
-            let (routes, unreachable) = attempts.plan(left).await;
-            if let Some(partition) = unreachable.iter().next() {
-                return Err(attempts.no_replica(partition));
+    pub fn count_keys<'a>(
+        &'a self,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Option<u64>, ServiceError>> {
+        Box::pin(async move {
+            caller.require(Role::Read)?;
+            if caller.limit().is_some() {
+                return Ok(None);
             }
-            for (store, partitions) in routes {
-                let began = Instant::now();
-                let call = CountKeys(partitions);
-                match self.call(store, &call, self.call_timeout()).await {
-                    Ok(more) => (count, left) = (count + more, left.difference(partitions)),
-                    Err(CallFailure::Failed(error)) => return Err(error),
-                    Err(CallFailure::NotRun(_) | CallFailure::NoResponse(_)) => {
-                        attempts.failed(store, partitions, began.elapsed());
+            if !self.router.is_sharded() {
+                return CountKeys(PartitionSet::USER).run(self).await.map(Some);
+            }
+            let (mut attempts, mut left, mut count) =
+                (Attempts::new(&self.router), PartitionSet::USER, 0);
+            while !left.is_empty() {
+                let (routes, unreachable) = attempts.plan(left).await;
+                if let Some(partition) = unreachable.iter().next() {
+                    return Err(attempts.no_replica(partition));
+                }
+                for (store, partitions) in routes {
+                    let began = Instant::now();
+                    let call = CountKeys(partitions);
+                    match self.call(store, &call, self.call_timeout()).await {
+                        Ok(more) => (count, left) = (count + more, left.difference(partitions)),
+                        Err(CallFailure::Failed(error)) => return Err(error),
+                        Err(CallFailure::NotRun(_) | CallFailure::NoResponse(_)) => {
+                            attempts.failed(store, partitions, began.elapsed());
+                        }
                     }
                 }
             }
-        }
-        Ok(Some(count))
+            Ok(Some(count))
+        })
     }
 }

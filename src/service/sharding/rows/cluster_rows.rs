@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use grapevine_model::{EntityId, PartitionSet};
 use grapevine_store::{Rows, StoreError, Table, Visit, read_entity};
 use tokio::{runtime::Handle, time::Instant};
@@ -268,40 +268,46 @@ impl ClusterRows {
 
     /// Sends the first `max_queries` different queries in one round of calls, and again if a
     /// replica fails. At least the first one is in the cache afterwards.
-    async fn fetch(&self, mut queries: Vec<Query>, max_queries: usize) -> Result<(), ServiceError> {
-        let mut seen = BTreeSet::new();
-        queries.retain(|query| seen.len() < max_queries.max(1) && seen.insert(query.clone()));
-        let partitions = queries.iter().map(Query::partitions);
-        let partitions = partitions.fold(PartitionSet::EMPTY, PartitionSet::union);
-        let mut attempts = match &self.coordinator_routes {
-            Some(routes) => Attempts::preferring(&self.service.router, routes),
-            None => Attempts::new(&self.service.router),
-        };
-        loop {
-            let (routes, unreachable) =
-                match (&self.coordinator_routes, attempts.choose(partitions)) {
-                    (None, (_, unreachable)) if !unreachable.is_empty() => {
-                        attempts.plan(partitions).await
+    fn fetch(
+        &self,
+        mut queries: Vec<Query>,
+        max_queries: usize,
+    ) -> BoxFuture<'_, Result<(), ServiceError>> {
+        Box::pin(async move {
+            let mut seen = BTreeSet::new();
+            queries.retain(|query| seen.len() < max_queries.max(1) && seen.insert(query.clone()));
+            let partitions = queries.iter().map(Query::partitions);
+            let partitions = partitions.fold(PartitionSet::EMPTY, PartitionSet::union);
+            let mut attempts = match &self.coordinator_routes {
+                Some(routes) => Attempts::preferring(&self.service.router, routes),
+                None => Attempts::new(&self.service.router),
+            };
+            loop {
+                let (routes, unreachable) =
+                    match (&self.coordinator_routes, attempts.choose(partitions)) {
+                        (None, (_, unreachable)) if !unreachable.is_empty() => {
+                            attempts.plan(partitions).await
+                        }
+                        (_, plan) => plan,
+                    };
+                if let Some(first) = unreachable.iter().next() {
+                    if self.coordinator_routes.is_none() {
+                        return Err(attempts.no_replica(first));
                     }
-                    (_, plan) => plan,
-                };
-            if let Some(first) = unreachable.iter().next() {
-                if self.coordinator_routes.is_none() {
-                    return Err(attempts.no_replica(first));
+                    let mut state = self.state();
+                    state.unreachable = state.unreachable.union(unreachable);
                 }
-                let mut state = self.state();
-                state.unreachable = state.unreachable.union(unreachable);
-            }
-            if let Some(pages) = self.scatter(&queries, routes, &mut attempts).await? {
-                let cache = &mut self.state().cache;
-                for (query, pages) in queries.into_iter().zip(pages) {
-                    if let Some(pages) = pages {
-                        cache.insert(query, pages);
+                if let Some(pages) = self.scatter(&queries, routes, &mut attempts).await? {
+                    let cache = &mut self.state().cache;
+                    for (query, pages) in queries.into_iter().zip(pages) {
+                        if let Some(pages) = pages {
+                            cache.insert(query, pages);
+                        }
                     }
+                    return Ok(());
                 }
-                return Ok(());
             }
-        }
+        })
     }
 
     /// Calls the replicas at once. Returns for each query the pages of all its replicas, or `None`
