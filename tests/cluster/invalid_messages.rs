@@ -335,23 +335,22 @@ async fn frames_that_come_twice_late_or_out_of_order_change_nothing() {
     })
     .await;
     // Repeated frames change nothing, and do not count as a violation.
-    let settled = root(&ann);
+    let settled = ann.store().snapshot().state().clone();
     for message in [&delta, &second, &first] {
         eve.say(message);
     }
-    eve.say(&Message::Probe { root: settled });
+    eve.say(&Message::Probe { root: root(&ann) });
     loop {
         match eve.next().await {
-            Some(Message::InSync { root }) => {
-                assert_eq!(root, settled);
-                break;
-            }
+            // The first checkpoint of the node can change its root digest at any time.
+            Some(Message::InSync { .. } | Message::Summaries { .. }) => break,
             Some(_) => {}
             None => panic!("repeated frames do not end the link"),
         }
     }
     let state = ann.store().snapshot().state().clone();
     let partition = state.partition(id().partition());
+    assert_eq!(partition.digest, settled.partition(id().partition()).digest);
     assert_eq!(partition.vector.get(writer), Seq::new(2));
     assert_eq!(partition.unclaimed, 0);
     assert_eq!(ann.sync_totals().disconnects, 0);
