@@ -144,10 +144,10 @@ enum Action {
         #[command(flatten)]
         limit: ListLimit,
     },
-    /// Settle a conflict with the value that lost
+    /// Resolve a conflict: use the value that lost
     #[command(after_help = "Example:\n  grapevine contacts choose ada 5f0c")]
     Choose(Settle),
-    /// Settle a conflict with the current value
+    /// Resolve a conflict: keep the current value
     #[command(after_help = "Example:\n  grapevine contacts dismiss ada 5f0c")]
     Dismiss(Settle),
 }

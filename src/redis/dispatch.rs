@@ -180,8 +180,8 @@ fn check(client: &Client, command: &Command, arguments: usize) -> Result<(), Red
         return Err(wrong_arguments(name));
     }
     let role = match command.access {
-        Access::Open => None,
-        Access::Nothing | Access::Read => Some(Role::Read),
+        Access::NoLogin => None,
+        Access::NoData | Access::Read => Some(Role::Read),
         Access::Add => Some(Role::Add),
         Access::Write => Some(Role::Write),
     };

@@ -27,10 +27,10 @@ pub(super) struct Command {
 /// What a command does with data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
-    /// Nothing. It needs no access token.
-    Open,
-    /// Nothing.
-    Nothing,
+    /// It touches no data, and needs no access token.
+    NoLogin,
+    /// It touches no data, but needs an access token.
+    NoData,
     /// It reads.
     Read,
     /// It adds something, and changes nothing else.
@@ -180,50 +180,60 @@ pub(super) static COMMANDS: &[Command] = &[
     other(
         "unsubscribe",
         -1,
-        Access::Nothing,
+        Access::NoData,
         Run::Own(super::channels::unsubscribe),
     ),
     other(
         "punsubscribe",
         -1,
-        Access::Nothing,
+        Access::NoData,
         Run::Own(super::channels::unsubscribe),
     ),
-    other("multi", 1, Access::Nothing, Run::Own(multi::multi)),
-    other("exec", 1, Access::Nothing, Run::Alone(Alone::Exec)),
-    other("wait", 3, Access::Nothing, Run::Alone(Alone::Wait)),
-    other("discard", 1, Access::Nothing, Run::Own(multi::discard)),
-    other("watch", -2, Access::Nothing, Run::Own(multi::watch)),
-    other("unwatch", 1, Access::Nothing, Run::Own(multi::unwatch)),
-    other("ping", -1, Access::Nothing, Run::Own(server_info::ping)),
-    other("echo", 2, Access::Nothing, Run::Own(server_info::echo)),
-    other("select", 2, Access::Nothing, Run::Own(server_info::select)),
-    other("time", 1, Access::Nothing, Run::Own(server_info::time)),
-    other("info", -1, Access::Nothing, Run::Alone(Alone::Info)),
-    other("config", -2, Access::Nothing, Run::Own(server_info::config)),
-    other("command", -1, Access::Nothing, Run::Own(command)),
-    other("client", -2, Access::Nothing, Run::Own(Client::client)),
-    other("auth", -2, Access::Open, Run::OwnAfterOthers(Client::auth)),
+    other("multi", 1, Access::NoData, Run::Own(multi::multi)),
+    other("exec", 1, Access::NoData, Run::Alone(Alone::Exec)),
+    other("wait", 3, Access::NoData, Run::Alone(Alone::Wait)),
+    other("discard", 1, Access::NoData, Run::Own(multi::discard)),
+    other("watch", -2, Access::NoData, Run::Own(multi::watch)),
+    other("unwatch", 1, Access::NoData, Run::Own(multi::unwatch)),
+    other("ping", -1, Access::NoData, Run::Own(server_info::ping)),
+    other("echo", 2, Access::NoData, Run::Own(server_info::echo)),
+    other("select", 2, Access::NoData, Run::Own(server_info::select)),
+    other("time", 1, Access::NoData, Run::Own(server_info::time)),
+    other("info", -1, Access::NoData, Run::Alone(Alone::Info)),
+    other("config", -2, Access::NoData, Run::Own(server_info::config)),
+    other("command", -1, Access::NoData, Run::Own(command)),
+    other("client", -2, Access::NoData, Run::Own(Client::client)),
+    other(
+        "auth",
+        -2,
+        Access::NoLogin,
+        Run::OwnAfterOthers(Client::auth),
+    ),
     other(
         "hello",
         -1,
-        Access::Open,
+        Access::NoLogin,
         Run::OwnAfterOthers(Client::hello),
     ),
-    other("reset", 1, Access::Open, Run::OwnAfterOthers(Client::reset)),
-    other("quit", -1, Access::Open, Run::Own(Client::quit)),
+    other(
+        "reset",
+        1,
+        Access::NoLogin,
+        Run::OwnAfterOthers(Client::reset),
+    ),
+    other("quit", -1, Access::NoLogin, Run::Own(Client::quit)),
     // What a browser sends first when a web page makes it send something here.
-    other("post", -1, Access::Open, Run::Own(Client::foreign)),
-    other("host:", -1, Access::Open, Run::Own(Client::foreign)),
+    other("post", -1, Access::NoLogin, Run::Own(Client::foreign)),
+    other("host:", -1, Access::NoLogin, Run::Own(Client::foreign)),
     // Programs in Lua cannot merge. The names are here for a clear error.
-    data("eval", -1, Access::Nothing, NONE, multi::script),
-    data("evalsha", -1, Access::Nothing, NONE, multi::script),
-    data("eval_ro", -1, Access::Nothing, NONE, multi::script),
-    data("evalsha_ro", -1, Access::Nothing, NONE, multi::script),
-    data("script", -1, Access::Nothing, NONE, multi::script),
-    data("fcall", -1, Access::Nothing, NONE, multi::script),
-    data("fcall_ro", -1, Access::Nothing, NONE, multi::script),
-    data("function", -1, Access::Nothing, NONE, multi::script),
+    data("eval", -1, Access::NoData, NONE, multi::script),
+    data("evalsha", -1, Access::NoData, NONE, multi::script),
+    data("eval_ro", -1, Access::NoData, NONE, multi::script),
+    data("evalsha_ro", -1, Access::NoData, NONE, multi::script),
+    data("script", -1, Access::NoData, NONE, multi::script),
+    data("fcall", -1, Access::NoData, NONE, multi::script),
+    data("fcall_ro", -1, Access::NoData, NONE, multi::script),
+    data("function", -1, Access::NoData, NONE, multi::script),
 ];
 
 /// Finds the command with this name.
@@ -275,8 +285,8 @@ fn described(command: &Command) -> Reply {
     let flags = match command.access {
         Access::Read => vec![Reply::Status("readonly")],
         Access::Add | Access::Write => vec![Reply::Status("write")],
-        Access::Open => vec![Reply::Status("no_auth")],
-        Access::Nothing => Vec::new(),
+        Access::NoLogin => vec![Reply::Status("no_auth")],
+        Access::NoData => Vec::new(),
     };
     let mut described = vec![
         command.name.into(),

@@ -5,7 +5,7 @@
 //! node asks them for the version vectors that differ from its own. With a layout, it asks the
 //! replicas: see `sharding::handover`.
 //!
-//! Invariant: nothing waits for writes that only a member has which is not alive. So a lost member
+//! Invariant: nothing waits for a write that exists only on dead members. So a lost member
 //! blocks no lease, and its last writes may be lost to the next holder.
 
 use std::{
@@ -157,7 +157,8 @@ impl Service {
             .await;
         let mut token = earlier.all();
         let waiting = self.wait_until(caller, |snapshot| self.lacking(&token, snapshot));
-        let _in_the_token = timeout(ACQUIRE_WAIT, waiting).await;
+        // After a timeout, the token still names the missing writes.
+        let _timed_out = timeout(ACQUIRE_WAIT, waiting).await;
         let session = session.unwrap_or_default();
         token.join(&session);
         if let Some(text) = self.covering(token).await.to_short_text() {
@@ -277,7 +278,7 @@ impl Service {
         })
     }
 
-    /// Removes from `token` what only members can send that are dead, or connected but `silent`.
+    /// Removes from `token` the writes that only dead or `silent` members can send.
     async fn without_lost(
         &self,
         mut token: SessionToken,

@@ -110,8 +110,8 @@ pub enum StoreError {
     },
     /// Another version of the program wrote the data directory, in another format.
     #[error(
-        "{} was written by another version of Grapevine: a newer one, or a build before 0.2.0; \
-         start that version, or restore a backup into a new directory",
+        "{} was written by another version of Grapevine; start that version. To leave a newer \
+         one, restore a backup of this one. For a build before 0.2.0, use `dump` and `load`",
         directory.display()
     )]
     OtherVersion {

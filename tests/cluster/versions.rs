@@ -97,9 +97,9 @@ async fn nobody_on_the_network_path_can_force_an_older_version() {
         admitted.map(|admitted| admitted.version)
     };
     let attack = async |forward, back| {
-        let ((dialler, mut near), (listener, mut far)) = (duplex(1_024), duplex(1_024));
+        let ((caller, mut near), (listener, mut far)) = (duplex(1_024), duplex(1_024));
         let (dialled, accepted, ()) = tokio::join!(
-            side(dialler, Role::Dialled { attempt: 0 }),
+            side(caller, Role::Dialled { attempt: 0 }),
             side(listener, Role::Accepted),
             async move {
                 relay(&mut near, &mut far, forward).await;

@@ -119,13 +119,13 @@ fn messages() -> Vec<Message> {
         bootstrapping: PartitionSet::default(),
         releasing: PartitionSet::SYSTEM,
     };
-    let named = vec![(replica, vec![(partition, dot.seq)])];
+    let writers = vec![(replica, vec![(partition, dot.seq)])];
     let report = Report {
         origin: replica,
         store,
         serial: 18,
         root,
-        cut: from_fields(&(named, vec![partition], 19_u64, 20_u128)),
+        cut: from_fields(&(writers, vec![partition], 19_u64, 20_u128)),
         settled: true,
         exported: false,
         catching_up: true,

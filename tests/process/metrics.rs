@@ -17,6 +17,12 @@ use crate::support::{
     wait::until,
 };
 
+const BUILD_INFO: &str = concat!(
+    "grapevine_build_info{version=\"",
+    env!("CARGO_PKG_VERSION"),
+    "\"}"
+);
+
 /// One scrape: the type of each metric, and the value of each series.
 #[derive(Debug, Default)]
 struct Scrape {
@@ -160,7 +166,7 @@ async fn the_dashboard_the_alerts_and_the_documentation_use_only_metrics_that_ex
         ("grapevine_gossip_received_messages_total", 1.0),
         ("grapevine_caught_up", 1.0),
         (r#"grapevine_collection_cells_total{kind="values"}"#, 0.0),
-        (r#"grapevine_build_info{version="0.2.0"}"#, 1.0),
+        (BUILD_INFO, 1.0),
     ] {
         let value = scraped.value(series);
         assert!(

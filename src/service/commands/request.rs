@@ -96,6 +96,7 @@ impl Write {
                 undo.into_iter().for_each(EditDots::restore);
                 return Err(StoreError::Overloaded.into());
             }
+            // With `not_found`, the write stays although the client gets an error.
             reply.map(|reply| writer.not_found.map_or(Ok((reply, writer.written)), Err))
         })?
     }

@@ -7,7 +7,8 @@
 //! pass before. Only a clean pass is claimed, and only once all earlier pages are durable.
 //! `docs/protocol.md` has the proof.
 //!
-//! Invariant: before the claim, cells are applied with [`Claim::Nothing`].
+//! Invariant: before the claim, cells are applied with [`Claim::Nothing`], or as a page of a
+//! bootstrap.
 
 use grapevine_crdt::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{

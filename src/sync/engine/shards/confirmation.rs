@@ -1,7 +1,7 @@
 //! Confirmations: an owner tells a former owner that it durably has all its data of a partition.
 //!
-//! Equal vectors show that only if the former owner has no unclaimed cells (invariant 16). In all
-//! other cases, the owner pulls the partition from it first.
+//! Equal vectors prove this only if the former owner has no unclaimed cells (invariant 16 in
+//! `docs/rebalancing.md`). In all other cases, the owner pulls the partition from it first.
 
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{LayoutId, PartitionId, PartitionSummary};
@@ -17,7 +17,9 @@ use crate::{
 /// A request for a confirmation that waits for a pull.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Confirmation {
+    /// The id of the request.
     release: u64,
+    /// The id of the first pull that counts.
     barrier: u64,
 }
 
@@ -35,6 +37,7 @@ impl Engine {
         }
         let is_closed = !theirs.open || !self.config.rules.confirms_unclaimed;
         let ours = step.view.summary(partition);
+        // The hash of an empty vector is 0.
         let has_all = is_closed && [0, ours.vector_hash].contains(&theirs.vector_hash);
         let key = (sender, partition);
         if has_all
