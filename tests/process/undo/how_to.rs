@@ -17,8 +17,8 @@ use crate::support::{
 
 const PAGE: &str = include_str!("../../../docs/undo.md");
 /// The addresses of the copy on the page.
-const COPY_HTTP: &str = "127.0.0.1:7901";
-const COPY_PEER: &str = "127.0.0.1:7902";
+const COPY_HTTP: &str = "127.0.0.1:7811";
+const COPY_PEER: &str = "127.0.0.1:7911";
 
 /// Kills its process when it is dropped.
 struct KillOnDrop(Child);
