@@ -192,3 +192,17 @@ fn a_command_gets_a_greater_token_each_time_and_a_session() {
     let get = run(get.args(["kv", "get", "k", "--node", &bench.node.url()]));
     assert!(error_message(&get).contains("token"), "{get:?}");
 }
+
+#[test]
+fn a_command_runs_in_a_pid_namespace_whose_process_group_is_outside() {
+    let unshare = "unshare --map-root-user --pid --fork --mount-proc";
+    let probe = run(Command::new("sh").args(["-c", &format!("{unshare} true")]));
+    if !probe.status.success() {
+        eprintln!("SKIPPED: this machine allows no PID namespaces (unshare)");
+        return;
+    }
+    let bench = Bench::start();
+    let isolated = grapevine_behind(&format!("set -- {unshare} \"$@\""));
+    let lock = run(&mut bench.prepare(isolated, "60", "exit 7"));
+    assert_eq!(lock.status.code(), Some(7), "{lock:?}");
+}

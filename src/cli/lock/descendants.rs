@@ -15,6 +15,10 @@ use rustix::{
     process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait},
 };
 
+/// Indexes in `/proc/ID/stat`, counted from the field after the name.
+const PARENT_FIELD: usize = 1;
+const GROUP_FIELD: usize = 2;
+
 /// Makes this process the parent of all its orphaned descendants.
 pub(super) fn adopt_orphans() -> io::Result<()> {
     Ok(set_child_subreaper(Some(getpid()))?)
@@ -61,7 +65,7 @@ fn descendants() -> Vec<Pid> {
             .file_name()
             .to_str()
             .and_then(|name| name.parse().ok());
-        if let Some((id, parent)) = id.and_then(|id| Some((id, parent_of(id)?))) {
+        if let Some((id, parent)) = id.and_then(|id| Some((id, stat_field(id, PARENT_FIELD)?))) {
             children.entry(parent).or_default().push(id);
         }
     }
@@ -78,10 +82,17 @@ fn descendants() -> Vec<Pid> {
         .collect()
 }
 
-/// Reads `id (name) state parent ...`. The name can have any bytes.
-fn parent_of(id: i32) -> Option<i32> {
+/// Returns the process group of `id`, or 0 if that group is outside of this PID namespace.
+///
+/// `rustix::process::getpgid` must not be called for such a group: its result cannot be 0.
+pub(super) fn process_group(id: Pid) -> Option<i32> {
+    stat_field(id.as_raw_nonzero().get(), GROUP_FIELD)
+}
+
+/// Reads `id (name) state parent group ...`. The name can have any bytes.
+fn stat_field(id: i32, index: usize) -> Option<i32> {
     let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
     let (_, rest) = stat.rsplit_once(')')?;
-    rest.split_whitespace().nth(1)?.parse().ok()
+    rest.split_whitespace().nth(index)?.parse().ok()
 }

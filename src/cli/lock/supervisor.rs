@@ -16,7 +16,7 @@ use anyhow::Context as _;
 use grapevine_client::Leadership;
 use rustix::{
     fs::{Mode, OFlags, fcntl_setfl},
-    process::{Signal, getpgid, getpid, getppid, kill_process},
+    process::{Signal, getpid, getppid, kill_process},
 };
 use tokio::time::Instant;
 
@@ -86,7 +86,7 @@ pub(super) async fn supervise(lock: &Lock, pipe: &str) -> anyhow::Result<Ending>
     if ends_at() <= Instant::now() + lock.ttl() / 3 {
         return Ok(Ending::LeaseLost);
     }
-    let terminal_group = getpgid(getppid())?.as_raw_nonzero().get();
+    let terminal_group = getppid().and_then(descendants::process_group).unwrap_or(0);
     let child = lock.spawn(Vec::new(), terminal_group)?;
     Ok(job::watch(child, Role::Command, lock.ttl(), &mut signals, ends_at).await?)
 }
