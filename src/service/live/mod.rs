@@ -10,6 +10,7 @@ pub(super) mod filter;
 mod follower;
 pub(super) mod listener;
 pub(super) mod messages;
+mod moment_cache;
 pub(super) mod positions;
 pub(super) mod reading;
 mod sharded;

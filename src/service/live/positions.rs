@@ -1,7 +1,7 @@
 //! Positions: how far a client has read the changes.
 //!
-//! This incarnation remembers in memory what it held at each position that it gave. So a client
-//! that stays with this node gets every change once. Any other position is found by its checkpoint,
+//! This incarnation remembers in memory what it held at the recent positions that it gave. So a
+//! client that keeps up gets every change once. Any other position is found by its checkpoint,
 //! which may be a little older.
 //!
 //! With a layout, a moment stands for the known cut, and a position carries the loss count.
@@ -9,10 +9,7 @@
 //! Invariant: a client continues at its position or earlier, never later. If deletions since its
 //! position may have been garbage-collected, the client must start again.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, Once},
-};
+use std::sync::{Arc, Mutex, MutexGuard, Once};
 
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{
@@ -24,14 +21,12 @@ use crate::live::{
     checkpoint_rows::{
         covered_moment, cut_after, cut_at, holds, horizon, knows, retains_deletions,
     },
+    moment_cache::MomentCache,
     reading::{ChangesRead, PositionError, read_since},
     view::CutView,
 };
 use crate::sharding::{KnownCut, Needs};
 
-/// The maximum number of moments that are remembered in memory. Above this limit, every other
-/// moment of the older half is forgotten.
-const MAX_MOMENTS: usize = 2_048;
 /// This bit of `Position::own_writes` says that the other bits are a loss count. So a position
 /// from before the first layout stays valid.
 const LOSS_COUNT_FLAG: u64 = 1 << 47;
@@ -42,7 +37,7 @@ const NOT_POISONED: &str = "no holder of the lock panics";
 struct Moments {
     /// The incarnation and the commit of its first checkpoint, once there is one.
     incarnation: Option<(ReplicaId, u64)>,
-    states: BTreeMap<u64, State>,
+    states: MomentCache,
     /// The state of the last checkpoint.
     checkpointed: State,
 }
@@ -84,7 +79,7 @@ impl Positions {
         // The known cut must include all moments from before the layout (invariant 23).
         self.seeded.call_once(|| {
             let (snapshot, moments) = (self.store.snapshot(), self.moments());
-            let given = moments.states.values().next_back();
+            let given = moments.states.newest().map(|(_, state)| state);
             for state in [snapshot.state(), &moments.checkpointed]
                 .into_iter()
                 .chain(given)
@@ -102,7 +97,7 @@ impl Positions {
 
     /// Returns the newest commit that a position or a session token names.
     pub(crate) fn last_given(&self) -> Option<u64> {
-        self.moments().states.keys().next_back().copied()
+        self.moments().states.newest().map(|(group, _)| group)
     }
 
     /// Starts to give positions for `replica`, which has a checkpoint of `view`.
@@ -113,7 +108,7 @@ impl Positions {
             .is_none_or(|(before, _)| before != replica)
         {
             moments.incarnation = Some((replica, view.number));
-            moments.states.clear();
+            moments.states = MomentCache::default();
         }
         moments.checkpointed = view.state.clone();
     }
@@ -132,19 +127,12 @@ impl Positions {
         if self.store.replica() != Some(replica) || group < first {
             return None;
         }
-        let state = moments.states.entry(group);
-        let state = state.or_insert_with(|| view.state.clone());
+        let state = &moments.states.get_or_insert(group, &view.state);
         let own_writes = match view.losses {
             Some(losses) => LOSS_COUNT_FLAG | losses,
             None => writes_of(state, replica),
         };
         let own_checkpoints = own_checkpoints(state, replica);
-        if moments.states.len() > MAX_MOMENTS {
-            let older = moments.states.keys().copied().take(MAX_MOMENTS / 2);
-            for group in older.step_by(2).collect::<Vec<_>>() {
-                moments.states.remove(&group);
-            }
-        }
         Some(Position {
             moment: Moment {
                 origin: Origin::from(replica),
@@ -303,7 +291,7 @@ impl Positions {
         let moments = self.moments();
         moments
             .states
-            .get(&moment.group)
+            .get(moment.group)
             .filter(|_| is_ours)
             .cloned()
     }
