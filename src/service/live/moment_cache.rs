@@ -8,21 +8,24 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_model::PARTITIONS;
 use grapevine_store::State;
 
 /// Maximum number of moments.
 const MAX_MOMENTS: usize = 2_048;
-/// Maximum number of copies of partition states in all moments. A copy takes about 500 bytes, and
-/// more with each incarnation in its vector.
-const MAX_COPIES: usize = 64 * PARTITIONS;
+/// Maximum size of the copies of partition states in all moments.
+const MAX_BYTES: usize = 12 * 1024 * 1024;
+/// The approximate size of a copy, and what each entry of its version vector and GC frontier adds.
+const COPY_BYTES: usize = 384;
+const ENTRY_BYTES: usize = 80;
+/// Copies share the entries of a longer vector.
+const MAX_COPIED_ENTRIES: usize = 64;
 
 /// States by the number of their commit.
 #[derive(Debug, Default)]
 pub(super) struct MomentCache {
     states: BTreeMap<u64, State>,
-    /// The partition states that a moment does not share with the one before.
-    copies: usize,
+    /// The size of the partition states that a moment does not share with the one before.
+    bytes: usize,
 }
 
 impl MomentCache {
@@ -41,12 +44,12 @@ impl MomentCache {
             return stored.clone();
         }
         let previous = self.states.range(..group).next_back();
-        self.copies += count_copies(previous.map(|(_, previous)| previous), state);
+        self.bytes += copied_bytes(previous.map(|(_, previous)| previous), state);
         self.states.insert(group, state.clone());
-        if self.states.len() > MAX_MOMENTS || self.copies > MAX_COPIES {
+        if self.states.len() > MAX_MOMENTS || self.bytes > MAX_BYTES {
             self.thin_out();
             // Counting takes time, so make space for more than the next moment.
-            while self.copies > MAX_COPIES / 8 * 7 {
+            while self.bytes > MAX_BYTES / 8 * 7 {
                 self.thin_out();
             }
         }
@@ -60,35 +63,41 @@ impl MomentCache {
             self.states.remove(&group);
         }
         let mut previous = None;
-        let copies = (self.states.values()).map(|it| count_copies(previous.replace(it), it));
-        self.copies = copies.sum();
+        let copies = (self.states.values()).map(|it| copied_bytes(previous.replace(it), it));
+        self.bytes = copies.sum();
     }
 }
 
-/// Counts the partitions that `state` does not share with `previous`.
-fn count_copies(previous: Option<&State>, state: &State) -> usize {
+/// Returns the size of the partitions that `state` does not share with `previous`.
+fn copied_bytes(previous: Option<&State>, state: &State) -> usize {
     let copies = state.partitions().filter(|(id, partition)| {
         previous.is_none_or(|previous| !Arc::ptr_eq(previous.partition(*id), partition))
     });
-    copies.count()
+    let entries = copies.map(|(_, copy)| copy.vector.len().min(MAX_COPIED_ENTRIES));
+    entries.map(|count| COPY_BYTES + count * ENTRY_BYTES).sum()
 }
 
 #[cfg(test)]
 mod tests {
-    use grapevine_model::{PartitionId, PartitionState};
+    use grapevine_crdt::{ReplicaId, Seq};
+    use grapevine_model::{PARTITIONS, PartitionId, PartitionState};
 
     use super::*;
 
     /// Inserts moments that each change `changed` partitions. Returns the cache, and the number of
     /// partition states that it keeps in memory.
-    fn fill(moments: usize, changed: usize) -> (MomentCache, usize) {
+    fn fill(moments: usize, changed: usize, incarnations: u8) -> (MomentCache, usize) {
+        let mut partition = PartitionState::default();
+        for number in 0..incarnations {
+            partition.advance(ReplicaId::from_bytes([number; 16]), Seq::new(1));
+        }
         let (mut cache, mut state) = (MomentCache::default(), State::default());
         let all: Vec<_> = PartitionId::all().collect();
         let mut ids = all.iter().copied().cycle();
         let mut copies = Vec::new();
         for group in (0..).take(moments) {
             for id in ids.by_ref().take(changed) {
-                state.set(id, PartitionState::default());
+                state.set(id, partition.clone());
                 copies.push(Arc::downgrade(state.partition(id)));
             }
             cache.get_or_insert(group, &state);
@@ -100,16 +109,16 @@ mod tests {
 
     #[test]
     fn a_busy_node_keeps_its_latest_moments_in_limited_memory() {
-        for changed in [40, PARTITIONS] {
-            let (cache, copies) = fill(1_000, changed);
-            assert!(copies <= MAX_COPIES, "{copies} copies");
+        for (changed, incarnations, max_copies) in [(PARTITIONS, 5, 16_500), (40, 60, 2_500)] {
+            let (cache, copies) = fill(1_000, changed, incarnations);
+            assert!(copies <= max_copies, "{copies} copies");
             assert!((980..1_000).all(|group| cache.get(group).is_some()));
         }
     }
 
     #[test]
     fn a_quiet_node_keeps_all_moments_up_to_their_limit() {
-        assert_eq!(fill(MAX_MOMENTS, 4).0.states.len(), MAX_MOMENTS);
-        assert!(fill(MAX_MOMENTS + 1, 4).0.states.len() < MAX_MOMENTS);
+        assert_eq!(fill(MAX_MOMENTS, 4, 5).0.states.len(), MAX_MOMENTS);
+        assert!(fill(MAX_MOMENTS + 1, 4, 5).0.states.len() < MAX_MOMENTS);
     }
 }
