@@ -24,8 +24,8 @@ const REPORTS_PER_PERIOD: u64 = 25;
 /// The longest pause between two reports of writes, in report periods.
 const MAX_PAUSE_PERIODS: u64 = 30;
 
-/// The same two limits for reports of moved partitions. Without them, the first rebalance of 30 nodes
-/// causes thousands of reports in a second, and its releases time out behind them.
+/// The same two limits for reports of moved partitions. Without them, the first rebalance of 30
+/// nodes could cause 8,700 reports in a second.
 const STATUS_REPORTS_PER_PERIOD: u64 = 200;
 const MAX_STATUS_PAUSE_PERIODS: u64 = 5;
 
