@@ -122,8 +122,7 @@ impl Engine {
         }
     }
 
-    /// Handles a report of a node that had the status `before`. Pushes were not exchanged for a
-    /// partition that enters the scope, so the two nodes compare again.
+    /// Handles a report of a node that had the status `before`.
     pub(in crate::engine) fn follow_status(
         &mut self,
         origin: ReplicaId,
@@ -136,23 +135,10 @@ impl Engine {
         self.shards.record_change();
         let layout = |status: Option<ShardStatus>| status.map(|status| status.layout);
         self.change_scope(origin, layout(status) != layout(before));
-        let (Some(status), Some(before)) = (status, before) else {
-            return;
-        };
-        // A release that was cancelled has missed pushes too.
-        let taken = |it: ShardStatus| it.present.difference(it.releasing);
-        let gained = (status.present.difference(before.present))
-            .union(taken(status).difference(taken(before)));
-        if !gained
-            .intersection(self.shards.inventory.present)
-            .is_empty()
-            && let Some(peer) = self.peers.up(origin)
-        {
-            (peer.recheck, peer.rechecks) = (true, 0);
-        }
     }
 
-    /// Ends the transfers from a peer that are out of scope.
+    /// Ends the transfers from a peer that are out of scope, and compares the others again. Pushes
+    /// were not exchanged for a partition that enters the scope.
     pub(super) fn change_scope(&mut self, replica: ReplicaId, has_new_layout: bool) {
         let scope = self.scope(replica);
         let sources = self.bootstrap_source(replica);
@@ -161,8 +147,8 @@ impl Engine {
         };
         if has_new_layout {
             peer.forget_vectors();
-            (peer.recheck, peer.rechecks) = (true, 0);
         }
+        (peer.recheck, peer.rechecks) = (true, 0);
         let pulls = peer.pulls.iter();
         let ended = pulls.filter(|(partition, _)| !scope.union(sources).contains(**partition));
         for id in ended.map(|(_, id)| *id).collect::<Vec<_>>() {
