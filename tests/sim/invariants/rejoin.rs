@@ -5,12 +5,9 @@
 use grapevine_crdt::FieldKey;
 use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
-use super::{Invariant, Observation};
+use super::{Invariant, Observation, fault_test::assert_finds};
 use crate::{
-    fault::Fault,
-    partition_contents::PartitionContents,
-    rules::{deleted_meanwhile, edited_before_it_was_deleted},
-    world::World,
+    fault::Fault, partition_contents::PartitionContents, rules::deleted_meanwhile, world::World,
 };
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
@@ -82,8 +79,5 @@ fn the_check_finds_a_rejoin_that_keeps_what_the_other_side_dropped() {
 
 #[test]
 fn the_check_finds_a_rejoin_that_does_not_write_unseen_edits_again() {
-    let (mut world, _) = edited_before_it_was_deleted(Some(Fault::RejoinsWithoutIssuing));
-    world.reunite();
-    let mut violated = world.violations.iter().map(|(invariant, _)| invariant);
-    assert!(violated.any(|invariant| *invariant == Invariant::Rejoin));
+    assert_finds(Invariant::Rejoin, Fault::RejoinsWithoutIssuing);
 }
