@@ -1,5 +1,5 @@
-//! What others rely on: the layers of the code, the API description, the formats of releases, and
-//! that no input makes a node panic.
+//! Tests of the layers of the code, the API description and the formats of releases. They also
+//! check that no input makes a node panic.
 
 #[path = "../support/mod.rs"]
 mod support;
