@@ -16,11 +16,13 @@ const files = [
 for (const [name, path, types] of files) {
   const [home] = path.split("/");
   const { version, license } = JSON.parse(await readFile(`node_modules/${home}/package.json`, "utf8"));
+  const terms = await readFile(`node_modules/${home}/LICENSE`, "utf8");
+  const copyright = terms.match(/^ *(Copyright .*)$/m)?.[1];
+  if (!copyright) throw new Error(`the licence of ${home} has no copyright line`);
   const source = await readFile(`node_modules/${path}`, "utf8");
   const linked = source.replace(/\n\/\/# sourceMappingURL.*/, "").replaceAll('from"preact"', 'from"./preact.js"');
-  await writeFile(
-    `page/vendor/${name}.js`,
-    `// @ts-nocheck\n// ${home} ${version}, ${license}. Made by web/vendor.js.\n${linked.trim()}\n`,
-  );
+  // deploy/notices reads the name and the version from this line.
+  const banner = `// ${home} ${version}, ${license}, ${copyright}`;
+  await writeFile(`page/vendor/${name}.js`, `// @ts-nocheck\n${banner}\n// Made by web/vendor.js.\n${linked.trim()}\n`);
   await writeFile(`page/vendor/${name}.d.ts`, `${types}\n`);
 }
