@@ -300,7 +300,7 @@ def main():
     shell(f"install -m 755 {PROGRAM} {programs}/grapevine")
     os.environ.clear()
     os.environ["PATH"] = f"{programs}:{PATH}"
-    for path in ("docker/Dockerfile", "debian/build"):
+    for path in ("docker/Dockerfile", "install"):
         assert re.search(r"cargo build .*--features otlp", (DEPLOY / path).read_text()), path
     replays = {
         "ipv4": lambda network: kubernetes(network, with_tls=False),
