@@ -303,9 +303,13 @@ impl Entity {
         self.cells().any(|(key, cell)| {
             is_content(key)
                 && cell.value != Value::Tombstone
-                && !removed.covers(cell.dot)
-                && (removed.is_empty() || !self.repeats_what_was_reset(key, cell))
+                && !self.is_hidden(key, cell, &removed)
         })
+    }
+
+    /// Returns true if the removals `removed` of this entity hide `cell`.
+    pub(crate) fn is_hidden(&self, key: &FieldKey, cell: &Cell, removed: &CausalContext) -> bool {
+        removed.covers(cell.dot) || (!removed.is_empty() && self.repeats_what_was_reset(key, cell))
     }
 
     /// Returns true if `cell` is an external count, and a reset covers all of it. After a removal

@@ -305,7 +305,7 @@ impl<'a> PnCounter<'a> {
             return Ok(None);
         }
         let removed = self.entity.removed();
-        if stored.is_none_or(|stored| removed.covers(stored.dot)) {
+        if stored.is_none_or(|stored| self.entity.is_hidden(&key, stored, &removed)) {
             let (current, deleted) = self.count_tallies(&removed);
             if current >= MAX_TALLIES {
                 return Err(CounterError::TooManyTallies);
@@ -317,12 +317,12 @@ impl<'a> PnCounter<'a> {
         self.change(key, count, dot).map(Some)
     }
 
-    /// Returns the numbers of external counts that `removed` does not cover, and that it covers.
+    /// Returns the numbers of external counts that `removed` does not hide, and that it hides.
     fn count_tallies(self, removed: &CausalContext) -> (usize, usize) {
         let fields = self.entity.fields();
         let tallies = fields.filter(|(key, _)| tally_writer(key).is_some());
-        tallies.fold((0, 0), |(current, deleted), (_, field)| {
-            if removed.covers(field.winner().dot) {
+        tallies.fold((0, 0), |(current, deleted), (key, field)| {
+            if self.entity.is_hidden(key, field.winner(), removed) {
                 (current, deleted + 1)
             } else {
                 (current + 1, deleted)

@@ -483,6 +483,27 @@ fn deleted_external_counts_have_a_limit_of_their_own_and_keep_their_baselines() 
 }
 
 #[test]
+fn a_counter_that_is_not_visible_takes_new_external_writers() {
+    let mut entity = Entity::default();
+    assert!(tell(&mut entity, "deleted", 1, dot(1, 1)));
+    let cells = grapevine_crdt::LwwMap::new(&entity).remove(dot(1, 2));
+    take(&mut entity, cells);
+    for (number, seq) in (0..MAX_TALLIES).zip(3..) {
+        assert!(tell(
+            &mut entity,
+            &format!("kiosk {number}"),
+            1,
+            dot(1, seq)
+        ));
+    }
+    // After a deletion, a reset hides the counter again, so nobody can delete these counts.
+    let cells = PnCounter::new(&entity).reset(dot(2, 1));
+    take(&mut entity, cells);
+    assert!(!entity.is_visible());
+    assert!(tell(&mut entity, "one more", 1, dot(2, 2)));
+}
+
+#[test]
 fn a_counter_nobody_has_touched_reads_zero() {
     assert_eq!(PnCounter::new(&Entity::default()).value(), 0);
     assert!(
