@@ -147,6 +147,16 @@ pub struct NameParts {
     pub suffix: Option<String>,
 }
 
+/// Reads the parts of a name in a response. A flattened struct gets only the fields that it knows.
+fn ignore_unknown_parts<'de, D: Deserializer<'de>>(json: D) -> Result<Option<NameParts>, D::Error> {
+    #[derive(Deserialize)]
+    struct Known {
+        #[serde(flatten)]
+        parts: NameParts,
+    }
+    Ok(Option::<Known>::deserialize(json)?.map(|known| known.parts))
+}
+
 /// The photo of a contact: its address, but not its bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
@@ -180,6 +190,7 @@ pub struct Contact {
     /// The full name.
     pub name: String,
     /// The parts of the name, if they are known.
+    #[serde(default, deserialize_with = "ignore_unknown_parts")]
     pub name_parts: Option<NameParts>,
     /// The nickname.
     pub nickname: Option<String>,
@@ -423,4 +434,25 @@ pub struct ContactChange {
     pub change: ChangeKind,
     /// The fields that changed.
     pub fields: Vec<FieldChange>,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn an_unknown_part_of_a_name_is_ignored_in_a_response_and_refused_in_a_request() {
+        let parts = json!({ "given": "Ada", "phonetic": "eida" });
+        let response = json!({
+            "id": "a", "name": "Ada", "name_parts": parts, "phones": [], "emails": [], "urls": [],
+            "addresses": [], "groups": [], "created_at": "", "updated_at": "", "revived": false,
+            "conflicts": 0, "vcard": [], "version": "",
+        });
+        let contact: Contact = from_value(response).expect("a contact");
+        let given = contact.name_parts.and_then(|parts| parts.given);
+        assert_eq!(given.as_deref(), Some("Ada"));
+        assert!(from_value::<ContactBody>(json!({ "name_parts": parts })).is_err());
+    }
 }
