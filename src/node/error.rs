@@ -51,9 +51,10 @@ pub enum NodeError {
     Tls(#[from] grapevine_server::TlsError),
     /// There are access tokens, but any node may join without a secret.
     #[error(
-        "this store has access tokens, but the node has no cluster secret: any process on this machine could join the cluster and read everything; \
-         make one with `grapevine secret new --out secret`, and start every node with `--cluster-secret-file secret` (`--insecure` \
-         starts without)"
+        "this store has access tokens, but the node has no cluster secret, or its secrets include \
+         `none`: any process on this machine could join the cluster and read everything; make a \
+         secret with `grapevine secret new --out secret`, and start every node with \
+         `--cluster-secret-file secret` (`--insecure` starts without)"
     )]
     PeersUnguarded,
     /// The setting `first_token_file` cannot be used.

@@ -382,7 +382,7 @@ async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {
 /// Refuses to start if clients need tokens but peers need no secret, because any node could join
 /// and read everything.
 fn check_guarded(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
-    let is_guarded = !config.cluster_secrets.is_empty() || config.insecure;
+    let is_guarded = !config.cluster_secrets.accept_anybody() || config.insecure;
     if !is_guarded && Grants::new(store.clone()).has_tokens()? {
         return Err(NodeError::PeersUnguarded);
     }

@@ -2,9 +2,10 @@
 //! a restart.
 //!
 //! Invariants: a file that cannot be read or holds no secret changes nothing and is reported once;
-//! a node that has secrets never ends up without any.
+//! a node that has secrets never ends up without any, and a running node never begins to accept
+//! peers without a secret.
 
-use std::{path::PathBuf, time::Duration};
+use std::{fmt::Display, path::PathBuf, time::Duration};
 
 use grapevine_config::NodeConfig;
 use grapevine_secret::{KeyringWriter, Secrets, warn_if_shared};
@@ -67,7 +68,7 @@ impl SecretFile {
             let Ok(read) = spawn_blocking(move || Secrets::read(&path)).await else {
                 continue;
             };
-            match read {
+            match self.check(read) {
                 Ok(secrets) => {
                     self.last_error = None;
                     if secrets != self.secrets {
@@ -78,14 +79,25 @@ impl SecretFile {
                     }
                 }
                 Err(error) => {
-                    let last_error = Some(error.to_string());
-                    if last_error != self.last_error {
+                    if self.last_error.as_ref() != Some(&error) {
                         tracing::error!("{error}; the previous secrets stay in use");
-                        self.last_error = last_error;
+                        self.last_error = Some(error);
                     }
                 }
             }
         }
+    }
+
+    /// Only a start checks that a node may accept peers without a secret.
+    fn check(&self, read: Result<Secrets, impl Display>) -> Result<Secrets, String> {
+        let secrets = read.map_err(|error| error.to_string())?;
+        if secrets.accept_anybody() && !self.secrets.accept_anybody() {
+            let path = self.path.display();
+            return Err(format!(
+                "`none` in {path} lets anybody join, and needs a restart"
+            ));
+        }
+        Ok(secrets)
     }
 }
 
@@ -104,4 +116,7 @@ fn log_fingerprints(secrets: &Secrets, cluster: &str) {
         also_accepts = also.join(","),
         "peers need one of these cluster secrets"
     );
+    if secrets.accept_anybody() {
+        tracing::warn!("the cluster secrets include `none`, so peers without a secret can join");
+    }
 }

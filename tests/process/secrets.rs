@@ -4,6 +4,7 @@
 use std::{
     fs,
     path::{Path, PathBuf},
+    process::Stdio,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -16,8 +17,8 @@ use tokio::task::JoinSet;
 use crate::support::{
     client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients, same_bytes},
-    process::{NodeProcess, Start},
-    program::{error_message, grapevine, run},
+    process::{NodeProcess, Start, wait},
+    program::{error_message, grapevine, run, text, text_of},
     wait::until,
 };
 
@@ -233,6 +234,43 @@ async fn assert_the_old_secret_is_refused(
         .await
         .expect("the write is accepted");
     until_there(&to[1], "still").await;
+}
+
+#[tokio::test]
+async fn the_word_none_opens_neither_a_running_node_nor_one_with_tokens() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let (directory, secret) = (directory.path(), new_secret());
+    write_secrets(directory, "one", &[&secret]);
+    let node = NodeProcess::start(sealed(directory, "one", &[], "info"));
+    write_secrets(directory, "one", &[&secret, "none"]);
+    until("the complaint about the file", async || {
+        let found = log(directory, "one").contains("lets anybody join");
+        if found { Ok(()) } else { Err("none") }
+    })
+    .await;
+    // Only a node that refuses peers without a secret creates the first token.
+    text_of(&node.url(), &["token", "bootstrap"]);
+    let data = node.terminate().data;
+    let mut serve = grapevine();
+    serve.args([
+        "serve",
+        "--name=one",
+        "--http=127.0.0.1:0",
+        "--peer=127.0.0.1:0",
+        "--data",
+        text(&data),
+    ]);
+    serve
+        .arg("--cluster-secret-file")
+        .arg(secret_file(directory, "one"));
+    let mut child = serve
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the program starts");
+    assert!(!wait(&mut child).success());
+    let output = child.wait_with_output().expect("the output can be read");
+    let message = error_message(&output);
+    assert!(message.contains("has access tokens"), "{message}");
 }
 
 /// Every form in which a program might print the secret: its text, and its bytes in several
