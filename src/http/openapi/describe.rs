@@ -165,14 +165,18 @@ pub(crate) struct SessionTokenHeader {
 pub(crate) struct ConditionalHeaders {
     /// A list of entity tags, or `*`. The request is done only if the current tag is one of them;
     /// otherwise the answer is 412.
-    #[param(rename = "If-Match", example = "*", pattern = r#"^(\*|"[a-z0-9]*")$"#)]
+    #[param(
+        rename = "If-Match",
+        example = "*",
+        pattern = r#"^(\*|((W/)?"[^"]*" *, *)*((W/)?"[^"]*")?)$"#
+    )]
     if_match: Option<String>,
     /// A list of entity tags, or `*`. The request is done only if the current tag is none of them;
     /// otherwise a read answers 304, and a write 412.
     #[param(
         rename = "If-None-Match",
         example = "\"another\"",
-        pattern = r#"^(\*|"[a-z0-9]*")$"#
+        pattern = r#"^(\*|((W/)?"[^"]*" *, *)*((W/)?"[^"]*")?)$"#
     )]
     if_none_match: Option<String>,
 }
