@@ -196,6 +196,20 @@ async fn a_write_can_be_traced_from_one_node_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_request_without_a_trace_begins_one() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (collector, address) = Collector::start().await;
+    let ann = start("ann", directory.path(), &[], &address).await;
+    let written = NodeClient::new(ann.url()).put_kv(KEY, VALUE).await;
+    written.expect("the write is accepted");
+    let is_put = |span: &Span| span.name == "PUT /v1/kv/{*key}";
+    let span = collector
+        .span("ann", "the span of the request", is_put)
+        .await;
+    assert!(span.parent_span_id.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_a_node_pulls_later_can_be_traced() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (collector, address) = Collector::start().await;

@@ -94,6 +94,10 @@ fn above(headers: &HeaderMap) -> Context {
     let named = TraceContextPropagator::new();
     let named = named.extract_with_context(&Context::new(), &HeaderExtractor(headers));
     let named = named.span().span_context().clone();
+    // A sampler would take an invalid parent for one that is not sampled.
+    if !named.is_valid() {
+        return Context::new();
+    }
     let (trace, span, flags) = (named.trace_id(), named.span_id(), named.trace_flags());
     let named = SpanContext::new(trace, span, flags, true, TraceState::default());
     Context::new().with_remote_span_context(named)
