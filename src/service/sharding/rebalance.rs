@@ -19,7 +19,9 @@ use crate::{Caller, Service, ServiceError, long_read};
 
 /// The longest wait until a stored layout is on all members, or in the shard map of this node.
 const LAYOUT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two surveys during that wait.
+/// The longest wait for a link between members that have just found each other.
+const LINK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time between two surveys during these waits.
 const SURVEY_PERIOD: Duration = Duration::from_millis(100);
 const BYTES_PER_MIB: u64 = 1 << 20;
 
@@ -131,14 +133,20 @@ impl Service {
     /// report its empty partitions as replicas.
     fn survey_under_layout(&self) -> BoxFuture<'_, Result<Survey, ServiceError>> {
         Box::pin(async move {
-            let deadline = Instant::now() + LAYOUT_TIMEOUT;
+            let began = Instant::now();
             loop {
-                let survey = self.survey().await?;
+                let survey = match self.survey().await {
+                    Err(_) if began.elapsed() < LINK_TIMEOUT => {
+                        sleep(SURVEY_PERIOD).await;
+                        continue;
+                    }
+                    survey => survey?,
+                };
                 let id = self.stored_layout().map(|stored| stored.id);
                 let Some((member, _)) = survey.iter().find(|(_, it)| it.layout != id) else {
                     return Ok(survey);
                 };
-                if Instant::now() >= deadline {
+                if began.elapsed() >= LAYOUT_TIMEOUT {
                     let name = &member.name;
                     let detail = format!("the member {name} has another layout; try again later");
                     return Err(refusal(detail));
