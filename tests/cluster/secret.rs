@@ -3,7 +3,6 @@
 use std::{
     io,
     net::SocketAddr,
-    path::Path,
     time::{Duration, Instant},
 };
 
@@ -11,8 +10,7 @@ use grapevine_cluster::{
     RefusedStatus,
     driver::MAX_HANDSHAKES_OF_ONE,
     transport::{
-        AdmissionError, Connection, Connector, HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES, Role,
-        TcpConnector, admit,
+        Connection, Connector, HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES, Role, TcpConnector, admit,
     },
 };
 use grapevine_config::{ConfigError, NodeConfig};
@@ -27,9 +25,12 @@ use tokio::{
 
 use crate::support::{
     nodes::{Site, all_equal, close, cluster_of, get, put, sees_alive, start},
-    raw_peer::{RawPeer, admitted},
+    raw_peer::admitted,
     wait::{DEADLINE, eventually},
 };
+
+mod replay;
+mod rotation;
 
 fn secrets(bytes: &[u8]) -> Secrets {
     let secrets = bytes.iter().map(|byte| Secret::from_bytes([*byte; 32]));
@@ -216,6 +217,34 @@ async fn a_node_with_another_secret_or_none_or_of_another_cluster_is_refused() {
     ann.shutdown().await;
 }
 
+/// A connection after the handshake, on which the test writes the bytes below the encryption.
+async fn raw_member(node: &Node) -> io::Result<TcpStream> {
+    let ours = TcpListener::bind("127.0.0.1:0").await?;
+    let address = ours.local_addr()?.to_string();
+    let connection = TcpConnector.connect(&address).await?;
+    let (mut near, _) = ours.accept().await?;
+    let mut far = TcpStream::connect(node.peer_addr()).await?;
+    let (keyring, cluster) = (keyring(&[7], node), cluster_of(node));
+    let admitting = tokio::spawn(async move {
+        admit(
+            connection,
+            Role::Dialled { attempt: 0 },
+            &keyring,
+            &cluster,
+            VersionRange::SUPPORTED,
+        )
+        .await
+    });
+    let mut bytes = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
+    near.read_exact(&mut bytes).await?;
+    far.write_all(&bytes).await?;
+    far.read_exact(&mut bytes).await?;
+    near.write_all(&bytes).await?;
+    let admitted = admitting.await.expect("the task does not panic");
+    admitted.map_err(|error| io::Error::other(error.to_string()))?;
+    Ok(far)
+}
+
 /// The bytes with which each side begins a connection.
 fn preface(version: u8, sealed: u8, reply: u8) -> Vec<u8> {
     [*b"GRPV", [version, version, sealed, reply]].concat()
@@ -309,135 +338,6 @@ async fn garbage_and_frames_that_are_too_large_do_no_harm_to_a_node_with_a_secre
     ann.shutdown().await;
 }
 
-/// A connection after the handshake, on which the test writes the bytes below the encryption.
-async fn raw_member(node: &Node) -> io::Result<TcpStream> {
-    let ours = TcpListener::bind("127.0.0.1:0").await?;
-    let address = ours.local_addr()?.to_string();
-    let connection = TcpConnector.connect(&address).await?;
-    let (mut near, _) = ours.accept().await?;
-    let mut far = TcpStream::connect(node.peer_addr()).await?;
-    let (keyring, cluster) = (keyring(&[7], node), cluster_of(node));
-    let admitting = tokio::spawn(async move {
-        admit(
-            connection,
-            Role::Dialled { attempt: 0 },
-            &keyring,
-            &cluster,
-            VersionRange::SUPPORTED,
-        )
-        .await
-    });
-    let mut bytes = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
-    near.read_exact(&mut bytes).await?;
-    far.write_all(&bytes).await?;
-    far.read_exact(&mut bytes).await?;
-    near.write_all(&bytes).await?;
-    let admitted = admitting.await.expect("the task does not panic");
-    admitted.map_err(|error| io::Error::other(error.to_string()))?;
-    Ok(far)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_recorded_handshake_or_datagram_is_refused() {
-    let site = Site::new();
-    let ann = start(sealed(&site, "ann", &[])).await;
-    // Bob's seed is the test, which records his messages and passes them to Ann.
-    let tcp = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let between = tcp.local_addr().expect("the socket is bound");
-    let udp = UdpSocket::bind(between)
-        .await
-        .expect("the port is free for UDP as well");
-    let mut config = sealed(&site, "bob", &[]);
-    config.seeds = vec![between.to_string()];
-    let bob = start(config).await;
-
-    let (mut bobs, _) = tcp.accept().await.expect("bob dials his seed");
-    let mut first = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
-    bobs.read_exact(&mut first)
-        .await
-        .expect("bob begins the handshake");
-    let mut anns = TcpStream::connect(ann.peer_addr())
-        .await
-        .expect("the node listens");
-    anns.write_all(&first)
-        .await
-        .expect("the connection is open");
-    let mut reply = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
-    anns.read_exact(&mut reply)
-        .await
-        .expect("bob has the secret");
-    bobs.write_all(&reply)
-        .await
-        .expect("the connection is open");
-    // Bob's first sealed message is his hello.
-    let mut hello = vec![0; 2];
-    bobs.read_exact(&mut hello)
-        .await
-        .expect("bob sends a greeting");
-    let length = u16::from_be_bytes([hello[0], hello[1]]);
-    hello.resize(2 + usize::from(length), 0);
-    bobs.read_exact(&mut hello[2..])
-        .await
-        .expect("bob sends a greeting");
-    anns.write_all(&hello)
-        .await
-        .expect("the connection is open");
-    eventually("the recorded link is up", async || {
-        (ann.sync_totals().handshakes == 1).then_some(())
-    })
-    .await;
-    let before = ann.sync_totals().refusals;
-    let mut again = TcpStream::connect(ann.peer_addr())
-        .await
-        .expect("the node listens");
-    again
-        .write_all(&[&first[..], &hello].concat())
-        .await
-        .expect("the connection is open");
-    refuses(&ann, "cannot be decrypted").await;
-    assert_eq!(ann.sync_totals().handshakes, 1);
-    assert!(ann.sync_totals().refusals > before);
-
-    // A datagram that Ann accepted comes again, from the same address and from another.
-    let mut buffer = vec![0; 70_000];
-    let mut recorded = Vec::new();
-    let received = ann.gossip_totals().received;
-    while ann.gossip_totals().received == received {
-        let next = timeout(DEADLINE, udp.recv_from(&mut buffer)).await;
-        let (bytes, from) = next.expect("nodes gossip").expect("the socket is bound");
-        let to = if from == bob.peer_addr() {
-            recorded = buffer[..bytes].to_vec();
-            ann.peer_addr()
-        } else {
-            bob.peer_addr()
-        };
-        udp.send_to(&buffer[..bytes], to)
-            .await
-            .expect("the message is sent");
-        tokio::task::yield_now().await;
-    }
-    let repeated = ann.gossip_totals().repeated;
-    let received_before = ann.gossip_totals().received;
-    let eve = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    eventually("the repeated datagrams are dropped", async || {
-        udp.send_to(&recorded, ann.peer_addr())
-            .await
-            .expect("the request is sent");
-        (ann.gossip_totals().repeated > repeated).then_some(())
-    })
-    .await;
-    let repeated = ann.gossip_totals().repeated;
-    eventually("they are dropped from another address too", async || {
-        let sent = eve.send_to(&recorded, ann.peer_addr()).await;
-        sent.expect("the request is sent");
-        (ann.gossip_totals().repeated > repeated).then_some(())
-    })
-    .await;
-    assert!(eve.try_recv(&mut buffer).is_err(), "Eve gets no answer");
-    assert_eq!(ann.gossip_totals().received, received_before);
-    close(vec![ann, bob]).await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connections_do_not_keep_members_out() {
     let site = Site::new();
@@ -485,122 +385,5 @@ async fn silent_connections_do_not_keep_members_out() {
     assert!(began.elapsed() < Duration::from_secs(30));
     refuses(&ann, "it did not answer in time").await;
     admitted(&ann, &keyring(&[7], &ann)).await;
-    ann.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_two_secrets_reaches_a_node_that_has_either_of_them() {
-    let site = Site::new();
-    let old = start(sealed(&site, "old", &[])).await;
-    let mut config = sealed(&site, "new", &[&old]);
-    config.cluster_secrets = secrets(&[8, 7]);
-    let new = start(config).await;
-    // The node offers its first secret, is refused, and offers the second.
-    sees_alive(&new, &["new", "old"]).await;
-    let first = admitted(&new, &keyring(&[8], &new)).await;
-    drop(first);
-    let address = new.peer_addr().to_string();
-    let connection = TcpConnector
-        .connect(&address)
-        .await
-        .expect("the node listens");
-    let role = Role::Dialled { attempt: 0 };
-    let error = admit(
-        connection,
-        role,
-        &keyring(&[9], &new),
-        &cluster_of(&new),
-        VersionRange::SUPPORTED,
-    )
-    .await;
-    let error = error.expect_err("the peer has neither secret");
-    assert!(matches!(error, AdmissionError::Unwelcome), "{error}");
-    close(vec![old, new]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_running_cluster_gets_its_first_secret_without_an_interruption() {
-    let site = Site::new();
-    let secret = Secret::from_bytes([7; 32]).reveal();
-    let files = ["ann", "bob"].map(|name| site.data(&format!("{name}.secrets")));
-    let write = |file: &Path, words: [&str; 2]| {
-        std::fs::write(file, words.join("\n")).expect("the file can be written");
-    };
-    let with = |mut config: NodeConfig, file: &Path| {
-        write(file, ["none", &secret]);
-        config.cluster_secrets = Secrets::read(file).expect("the secrets are valid");
-        config.cluster_secret_file = Some(file.to_owned());
-        config
-    };
-    let mut old = start(site.config("bob", &[])).await;
-    // The nodes restart one after another, and still accept those that have not restarted.
-    let ann = start(with(site.config("ann", &[&old]), &files[0])).await;
-    let both = ["ann", "bob"];
-    sees_alive(&ann, &both).await;
-    old.shutdown().await;
-    old = start(with(site.config("bob", &[&ann]), &files[1])).await;
-    let handshakes = |node: &Node| node.sync_totals().handshakes;
-    for (step, words) in [[&*secret, "none"], [&*secret, ""]].into_iter().enumerate() {
-        for file in &files {
-            write(file, words);
-            let key = format!("{step}/{}", file.display());
-            put(ann.store(), &key, b"1").await;
-            eventually("a write arrives", async || get(old.store(), &key)).await;
-        }
-    }
-    eventually("the link is sealed", async || {
-        (handshakes(&ann) >= 3).then_some(())
-    })
-    .await;
-    let unsealed = Keyring::without_secret();
-    let connection = TcpConnector.connect(&ann.peer_addr().to_string()).await;
-    let connection = connection.expect("the node listens");
-    let role = Role::Dialled { attempt: 0 };
-    let refused = admit(
-        connection,
-        role,
-        &unsealed,
-        &cluster_of(&ann),
-        VersionRange::SUPPORTED,
-    )
-    .await;
-    assert!(matches!(refused, Err(AdmissionError::Sealed)));
-    sees_alive(&ann, &both).await;
-    close(vec![ann, old]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_joined_with_a_removed_secret_is_disconnected() {
-    let site = Site::new();
-    let file = site.data("secrets");
-    let write = |bytes: &[u8]| {
-        let secrets = bytes.iter().map(|byte| Secret::from_bytes([*byte; 32]));
-        let lines: Vec<String> = secrets.map(|secret| secret.reveal().to_string()).collect();
-        std::fs::write(&file, lines.join("\n")).expect("the file can be written");
-    };
-    write(&[7, 8]);
-    let mut config = sealed(&site, "ann", &[]);
-    config.cluster_secrets = secrets(&[7, 8]);
-    config.cluster_secret_file = Some(file.clone());
-    let ann = start(config).await;
-    let mut old = RawPeer::connect_with(&ann, "old", 7, &keyring(&[8], &ann)).await;
-    let new = RawPeer::connect_with(&ann, "new", 8, &keyring(&[7], &ann)).await;
-    eventually("both links are up", async || {
-        (ann.sync_totals().handshakes == 2).then_some(())
-    })
-    .await;
-    write(&[7]);
-    let put_out = timeout(DEADLINE, async { while old.next().await.is_some() {} }).await;
-    put_out.expect("the old member is disconnected");
-    eventually("the new member stays", async || {
-        let members = ann.cluster().members().await;
-        let alive = |name: &str| {
-            let mut members = members.iter();
-            members.any(|member| member.name == name && member.alive)
-        };
-        (alive("new") && !alive("old")).then_some(())
-    })
-    .await;
-    drop(new);
     ann.shutdown().await;
 }

@@ -1,11 +1,13 @@
 //! Channels with any name, and the numbers of their subscribers.
 
+use tokio::time::timeout;
+
 use super::{FREE, connect, world};
 use crate::support::{
     nodes::{self, Site, all_equal, sees_alive},
     redis::RedisClient,
     responses::{expect, send},
-    wait::until,
+    wait::{DEADLINE, until},
 };
 
 #[tokio::test]
@@ -90,5 +92,46 @@ async fn pubsub_counts_the_subscribers_of_all_nodes() {
     replies("PUBSUB NUMPAT", ":1\r\n").await;
     drop(far);
     replies("PUBSUB CHANNELS", "*1\r\n$4\r\nnews\r\n").await;
+    nodes::close(vec![ann, bob]).await;
+}
+
+#[tokio::test]
+async fn a_message_reaches_the_subscribers_on_every_node() {
+    let site = Site::new();
+    let start = async |name: &str, seeds: &[&grapevine_node::Node]| {
+        let mut config = site.config(name, seeds);
+        config.redis = Some(FREE);
+        nodes::start(config).await
+    };
+    let ann = start("ann", &[]).await;
+    let bob = start("bob", &[&ann]).await;
+    sees_alive(&ann, &["ann", "bob"]).await;
+    let connect = async |node: &grapevine_node::Node| {
+        RedisClient::connect(node.redis_addr().expect("it serves Redis clients")).await
+    };
+    let (mut publisher, mut near, mut far) = (
+        connect(&ann).await,
+        connect(&ann).await,
+        connect(&bob).await,
+    );
+    publisher.request("PUBLISH news old").await;
+    all_equal(&[&ann, &bob]).await;
+    near.request("SUBSCRIBE news").await;
+    far.request("PSUBSCRIBE ne?s").await;
+    assert_eq!(publisher.request("PUBLISH other x").await, ":0\r\n");
+    assert_eq!(publisher.request("PUBLISH news hello").await, ":1\r\n");
+    let message = "*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5\r\nhello\r\n";
+    assert_eq!(near.read_reply().await, message);
+    let message = "*4\r\n$8\r\npmessage\r\n$4\r\nne?s\r\n$4\r\nnews\r\n$5\r\nhello\r\n";
+    assert_eq!(far.read_reply().await, message);
+    near.request("UNSUBSCRIBE").await;
+    let unheard = async {
+        while publisher.request("PUBLISH news again").await != ":0\r\n" {
+            tokio::task::yield_now().await;
+        }
+    };
+    let unheard = timeout(DEADLINE, unheard).await;
+    unheard.expect("nobody is subscribed any more");
+    assert_eq!(near.request("PING").await, "+PONG\r\n");
     nodes::close(vec![ann, bob]).await;
 }
