@@ -124,7 +124,7 @@ impl Store {
             clock: clock.clone(),
             opener,
             storage: Storage::Open(OpenStorage::new(wal, flusher)),
-            incarnation: Incarnation::default(),
+            incarnation: Incarnation::new(identity.store_id),
             store_id: identity.store_id,
             has_space: true,
             reopened_at: None,

@@ -1,6 +1,6 @@
-//! Reads of contacts, their  photos, conflicts and histories.
+//! Reads of contacts, their photos, conflicts and histories.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::ops::ControlFlow;
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_api::{CardData, Conflict, ContactChange, FieldVersion};
@@ -10,18 +10,16 @@ use grapevine_contacts::{
     history::field_changes,
     photo, read_contact,
 };
-use grapevine_crdt::{Entity, ReplicaId, Timestamp};
+use grapevine_crdt::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, rfc3339};
 use grapevine_store::read_history;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
+use super::node_names::NodeNames;
 use crate::{
     Caller, Page, PageBuilder, PageRequest, Reader, Service, ServiceError, Session, long_read,
 };
-
-/// The names of the known nodes, by the replica ids of their incarnations.
-type NodeNames = BTreeMap<ReplicaId, String>;
 
 impl Reader {
     /// Returns a contact.
@@ -62,7 +60,7 @@ impl Service {
             Some(id) => self.read_entity(caller, session, id).await?,
             None => self.read(caller, session).await?,
         };
-        let names = self.node_names().await;
+        let names = self.node_names().await?;
         let mut page = PageBuilder::new(request.limit);
         long_read(move || {
             let within = after
@@ -125,7 +123,7 @@ impl Service {
             .map(|after| after.parse().map_err(|_not_a_time| foreign_cursor()));
         let before = before.transpose()?.map(Timestamp::from_u64);
         let reader = self.read_entity(caller, session, &id).await?;
-        let names = self.node_names().await;
+        let names = self.node_names().await?;
         let now = Timestamp::from_unix_ms(reader.now_ms);
         let forgotten = self.store.history_limits().forgotten_before(now);
         long_read(move || {
@@ -144,7 +142,7 @@ impl Service {
                 let change = ContactChange {
                     at: rfc3339(*at),
                     replica: version.by().to_string(),
-                    node: names.get(&version.by()).cloned(),
+                    node: names.get(version.by()),
                     author: version.author().map(str::to_owned),
                     change: version.kind(),
                     fields,
@@ -157,16 +155,6 @@ impl Service {
             page.finish()
         })
         .await
-    }
-
-    pub(super) async fn node_names(&self) -> NodeNames {
-        let members = self.cluster.members().await.into_iter();
-        let mut names: NodeNames = members
-            .map(|member| (member.replica, member.name))
-            .collect();
-        let here = self.cluster.node();
-        names.extend(here.replica.map(|replica| (replica, here.name)));
-        names
     }
 }
 
@@ -198,7 +186,7 @@ fn conflict_to_api(id: &EntityId, conflict: conflicts::Conflict, names: &NodeNam
         value: version.value,
         deleted: version.deleted,
         replica: version.replica.to_string(),
-        node: names.get(&version.replica).cloned(),
+        node: names.get(version.replica),
         author: version.author,
         at: rfc3339(version.at),
     };

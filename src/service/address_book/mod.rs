@@ -8,5 +8,6 @@ pub(super) mod export;
 pub(super) mod group_cards;
 pub(super) mod import;
 pub(super) mod lists;
+mod node_names;
 pub(super) mod served_card;
 pub(super) mod trash;

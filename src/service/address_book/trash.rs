@@ -51,7 +51,7 @@ impl Service {
         let query = ContactQuery::read(search);
         let query = query.map_err(|error| ServiceError::malformed("q", error.to_string()))?;
         let reader = self.read(caller, session).await?;
-        let names = self.node_names().await;
+        let names = self.node_names().await?;
         let item = move |id: &EntityId, entity: &Entity, deletion: Deletion| {
             let entity = before_deletion(entity);
             if !matches(&query, &entity, &deletion.name) {
@@ -61,7 +61,7 @@ impl Service {
                 id: id.key().to_owned(),
                 name: deletion.name,
                 deleted_at: rfc3339(deletion.at),
-                node: names.get(&deletion.by).cloned(),
+                node: names.get(deletion.by),
                 author: deletion.author,
                 merged_into: deletion.merged_into,
                 contact: read_contact(id.key(), &entity),

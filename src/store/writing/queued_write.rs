@@ -12,11 +12,12 @@ use grapevine_model::{Claim, Op, Transition};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use crate::{Outcome, Snapshot, StoreError, WriteBatch};
+use crate::{Outcome, Snapshot, StoreError, WriteBatch, replica_id::new_replica_id};
 
 /// The incarnation under which this node writes. Its replica id is created at the first write.
 #[derive(Debug, Default)]
 pub(crate) struct Incarnation {
+    store_id: Uuid,
     pub(super) replica: Option<ReplicaId>,
     /// True if the next write must begin a new incarnation.
     ends: bool,
@@ -28,6 +29,13 @@ pub(crate) struct Incarnation {
 const MIN_INCARNATION_DURATION: Duration = Duration::from_secs(10);
 
 impl Incarnation {
+    pub(crate) fn new(store_id: Uuid) -> Self {
+        Self {
+            store_id,
+            ..Self::default()
+        }
+    }
+
     /// Returns the replica id of this incarnation. Creates one if it has none yet, or if it has
     /// ended.
     pub(crate) fn begin(&mut self) -> ReplicaId {
@@ -37,7 +45,7 @@ impl Incarnation {
         }
         *self
             .replica
-            .get_or_insert_with(|| ReplicaId::from_bytes(*Uuid::now_v7().as_bytes()))
+            .get_or_insert_with(|| new_replica_id(self.store_id))
     }
 
     /// Makes the next write begin a new incarnation. Until then, peers still see the old replica

@@ -306,7 +306,7 @@ impl Writer {
     /// Makes the next write begin a new incarnation. A commit failed, and it is unknown whether the
     /// write-ahead log has it.
     fn end_incarnation(&mut self) {
-        self.incarnation = Incarnation::default();
+        self.incarnation = Incarnation::new(self.store_id);
         self.publication.set_replica(None);
     }
 
