@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use grapevine_model::PartitionId;
+use grapevine_model::{PartitionId, PartitionSet};
 use serde_json::{Value, json};
 
 use crate::support::{
     manual_cluster::{ManualCluster, ManualNode},
-    responses::{expect, send},
+    responses::{expect, send, token},
 };
 
 const PERIOD: Duration = Duration::from_secs(10);
@@ -44,6 +44,14 @@ async fn changes(node: &ManualNode, position: Option<&str>) -> (Vec<Value>, Stri
     let items = page["items"].as_array().expect("a list");
     let keys = items.iter().map(|item| item["key"].clone()).collect();
     (keys, page["token"].as_str().expect("a text").to_owned())
+}
+
+/// Writes to so many partitions that the session token names a moment.
+async fn token_with_a_moment(node: &ManualNode) -> String {
+    let put =
+        |key: u32| json!({ "collection": "kv", "op": "put", "key": key.to_string(), "text": "v" });
+    let batch = json!({ "writes": (0..300).map(put).collect::<Vec<_>>() });
+    token(&send(node.http.request("POST", "/v1/batch").json(&batch)).await)
 }
 
 #[tokio::test]
@@ -115,17 +123,42 @@ async fn a_client_that_follows_causes_one_checkpoint_in_each_period() {
 async fn a_session_token_with_a_moment_gets_its_checkpoint_at_once() {
     let cluster = ManualCluster::start(2).await;
     let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
-    let put =
-        |key: u32| json!({ "collection": "kv", "op": "put", "key": key.to_string(), "text": "v" });
-    let batch = json!({ "writes": (0..300).map(put).collect::<Vec<_>>() });
-    let response = send(ann.http.request("POST", "/v1/batch").json(&batch)).await;
-    let token = crate::support::responses::token(&response);
+    let token = token_with_a_moment(ann).await;
     for (status, writes) in [(503, 1), (200, 0)] {
         cluster.sync().await;
         let read = bob.http.request("GET", "/v1/kv");
         expect(send(read.header("grapevine-token", &token)).await, status).await;
         assert_eq!(round_after(&cluster, Duration::ZERO).await, writes);
     }
+}
+
+#[tokio::test]
+async fn a_session_goes_on_after_the_checkpoints_of_its_moment_are_deleted() {
+    let mut cluster = ManualCluster::start(2).await;
+    let token = token_with_a_moment(&cluster.nodes[0]).await;
+    cluster.nodes[0].checkpoint().await;
+    cluster.restart(0).await;
+    cluster.sync().await;
+    cluster.nodes[1].checkpoint().await;
+    cluster.sync().await;
+    assert!(round_after(&cluster, 31 * 24 * HOUR).await > 0);
+    cluster.sync().await;
+    let read = |node: &ManualNode| {
+        let request = node.http.request("GET", "/v1/kv/299");
+        send(request.header("grapevine-token", &token))
+    };
+    for node in &cluster.nodes {
+        assert_eq!(read(node).await.status(), 200);
+    }
+
+    // A new node knows that the checkpoints are deleted, but it lacks the data.
+    let other = ManualCluster::start(1).await;
+    let (new, old) = (&other.nodes[0], &cluster.nodes[1]);
+    new.pull_partitions(old, |id| PartitionSet::SYSTEM.contains(id))
+        .await;
+    assert_eq!(read(new).await.status(), 503);
+    new.pull(old).await;
+    assert_eq!(read(new).await.status(), 200);
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use std::{
     ops::ControlFlow,
 };
 
+use grapevine_crdt::ReplicaId;
 use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Collection, Cut, EntityId, Horizon, Moment,
     Origin, PartitionId, PartitionState, StoredWrites,
@@ -102,6 +103,21 @@ pub(super) fn covered_moment<R: Rows + ?Sized>(
 pub fn knows<R: Rows + ?Sized>(rows: &R, moment: Moment) -> Result<bool, StoreError> {
     let [from, to] = Checkpoint::keys_upto(moment);
     Ok(!stored_ids(rows, &from, &to)?.is_empty())
+}
+
+/// Returns the incarnation `origin` if it has written checkpoints, and all of them are deleted.
+pub(super) fn pruned_incarnation<R: Rows + ?Sized>(
+    rows: &R,
+    state: &State,
+    origin: Origin,
+) -> Result<Option<ReplicaId>, StoreError> {
+    let [from, to] = Checkpoint::keys_from(Moment { origin, group: 0 });
+    if !stored_ids(rows, &from, &to)?.is_empty() {
+        return Ok(None);
+    }
+    let writers = state.partition(PartitionId::checkpoints()).vector.iter();
+    let mut writers = writers.map(|(replica, _)| replica);
+    Ok(writers.find(|replica| Origin::from(*replica) == origin))
 }
 
 /// Returns true if this node holds everything that an incarnation held at a moment. Each later

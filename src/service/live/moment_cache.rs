@@ -1,124 +1,164 @@
-//! Remembers the state of the store at the moments for which this incarnation gave positions.
+//! Remembers the version vectors at the moments for which this incarnation gave positions.
 //!
-//! States share the partitions that did not change between them. So a moment costs almost nothing
-//! on a quiet node, and a copy of every version vector on a busy one. Both the moments and the
-//! copies have a limit. A client whose moment is forgotten continues from a checkpoint.
+//! Only the newest moment has a whole state. Each older one has the entries in which it differs
+//! from a later moment. So its size does not depend on the length of the vectors, which grow with
+//! each restart in the cluster. A client whose moment is forgotten continues from a checkpoint.
 //!
-//! Invariant: the newest moment is never forgotten.
+//! Invariant: the oldest moments are forgotten first, and the newest never.
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use grapevine_crdt::{ReplicaId, Seq};
+use grapevine_model::{Cut, PartitionId, PartitionSet};
 use grapevine_store::State;
 
-/// Maximum number of moments.
+/// Maximum number of moments beside the newest.
 const MAX_MOMENTS: usize = 2_048;
-/// Maximum size of the copies of partition states in all moments.
-const MAX_BYTES: usize = 12 * 1024 * 1024;
-/// The approximate size of a copy, and what each entry of its version vector and GC frontier adds.
-const COPY_BYTES: usize = 384;
-const ENTRY_BYTES: usize = 80;
-/// Copies share the entries of a longer vector.
-const MAX_COPIED_ENTRIES: usize = 64;
+/// Maximum number of entries in all differences. They take 2 MiB.
+const MAX_ENTRIES: usize = 65_536;
 
-/// States by the number of their commit.
+/// Moments by the number of their commit.
 #[derive(Debug, Default)]
 pub(super) struct MomentCache {
-    states: BTreeMap<u64, State>,
-    /// The size of the partition states that a moment does not share with the one before.
-    bytes: usize,
+    newest: Option<(u64, State)>,
+    older: BTreeMap<u64, Difference>,
+    /// The number of entries in `older`.
+    entries: usize,
+}
+
+/// The entries that turn the vectors of the later moment `base` into those of an earlier one.
+#[derive(Debug)]
+struct Difference {
+    base: u64,
+    entries: Box<[(PartitionId, ReplicaId, Seq)]>,
 }
 
 impl MomentCache {
-    pub(super) fn get(&self, group: u64) -> Option<&State> {
-        self.states.get(&group)
+    pub(super) fn contains(&self, group: u64) -> bool {
+        self.older.contains_key(&group) || self.newest().is_some_and(|(it, _)| it == group)
     }
 
     pub(super) fn newest(&self) -> Option<(u64, &State)> {
-        let (group, state) = self.states.last_key_value()?;
+        let (group, state) = self.newest.as_ref()?;
         Some((*group, state))
     }
 
-    /// Returns the state of the commit `group`. If there is none yet, that is `state`.
-    pub(super) fn get_or_insert(&mut self, group: u64, state: &State) -> State {
-        if let Some(stored) = self.get(group) {
-            return stored.clone();
-        }
-        let previous = self.states.range(..group).next_back();
-        self.bytes += copied_bytes(previous.map(|(_, previous)| previous), state);
-        self.states.insert(group, state.clone());
-        if self.states.len() > MAX_MOMENTS || self.bytes > MAX_BYTES {
-            self.thin_out();
-            // Counting takes time, so make space for more than the next moment.
-            while self.bytes > MAX_BYTES / 8 * 7 {
-                self.thin_out();
+    /// Returns the vectors of `partitions` at the commit `group`. The other vectors are empty.
+    pub(super) fn cut(&self, mut group: u64, partitions: PartitionSet) -> Option<Cut> {
+        let (newest, state) = self.newest()?;
+        let mut earlier: BTreeMap<PartitionId, BTreeMap<ReplicaId, Seq>> = BTreeMap::new();
+        while group != newest {
+            let Difference { base, entries } = self.older.get(&group)?;
+            for (id, replica, seq) in entries.iter().filter(|(id, ..)| partitions.contains(*id)) {
+                let vector = earlier.entry(*id).or_default();
+                vector.entry(*replica).or_insert(*seq);
             }
+            group = *base;
         }
-        state.clone()
+        let mut cut = Cut::default();
+        for id in partitions.iter() {
+            let entries = earlier.remove(&id).unwrap_or_default();
+            cut.set(id, state.partition(id).vector.with(entries));
+        }
+        Some(cut)
     }
 
-    /// Forgets every other moment of the older half.
-    fn thin_out(&mut self) {
-        let older = self.states.keys().copied().take(self.states.len() / 2);
-        for group in older.step_by(2).collect::<Vec<_>>() {
-            self.states.remove(&group);
+    /// Adds the commit `group`, unless it is there. Concurrent requests may add theirs in any order.
+    pub(super) fn insert(&mut self, group: u64, state: &State) {
+        if self.contains(group) {
+            return;
         }
-        let mut previous = None;
-        let copies = (self.states.values()).map(|it| copied_bytes(previous.replace(it), it));
-        self.bytes = copies.sum();
+        let mut later = (group, state.clone());
+        if let Some(mut earlier) = self.newest.take() {
+            if earlier.0 > later.0 {
+                std::mem::swap(&mut earlier, &mut later);
+            }
+            let (base, entries) = (later.0, differing_entries(&earlier.1, &later.1));
+            self.entries += entries.len();
+            self.older.insert(earlier.0, Difference { base, entries });
+        }
+        self.newest = Some(later);
+        while (self.older.len() > MAX_MOMENTS || self.entries > MAX_ENTRIES)
+            && let Some((_, oldest)) = self.older.pop_first()
+        {
+            self.entries -= oldest.entries.len();
+        }
     }
 }
 
-/// Returns the size of the partitions that `state` does not share with `previous`.
-fn copied_bytes(previous: Option<&State>, state: &State) -> usize {
-    let copies = state.partitions().filter(|(id, partition)| {
-        previous.is_none_or(|previous| !Arc::ptr_eq(previous.partition(*id), partition))
-    });
-    let entries = copies.map(|(_, copy)| copy.vector.len().min(MAX_COPIED_ENTRIES));
-    entries.map(|count| COPY_BYTES + count * ENTRY_BYTES).sum()
+/// Returns the entries of `state` that differ in `base`. A missing entry has [`Seq::ZERO`].
+fn differing_entries(state: &State, base: &State) -> Box<[(PartitionId, ReplicaId, Seq)]> {
+    let mut entries = Vec::new();
+    for (id, partition) in state.partitions() {
+        if !Arc::ptr_eq(partition, base.partition(id)) {
+            let (ours, theirs) = (&partition.vector, &base.partition(id).vector);
+            let differing = theirs.raised_above(ours).chain(ours.raised_above(theirs));
+            entries.extend(differing.map(|(replica, _)| (id, replica, ours.get(replica))));
+        }
+    }
+    entries.into()
 }
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::{ReplicaId, Seq};
-    use grapevine_model::{PARTITIONS, PartitionId, PartitionState};
+    use grapevine_model::{PARTITIONS, PartitionState};
+    use proptest::{collection::vec, prelude::*};
 
     use super::*;
 
-    /// Inserts moments that each change `changed` partitions. Returns the cache, and the number of
-    /// partition states that it keeps in memory.
-    fn fill(moments: usize, changed: usize, incarnations: u8) -> (MomentCache, usize) {
-        let mut partition = PartitionState::default();
-        for number in 0..incarnations {
-            partition.advance(ReplicaId::from_bytes([number; 16]), Seq::new(1));
-        }
+    fn set_entry(state: &mut State, id: PartitionId, replica: u8, seq: u64) {
+        let entry = (ReplicaId::from_bytes([replica; 16]), Seq::new(seq));
+        let partition = PartitionState {
+            vector: state.partition(id).vector.with([entry]),
+            ..PartitionState::default()
+        };
+        state.set(id, partition);
+    }
+
+    /// Returns the number of moments that are remembered, if each one changes `changed` partitions.
+    fn remembered(moments: u64, changed: usize, incarnations: u8) -> usize {
         let (mut cache, mut state) = (MomentCache::default(), State::default());
-        let all: Vec<_> = PartitionId::all().collect();
-        let mut ids = all.iter().copied().cycle();
-        let mut copies = Vec::new();
-        for group in (0..).take(moments) {
-            for id in ids.by_ref().take(changed) {
-                state.set(id, partition.clone());
-                copies.push(Arc::downgrade(state.partition(id)));
+        for id in PartitionId::all().take(changed) {
+            (0..incarnations).for_each(|replica| set_entry(&mut state, id, replica, 1));
+        }
+        for group in 0..moments {
+            for id in PartitionId::all().take(changed) {
+                set_entry(&mut state, id, 0, group + 2);
             }
-            cache.get_or_insert(group, &state);
-            assert_eq!(cache.newest().map(|(newest, _)| newest), Some(group));
+            cache.insert(group, &state);
         }
-        let retained = copies.iter().filter(|copy| copy.strong_count() > 0);
-        (cache, retained.count())
+        let count = (0..moments).rev().take_while(|it| cache.contains(*it));
+        let count = count.count();
+        assert_eq!(count, cache.older.len() + 1, "the latest moments stay");
+        count
     }
 
     #[test]
-    fn a_busy_node_keeps_its_latest_moments_in_limited_memory() {
-        for (changed, incarnations, max_copies) in [(PARTITIONS, 5, 16_500), (40, 60, 2_500)] {
-            let (cache, copies) = fill(1_000, changed, incarnations);
-            assert!(copies <= max_copies, "{copies} copies");
-            assert!((980..1_000).all(|group| cache.get(group).is_some()));
+    fn the_limits_do_not_depend_on_the_number_of_incarnations() {
+        for incarnations in [1, 40] {
+            let busy = remembered(300, PARTITIONS, incarnations);
+            assert_eq!(busy, MAX_ENTRIES / PARTITIONS + 1);
+            assert_eq!(remembered(3_000, 2, incarnations), MAX_MOMENTS + 1);
         }
     }
 
-    #[test]
-    fn a_quiet_node_keeps_all_moments_up_to_their_limit() {
-        assert_eq!(fill(MAX_MOMENTS, 4, 5).0.states.len(), MAX_MOMENTS);
-        assert!(fill(MAX_MOMENTS + 1, 4, 5).0.states.len() < MAX_MOMENTS);
+    proptest! {
+        #[test]
+        fn a_moment_has_the_vectors_with_which_it_was_first_added(
+            moments in vec((0..20_u64, vec((0..3_u8, 0..3_u8, 0..5_u64), 0..4)), 1..20),
+        ) {
+            let (mut cache, mut state) = (MomentCache::default(), State::default());
+            let mut model = BTreeMap::new();
+            for (group, changes) in moments {
+                for (partition, replica, seq) in changes {
+                    set_entry(&mut state, PartitionId::new(partition), replica, seq);
+                }
+                cache.insert(group, &state);
+                model.entry(group).or_insert_with(|| state.cut());
+            }
+            for group in 0..20 {
+                prop_assert_eq!(cache.cut(group, PartitionSet::ALL), model.remove(&group));
+            }
+        }
     }
 }

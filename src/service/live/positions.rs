@@ -11,6 +11,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 
+use grapevine_cluster::MemberList;
 use grapevine_crdt::ReplicaId;
 use grapevine_model::{
     Cut, EntityId, Horizon, Moment, Origin, PartitionId, PartitionSet, Position, Since,
@@ -19,7 +20,8 @@ use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError};
 
 use crate::live::{
     checkpoint_rows::{
-        covered_moment, cut_after, cut_at, holds, horizon, knows, retains_deletions,
+        covered_moment, cut_after, cut_at, holds, horizon, knows, pruned_incarnation,
+        retains_deletions,
     },
     moment_cache::MomentCache,
     reading::{ChangesRead, PositionError, read_since},
@@ -127,7 +129,10 @@ impl Positions {
         if self.store.replica() != Some(replica) || group < first {
             return None;
         }
-        let state = &moments.states.get_or_insert(group, &view.state);
+        moments.states.insert(group, &view.state);
+        // The position stays the same until user data changes.
+        let newest = moments.states.newest().filter(|(it, _)| *it == group);
+        let state = newest.map_or(&view.state, |(_, state)| state);
         let own_writes = match view.losses {
             Some(losses) => LOSS_COUNT_FLAG | losses,
             None => writes_of(state, replica),
@@ -210,8 +215,8 @@ impl Positions {
     pub(crate) fn cut(&self, view: &CutView, moment: Moment) -> Result<Cut, PositionError> {
         let (snapshot, state) = (&*view.snapshot, &view.state);
         let horizon = self.horizon(snapshot)?;
-        let cut = match self.remembered(moment) {
-            Some(then) => Some(then.cut()).filter(|cut| retains_deletions(state, &horizon, cut)),
+        let cut = match self.remembered(moment, PartitionSet::ALL) {
+            Some(then) => Some(then).filter(|cut| retains_deletions(state, &horizon, cut)),
             None => cut_at(snapshot, state, moment, &horizon)?,
         };
         cut.ok_or(PositionError::Gone)
@@ -224,12 +229,42 @@ impl Positions {
         snapshot: &Snapshot,
         moment: Moment,
     ) -> Result<bool, StoreError> {
-        Ok(self.is_ours(moment) || holds(snapshot, snapshot.state(), moment)?)
+        self.covers(snapshot, snapshot.state(), moment)
     }
 
     /// Returns true if `view` has all writes of a moment. Blocks while it reads.
     pub(crate) fn holds(&self, view: &CutView, moment: Moment) -> Result<bool, StoreError> {
-        Ok(self.is_ours(moment) || holds(&*view.snapshot, &view.state, moment)?)
+        self.covers(&view.snapshot, &view.state, moment)
+    }
+
+    fn covers(
+        &self,
+        snapshot: &Snapshot,
+        state: &State,
+        moment: Moment,
+    ) -> Result<bool, StoreError> {
+        if self.is_ours(moment) || holds(snapshot, state, moment)? {
+            return Ok(true);
+        }
+        let cut = self.cut_of_expired(snapshot, moment)?;
+        Ok(cut.is_some_and(|cut| state.cut().includes(&cut)))
+    }
+
+    /// Returns the horizon if `moment` is older than the retention, so that no checkpoint will
+    /// describe it again. Its session then waits for the writes that all members had at that age.
+    fn cut_of_expired(
+        &self,
+        snapshot: &Snapshot,
+        moment: Moment,
+    ) -> Result<Option<Cut>, StoreError> {
+        let Some(replica) = pruned_incarnation(snapshot, snapshot.state(), moment.origin)? else {
+            return Ok(None);
+        };
+        let members = MemberList::new(self.store.clone()).read()?.incarnations();
+        if members.contains(&replica) {
+            return Ok(None);
+        }
+        Ok(Some(self.horizon(snapshot)?.cut.clone()))
     }
 
     /// Returns writes to `partitions` that include those of a moment. `None` if this node cannot
@@ -241,20 +276,21 @@ impl Positions {
         partitions: PartitionSet,
     ) -> Result<Option<Needs>, StoreError> {
         let partitions = partitions.intersection(PartitionSet::USER);
-        if self.is_ours(moment) {
-            let then = self.remembered(moment);
-            let state = then.as_ref().unwrap_or(&view.state);
-            return Ok(Some(Needs::from_vectors(partitions, |id| {
-                &state.partition(id).vector
-            })));
-        }
-        let cut = cut_after(&*view.snapshot, &view.state, moment)?;
+        let cut = if self.is_ours(moment) {
+            let then = self.remembered(moment, partitions);
+            Some(then.unwrap_or_else(|| view.state.cut()))
+        } else {
+            match cut_after(&*view.snapshot, &view.state, moment)? {
+                None => self.cut_of_expired(&view.snapshot, moment)?,
+                cut => cut,
+            }
+        };
         Ok(cut.map(|cut| Needs::from_vectors(partitions, |id| cut.vector(id))))
     }
 
     /// Returns true if the cut of a moment is in memory.
     pub(crate) fn remembers(&self, moment: Moment) -> bool {
-        self.remembered(moment).is_some()
+        self.is_ours(moment) && self.moments().states.contains(moment.group)
     }
 
     /// Returns what every valid position covers. Deletions beyond it are still remembered.
@@ -286,14 +322,13 @@ impl Positions {
         read_since(&*view.snapshot, here, begins, budget, includes, &cut)
     }
 
-    fn remembered(&self, moment: Moment) -> Option<State> {
-        let is_ours = self.is_ours(moment);
+    fn remembered(&self, moment: Moment, partitions: PartitionSet) -> Option<Cut> {
         let moments = self.moments();
-        moments
-            .states
-            .get(moment.group)
-            .filter(|_| is_ours)
-            .cloned()
+        let (ours, _) = moments.incarnation?;
+        if Origin::from(ours) != moment.origin {
+            return None;
+        }
+        moments.states.cut(moment.group, partitions)
     }
 
     fn is_ours(&self, moment: Moment) -> bool {
