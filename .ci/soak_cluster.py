@@ -169,9 +169,12 @@ class Node:
         times = (process / "stat").read_text().rpartition(")")[2].split()[11:13]
         # The file `reserve` has a constant size, and would make growth look small.
         files = [file for file in self.data.iterdir() if file.suffix in (".redb", ".log")]
+        # redb doubles the length of its file, and leaves the new part as a hole. So the length says
+        # little: it hides growth for a long time, and then jumps.
+        disk_bytes = 512 * sum(file.stat().st_blocks for file in files)
         return {
             "memory_mib": pages * os.sysconf("SC_PAGE_SIZE") / 2**20,
-            "disk_mib": sum(file.stat().st_size for file in files) / 2**20,
+            "disk_mib": disk_bytes / 2**20,
             "open_files": len(os.listdir(process / "fd")),
             "cpu_s": sum(map(int, times)) / os.sysconf("SC_CLK_TCK"),
         }

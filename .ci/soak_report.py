@@ -14,7 +14,7 @@ def peak(values):
 # so those limits are wide.
 MEASURES = {
     "memory_mib": ("Resident memory, MiB", median, 0.05, 1),
-    "disk_mib": ("Files without the reserve, MiB", peak, 0.10, 1),
+    "disk_mib": ("Disk space without the reserve, MiB", peak, 0.10, 1),
     "tombstones": ("Deletions that wait for garbage collection", median, 0.20, 0),
     "open_files": ("Open files", median, 0, 3),
     "latency_ms": ("Request latency, ms", median, 1.0, 1),
