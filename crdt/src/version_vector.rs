@@ -6,13 +6,17 @@
 //!
 //! Most entries belong to past incarnations and never change again. So a vector has two levels: a
 //! *settled* block, sorted and shared by all clones, and the *recent* entries on top of it. The
-//! cost of cloning a vector or raising an entry depends on the number of recent entries only, not
+//! cost of raising an entry depends on the number of recent entries only, not
 //! on the number of incarnations. The level of an entry makes no difference to comparing,
 //! iterating, encoding or printing.
+//!
+//! A node keeps many equal vectors for each partition: in snapshots, cuts and reports. So clones
+//! share the recent entries too, until one of them changes.
 
 use core::fmt;
 use std::{
-    collections::{BTreeMap, btree_map},
+    cmp::Reverse,
+    collections::BTreeMap,
     hash::{Hash, Hasher},
     iter::Peekable,
     slice,
@@ -34,6 +38,8 @@ const MAX_RECENT: usize = 64;
 /// claims.
 const MAX_RESERVED: usize = 4_096;
 
+type Entry = (ReplicaId, Seq);
+
 /// For each replica, the highest `seq` below which nothing is missing. No entry is [`Seq::ZERO`].
 ///
 /// ```
@@ -50,10 +56,10 @@ const MAX_RESERVED: usize = 4_096;
 #[derive(Clone, Default)]
 pub struct VersionVector {
     /// Sorted by replica, without duplicates and without [`Seq::ZERO`].
-    settled: Arc<[(ReplicaId, Seq)]>,
-    /// Each entry is above the settled entry of its replica. So equal vectors with the same settled
-    /// block have equal recent entries. There are at most [`MAX_RECENT`].
-    recent: BTreeMap<ReplicaId, Seq>,
+    settled: Arc<[Entry]>,
+    /// Sorted too. Each entry is above the settled entry of its replica. So equal vectors with the
+    /// same settled block have equal recent entries. There are at most [`MAX_RECENT`].
+    recent: Arc<[Entry]>,
     /// The number of replicas in both levels.
     len: usize,
 }
@@ -63,8 +69,8 @@ impl VersionVector {
     /// an unknown replica.
     #[must_use]
     pub fn get(&self, replica: ReplicaId) -> Seq {
-        match self.recent.get(&replica) {
-            Some(seq) => *seq,
+        match find(&self.recent, replica) {
+            Some(index) => self.recent[index].1,
             None => self.get_settled(replica),
         }
     }
@@ -77,13 +83,12 @@ impl VersionVector {
 
     /// Raises the entry of `replica` to `seq`. A lower `seq` changes nothing.
     pub fn advance(&mut self, replica: ReplicaId, seq: Seq) {
-        let before = self.get(replica);
-        if seq > before {
-            self.len += usize::from(before == Seq::ZERO);
-            self.recent.insert(replica, seq);
-            if self.recent.len() > MAX_RECENT {
-                self.settle();
+        match find(&self.recent, replica) {
+            Some(index) if seq > self.recent[index].1 => {
+                Arc::make_mut(&mut self.recent)[index].1 = seq;
             }
+            Some(_) => {}
+            None => self.extend([(replica, seq)]),
         }
     }
 
@@ -95,6 +100,7 @@ impl VersionVector {
         }
         let above: Vec<_> = other.raised_above(self).collect();
         self.extend(above);
+        self.share_recent(other);
     }
 
     /// Returns the greatest vector that both include: the lower `seq` for each replica.
@@ -104,10 +110,10 @@ impl VersionVector {
         if !self.shares_settled(other) {
             return self.iter().map(lower).collect();
         }
-        let mut meet = self.clone();
-        meet.recent.clear();
-        meet.len = meet.settled.len();
-        meet.extend(self.entries_recent().map(lower));
+        let mut meet = self.settled();
+        meet.extend(self.recent.iter().copied().map(lower));
+        meet.share_recent(self);
+        meet.share_recent(other);
         meet
     }
 
@@ -159,7 +165,7 @@ impl VersionVector {
     fn entries(&self) -> Entries<'_> {
         Entries {
             settled: self.settled.iter().peekable(),
-            recent: self.recent.range(..).peekable(),
+            recent: self.recent.iter().peekable(),
         }
     }
 
@@ -175,7 +181,7 @@ impl VersionVector {
         Ok(Self {
             len: entries.len(),
             settled: entries.into(),
-            recent: BTreeMap::new(),
+            recent: Arc::default(),
         })
     }
 
@@ -185,7 +191,7 @@ impl VersionVector {
     pub fn settled(&self) -> Self {
         Self {
             settled: self.settled.clone(),
-            recent: BTreeMap::new(),
+            recent: Arc::default(),
             len: self.settled.len(),
         }
     }
@@ -202,55 +208,69 @@ impl VersionVector {
     /// This is meant for vectors that are kept side by side and hardly differ.
     pub fn share_settled(&mut self, other: &Self) {
         let base = other.settled();
-        if self.shares_settled(&base) || !self.includes(&base) {
-            return;
+        if !self.shares_settled(&base) && self.includes(&base) {
+            let recent: Arc<[_]> = self.raised_above(&base).take(MAX_RECENT + 1).collect();
+            if recent.len() <= MAX_RECENT {
+                self.settled = base.settled;
+                self.recent = recent;
+            }
         }
-        let recent: BTreeMap<_, _> = self.raised_above(&base).take(MAX_RECENT + 1).collect();
-        if recent.len() <= MAX_RECENT {
-            self.settled = base.settled;
-            self.recent = recent;
+        self.share_recent(other);
+    }
+
+    fn share_recent(&mut self, other: &Self) {
+        if self.recent == other.recent {
+            self.recent = Arc::clone(&other.recent);
         }
+    }
+
+    /// Replaces the recent entries, and counts the replicas again.
+    fn set_recent(&mut self, recent: Arc<[Entry]>) {
+        let is_new = |(replica, _): &&Entry| find(&self.settled, *replica).is_none();
+        self.len = self.settled.len() + recent.iter().filter(is_new).count();
+        self.recent = recent;
     }
 
     /// Moves all entries to one settled block.
     pub fn settle(&mut self) {
         self.settled = self.iter().collect();
-        self.recent.clear();
+        self.recent = Arc::default();
     }
 
     /// Returns a copy in which these entries replace those of their replicas: raised, lowered, or
     /// deleted by [`Seq::ZERO`]. The settled block stays shared if no entry falls below it.
     #[must_use]
     pub fn with(&self, entries: impl IntoIterator<Item = (ReplicaId, Seq)>) -> Self {
-        let mut changed = self.clone();
+        let mut recent: BTreeMap<_, _> = self.recent.iter().copied().collect();
         let mut lowered = BTreeMap::new();
         for (replica, seq) in entries {
-            let settled = changed.get_settled(replica);
+            let settled = self.get_settled(replica);
             if seq > settled {
-                changed.recent.insert(replica, seq);
+                recent.insert(replica, seq);
                 continue;
             }
-            changed.recent.remove(&replica);
+            recent.remove(&replica);
             if seq < settled {
                 lowered.insert(replica, seq);
             }
         }
+        let mut changed = self.settled();
+        changed.set_recent(recent.into_iter().collect());
+        changed.share_recent(self);
         if !lowered.is_empty() || changed.recent.len() > MAX_RECENT {
             let entries = changed.iter().filter_map(|(replica, seq)| {
                 let seq = *lowered.get(&replica).unwrap_or(&seq);
                 (seq > Seq::ZERO).then_some((replica, seq))
             });
             changed.settled = entries.collect();
-            changed.recent.clear();
+            changed.set_recent(Arc::default());
         }
-        let fresh = |replica: &&ReplicaId| changed.get_settled(**replica) == Seq::ZERO;
-        changed.len = changed.settled.len() + changed.recent.keys().filter(fresh).count();
         changed
     }
 
     /// Returns the replicas whose entries are not settled, sorted; at most 64.
     pub fn recent(&self) -> impl Iterator<Item = ReplicaId> + '_ {
-        self.recent.keys().copied()
+        self.recent.iter().map(|(replica, _)| *replica)
     }
 
     /// Returns the entries of the replicas from `from` to `upto`, both included, sorted by replica.
@@ -259,37 +279,31 @@ impl VersionVector {
         from: ReplicaId,
         upto: ReplicaId,
     ) -> impl Iterator<Item = (ReplicaId, Seq)> + '_ {
-        let start = self.settled.partition_point(|(replica, _)| *replica < from);
-        let end = self
-            .settled
-            .partition_point(|(replica, _)| *replica <= upto);
-        let settled = self.settled.get(start..end).unwrap_or_default();
-        let recent = if from <= upto {
-            self.recent.range(from..=upto)
-        } else {
-            btree_map::Range::default()
-        };
         Entries {
-            settled: settled.iter().peekable(),
-            recent: recent.peekable(),
+            settled: between(&self.settled, from, upto).iter().peekable(),
+            recent: between(&self.recent, from, upto).iter().peekable(),
         }
     }
 
-    fn entries_recent(&self) -> impl Iterator<Item = (ReplicaId, Seq)> + '_ {
-        self.recent.iter().map(|(replica, seq)| (*replica, *seq))
-    }
-
     fn get_settled(&self, replica: ReplicaId) -> Seq {
-        self.settled
-            .binary_search_by_key(&replica, |(settled, _)| *settled)
-            .map_or(Seq::ZERO, |index| self.settled[index].1)
+        find(&self.settled, replica).map_or(Seq::ZERO, |index| self.settled[index].1)
     }
+}
+
+fn find(level: &[Entry], replica: ReplicaId) -> Option<usize> {
+    level.binary_search_by(|(it, _)| it.cmp(&replica)).ok()
+}
+
+fn between(level: &[Entry], from: ReplicaId, upto: ReplicaId) -> &[Entry] {
+    let start = level.partition_point(|(replica, _)| *replica < from);
+    let end = level.partition_point(|(replica, _)| *replica <= upto);
+    level.get(start..end).unwrap_or_default()
 }
 
 /// Iterates over the entries of a vector, sorted by replica.
 struct Entries<'a> {
-    settled: Peekable<slice::Iter<'a, (ReplicaId, Seq)>>,
-    recent: Peekable<btree_map::Range<'a, ReplicaId, Seq>>,
+    settled: Peekable<slice::Iter<'a, Entry>>,
+    recent: Peekable<slice::Iter<'a, Entry>>,
 }
 
 impl Iterator for Entries<'_> {
@@ -297,7 +311,7 @@ impl Iterator for Entries<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let settled = self.settled.peek().map(|(replica, _)| *replica);
-        let recent = self.recent.peek().map(|(replica, _)| **replica);
+        let recent = self.recent.peek().map(|(replica, _)| *replica);
         match (settled, recent) {
             (Some(settled), Some(recent)) if recent <= settled => {
                 if recent == settled {
@@ -307,20 +321,22 @@ impl Iterator for Entries<'_> {
             (Some(_), _) => return self.settled.next().copied(),
             (None, _) => {}
         }
-        self.recent.next().map(|(replica, seq)| (*replica, *seq))
+        self.recent.next().copied()
     }
 }
 
 impl Extend<(ReplicaId, Seq)> for VersionVector {
     /// Raises each entry, as [`Self::advance`] does, but settles at most once.
     fn extend<I: IntoIterator<Item = (ReplicaId, Seq)>>(&mut self, entries: I) {
-        for (replica, seq) in entries {
-            let before = self.get(replica);
-            if seq > before {
-                self.len += usize::from(before == Seq::ZERO);
-                self.recent.insert(replica, seq);
-            }
+        let is_higher = |(replica, seq): &Entry| *seq > self.get(*replica);
+        let mut recent: Vec<_> = entries.into_iter().filter(is_higher).collect();
+        if recent.is_empty() {
+            return;
         }
+        recent.extend_from_slice(&self.recent);
+        recent.sort_by_key(|(replica, seq)| (*replica, Reverse(*seq)));
+        recent.dedup_by_key(|(replica, _)| *replica);
+        self.set_recent(recent.into());
         if self.recent.len() > MAX_RECENT {
             self.settle();
         }
@@ -345,7 +361,7 @@ impl TryFrom<BTreeMap<ReplicaId, Seq>> for VersionVector {
         let mut vector = Self {
             settled: Arc::default(),
             len: entries.len(),
-            recent: entries,
+            recent: entries.into_iter().collect(),
         };
         if vector.len > MAX_RECENT {
             vector.settle();
@@ -399,7 +415,7 @@ impl<'de> Visitor<'de> for EntriesVisitor {
         Ok(VersionVector {
             len: entries.len(),
             settled: entries.into(),
-            recent: BTreeMap::new(),
+            recent: Arc::default(),
         })
     }
 }
