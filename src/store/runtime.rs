@@ -3,12 +3,16 @@
 //! Most reads find their pages in memory, so they run on the workers of the runtime. A worker that
 //! must wait for the disk first hands its other tasks to another thread.
 
-use std::cell::Cell;
+use std::{cell::Cell, time::Duration};
 
 use tokio::{
     runtime::{Builder, Handle, RuntimeFlavor},
     task::block_in_place,
 };
+
+/// An idle blocking thread ends after this time. Idle threads get tasks in turn. So with tokio's
+/// 10 s, a light load would keep hundreds alive after a burst, each with a heap of its own.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(500);
 
 thread_local! {
     /// True on the threads of [`runtime_builder`]. Elsewhere, `block_in_place` may panic.
@@ -21,7 +25,7 @@ thread_local! {
 #[must_use]
 pub fn runtime_builder() -> Builder {
     let mut builder = Builder::new_multi_thread();
-    builder.enable_all();
+    builder.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE);
     builder.on_thread_start(|| CAN_HAND_OVER.set(true));
     builder
 }
@@ -39,7 +43,10 @@ pub(crate) fn blocking<T>(read: impl FnOnce() -> T) -> T {
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::mpsc, time::Duration};
+    use std::{
+        sync::{Arc, Barrier, mpsc},
+        time::Instant,
+    };
 
     use super::*;
 
@@ -54,6 +61,27 @@ mod tests {
         });
         let received = runtime.block_on(waiting).expect("the task does not panic");
         assert_eq!(received, Ok(()));
+    }
+
+    #[test]
+    fn the_threads_of_a_burst_end_under_a_light_load() {
+        const THREADS: usize = 64;
+        let (stop, stopped) = mpsc::channel();
+        let mut builder = runtime_builder();
+        builder.on_thread_stop(move || _ = stop.send(()));
+        let runtime = builder.build().expect("a runtime starts");
+        let barrier = Arc::new(Barrier::new(THREADS));
+        for barrier in vec![barrier; THREADS] {
+            runtime.spawn_blocking(move || barrier.wait());
+        }
+        let (deadline, mut count) = (Instant::now() + Duration::from_secs(30), 0);
+        while count < THREADS / 2 {
+            assert!(Instant::now() < deadline, "only {count} threads have ended");
+            match stopped.recv_timeout(Duration::from_millis(50)) {
+                Ok(()) => count += 1,
+                Err(_) => drop(runtime.spawn_blocking(|| ())),
+            }
+        }
     }
 
     #[tokio::test]
