@@ -6,9 +6,9 @@
 //!
 //! Most entries belong to past incarnations and never change again. So a vector has two levels: a
 //! *settled* block, sorted and shared by all clones, and the *recent* entries on top of it. The
-//! cost of raising an entry depends on the number of recent entries only, not
-//! on the number of incarnations. The level of an entry makes no difference to comparing,
-//! iterating, encoding or printing.
+//! cost of raising an entry depends on the number of recent entries only, not on the number of
+//! incarnations. The level of an entry makes no difference to comparing, iterating, encoding or
+//! printing.
 //!
 //! A node keeps many equal vectors for each partition: in snapshots, cuts and reports. So clones
 //! share the recent entries too, until one of them changes.
@@ -83,12 +83,20 @@ impl VersionVector {
 
     /// Raises the entry of `replica` to `seq`. A lower `seq` changes nothing.
     pub fn advance(&mut self, replica: ReplicaId, seq: Seq) {
-        match find(&self.recent, replica) {
-            Some(index) if seq > self.recent[index].1 => {
-                Arc::make_mut(&mut self.recent)[index].1 = seq;
+        let before = self.get(replica);
+        if seq <= before {
+            return;
+        }
+        self.len += usize::from(before == Seq::ZERO);
+        match self.recent.binary_search_by_key(&replica, |(it, _)| *it) {
+            Ok(index) => Arc::make_mut(&mut self.recent)[index].1 = seq,
+            Err(index) => {
+                let (lower, higher) = self.recent.split_at(index);
+                self.recent = [lower, &[(replica, seq)], higher].concat().into();
             }
-            Some(_) => {}
-            None => self.extend([(replica, seq)]),
+        }
+        if self.recent.len() > MAX_RECENT {
+            self.settle();
         }
     }
 
