@@ -169,24 +169,44 @@ impl Participant {
     /// Adds the groups that another node knows.
     pub(super) async fn learn(self: &Arc<Self>, groups: &Groups) {
         let before = self.record();
-        self.note_conflict(&before.state.groups, groups);
+        let conflict = self.find_conflict(&before.state.groups, groups);
         let mut after = before.state.clone();
         after.learn(groups);
         if after == before.state {
+            self.raise_alarm(conflict);
             return;
         }
-        let groups = groups.clone();
-        let learned = self.update(move |record| record.state.learn(&groups));
-        if let Err(error) = learned.await {
-            tracing::warn!(%error, "cannot store the voters for leases");
+        let (participant, groups) = (self.clone(), groups.clone());
+        // The leases pause when the groups are stored, so the alarm follows that, even if the
+        // caller has gone by then.
+        let _panicked = tokio::spawn(async move {
+            let learned = participant.update(move |record| record.state.learn(&groups));
+            if let Err(error) = learned.await {
+                tracing::warn!(%error, "cannot store the voters for leases");
+            }
+            participant.raise_alarm(conflict);
+        })
+        .await;
+    }
+
+    fn raise_alarm(&self, conflict: Option<[String; 2]>) {
+        let Some([continues, stops]) = conflict else {
+            return;
+        };
+        let previous = lock(&self.last_conflict).replace(Instant::now());
+        if previous.is_none_or(|previous| previous.elapsed() > Duration::from_secs(60)) {
+            tracing::error!(
+                continues,
+                stops,
+                "two groups of voters have met; a lease may have had two holders"
+            );
         }
     }
 
-    /// Raises the alarm if two nodes follow groups that may both have given out leases.
-    fn note_conflict(&self, ours: &Groups, theirs: &Groups) {
-        let (Some(ours), Some(theirs)) = (ours.current(), theirs.current()) else {
-            return;
-        };
+    /// Returns the voters of the winner and of the loser, if two nodes follow groups that may both
+    /// have given out leases.
+    fn find_conflict(&self, ours: &Groups, theirs: &Groups) -> Option<[String; 2]> {
+        let (ours, theirs) = (ours.current()?, theirs.current()?);
         let (winner, loser) = if ours.id < theirs.id {
             (theirs, ours)
         } else {
@@ -194,17 +214,7 @@ impl Participant {
         };
         let has_leader = || self.voter().is_some_and(|voter| voter.leader().is_some());
         let is_expected = winner.replaces.contains(&loser.id) && !(loser == ours && has_leader());
-        if winner.id == loser.id || is_expected {
-            return;
-        }
-        let previous = lock(&self.last_conflict).replace(Instant::now());
-        if previous.is_none_or(|previous| previous.elapsed() > Duration::from_secs(60)) {
-            tracing::error!(
-                continues = winner.names(),
-                stops = loser.names(),
-                "two groups of voters have met; a lease may have had two holders"
-            );
-        }
+        (winner.id != loser.id && !is_expected).then(|| [winner.names(), loser.names()])
     }
 
     /// Gives up the vote of a voter whose log went back.
