@@ -63,7 +63,7 @@ impl MomentCache {
         Some(cut)
     }
 
-    /// Adds the commit `group`, unless it is there. Concurrent requests may add theirs in any order.
+    /// Adds the commit `group`, unless it is there. Commits may come in any order.
     pub(super) fn insert(&mut self, group: u64, state: &State) {
         if self.contains(group) {
             return;

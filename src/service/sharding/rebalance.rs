@@ -19,7 +19,7 @@ use crate::{Caller, Service, ServiceError, long_read};
 
 /// The longest wait until a stored layout is on all members, or in the shard map of this node.
 const LAYOUT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest wait for a link between members that have just found each other.
+/// A failed survey is repeated for this long: members that have just met may still lack a link.
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two surveys during these waits.
 const SURVEY_PERIOD: Duration = Duration::from_millis(100);
