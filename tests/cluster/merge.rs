@@ -14,6 +14,7 @@ use grapevine_store::Edit;
 
 use crate::support::{
     nodes::{Site, all_equal, close, get, put, put_many, root, sees_alive, start},
+    ports::unused_address,
     wait::{DEADLINE, eventually},
 };
 
@@ -123,9 +124,7 @@ async fn two_clusters_with_different_data_become_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_starts_alone_and_joins_when_its_seed_appears() {
     let site = Site::new();
-    let ann = site.start("ann", &[]).await;
-    let seed = ann.peer_addr();
-    ann.shutdown().await;
+    let seed = unused_address();
     let mut config = site.config("bob", &[]);
     config.seeds = vec![seed.to_string()];
     let bob = start(config).await;

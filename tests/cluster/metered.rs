@@ -12,6 +12,7 @@ use grapevine_node::Node;
 
 use crate::support::{
     nodes::{Site, all_equal, close, get, put, start},
+    ports::unused_address,
     wait::eventually,
 };
 
@@ -93,11 +94,9 @@ async fn a_metered_node_keeps_one_connection_and_fails_over_to_a_member_that_is_
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_dials_a_member_that_became_metered_or_gossips_to_it() {
     let site = Site::new();
-    // No other test uses this IP address, so none can take the port while the node restarts.
     let mut config = site.config("ship", &[]);
-    config.peer = SocketAddr::from(([127, 0, 0, 71], 0));
+    config.peer = unused_address();
     let ship = start(talkative(config.clone())).await;
-    config.peer = ship.peer_addr();
     // Ann has the ship as her seed, and Bob knows it from gossip.
     let ann = start(talkative(site.config("ann", &[&ship]))).await;
     let bob = start(talkative(site.config("bob", &[&ann]))).await;

@@ -25,6 +25,7 @@ use tokio::{
 
 use crate::support::{
     nodes::{Site, all_equal, close, cluster_of, get, put, sees_alive, start},
+    ports::unused_address,
     raw_peer::admitted,
     wait::{DEADLINE, eventually},
 };
@@ -116,7 +117,9 @@ async fn three_nodes_with_a_secret_become_one_cluster() {
     let site = Site::new();
     let ann = start(sealed(&site, "ann", &[])).await;
     let bob = start(sealed(&site, "bob", &[&ann])).await;
-    let cat = start(sealed(&site, "cat", &[&ann])).await;
+    let mut config = sealed(&site, "cat", &[&ann]);
+    config.peer = unused_address();
+    let cat = start(config.clone()).await;
     for node in [&ann, &bob, &cat] {
         sees_alive(node, &["ann", "bob", "cat"]).await;
         put(node.store(), "key", b"value").await;
@@ -132,10 +135,8 @@ async fn three_nodes_with_a_secret_become_one_cluster() {
         assert_eq!(node.cluster().refused(), []);
     }
     // A restarted node has new keys, and its gossip is accepted again.
-    let (address, before) = (cat.peer_addr(), cat.store().replica());
+    let before = cat.store().replica();
     cat.shutdown().await;
-    let mut config = sealed(&site, "cat", &[&ann]);
-    config.peer = address;
     let cat = start(config).await;
     assert_ne!(before, cat.store().replica());
     eventually("gossip of the new incarnation", async || {

@@ -127,8 +127,8 @@ fn secrets() -> Secrets {
 async fn sealed() -> (Vec<u8>, Vec<u8>) {
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let free = SocketAddr::from(([127, 0, 0, 1], 0));
-    let tcp = TcpListener::bind(free).await.expect("there is a free port");
-    let address = tcp.local_addr().expect("the socket is bound");
+    let address = crate::support::ports::unused_address();
+    let tcp = TcpListener::bind(address).await.expect("the port is free");
     let udp = UdpSocket::bind(address)
         .await
         .expect("the port is free for UDP");

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::support::{
     client::{NodeClient, RequestError},
     cluster::{all_agree, all_see_all, clients, joined},
+    ports::unused_address,
     process::{NodeProcess, Start},
     program::{grapevine, run},
     wait::until,
@@ -78,7 +79,7 @@ async fn a_lost_node_can_be_removed_by_its_name_although_another_node_has_the_na
     let (ann_runs, ann, gone) = left_behind(directory.path()).await;
     fs::remove_dir_all(&gone.data).expect("the directory can be removed");
     let elsewhere = NodeProcess::start(Start {
-        peer: "127.0.0.1:0".to_owned(),
+        peer: unused_address().to_string(),
         ..gone
     });
     let bob = NodeClient::new(elsewhere.url());

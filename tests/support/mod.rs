@@ -1,8 +1,8 @@
 //! What the tests share: the `grapevine` program, nodes in this process and as real processes, HTTP
 //! clients, and waiting.
 //!
-//! No test sleeps and hopes: every wait is for a condition, with a deadline. No port is fixed: a
-//! node takes free ports, reports them, and gets the same ones after a restart. Every test has its
+//! No test sleeps and hopes: every wait is for a condition, with a deadline. No port is fixed: the
+//! system chooses it, or [`ports`] does for a node that keeps it after a restart. Every test has its
 //! own cluster name, so that a reused port never connects the nodes of two tests.
 
 #![allow(dead_code, reason = "each test binary uses its own part of this")]
@@ -14,6 +14,7 @@ pub(crate) mod islands;
 pub(crate) mod manual_cluster;
 pub(crate) mod nodes;
 pub(crate) mod peers;
+pub(crate) mod ports;
 pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod proxy;

@@ -3,7 +3,7 @@
 
 use std::{
     convert::Infallible,
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
@@ -20,7 +20,7 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-use super::wait::eventually;
+use super::{ports::unused_address, wait::eventually};
 
 /// The configuration of a node on free ports with its data in `parent/name`, joined through
 /// `seeds`.
@@ -64,11 +64,7 @@ pub(crate) fn url(node: &Node) -> String {
 
 /// Returns a URL at which no server listens.
 pub(crate) fn nobody() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
-    format!(
-        "http://{}",
-        listener.local_addr().expect("the socket is bound")
-    )
+    format!("http://{}", unused_address())
 }
 
 /// A server that accepts requests and never answers. It closes the connection, or leaves it open if

@@ -15,6 +15,7 @@ use std::{
 use serde::Deserialize;
 
 use super::{
+    ports::unused_address,
     program::{grapevine, grapevine_behind, signal},
     wait::{DEADLINE, POLL_INTERVAL},
 };
@@ -43,8 +44,8 @@ impl Start {
             name: name.to_owned(),
             cluster: cluster.to_string_lossy().into_owned(),
             data: parent.join(name),
-            http: "127.0.0.1:0".to_owned(),
-            peer: "127.0.0.1:0".to_owned(),
+            http: unused_address().to_string(),
+            peer: unused_address().to_string(),
             seeds: seeds.to_vec(),
             more: Vec::new(),
             prelude: None,
@@ -54,8 +55,8 @@ impl Start {
     /// The same node on other ports and without seeds.
     pub(crate) fn alone(self) -> Self {
         Self {
-            http: "127.0.0.1:0".to_owned(),
-            peer: "127.0.0.1:0".to_owned(),
+            http: unused_address().to_string(),
+            peer: unused_address().to_string(),
             seeds: Vec::new(),
             ..self
         }

@@ -59,10 +59,24 @@ export class Cluster {
   }
 }
 
+/** Test files that run at the same time begin far apart. */
+let portIndex = process.pid * 1009;
+
+/** Returns an address below the ephemeral range, so the system gives it to no one while a node is down. */
+async function unusedAddress() {
+  for (;;) {
+    const port = 11_000 + (portIndex++ % 21_000);
+    const socket = connect(port, "127.0.0.1");
+    const isUsed = await once(socket, "connect").catch(() => false);
+    socket.destroy();
+    if (!isUsed) return `127.0.0.1:${port}`;
+  }
+}
+
 /** A node as a process. */
 class Node {
-  http = "127.0.0.1:0";
-  peer = "127.0.0.1:0";
+  http = "";
+  peer = "";
   /** @type {import("node:child_process").ChildProcess | undefined} */
   #process;
 
@@ -78,6 +92,8 @@ class Node {
 
   /** Starts the node, the second time at the same addresses. */
   async start() {
+    this.http ||= await unusedAddress();
+    this.peer ||= await unusedAddress();
     const addresses = ["--http", this.http, "--peer", this.peer];
     const started = spawn(program, ["serve", "--name", this.name, ...addresses, ...this.settings], {
       stdio: ["ignore", "pipe", process.env.SHOW_LOGS ? "inherit" : "ignore"],
@@ -87,8 +103,7 @@ class Node {
       throw new Error(`${program} serve ended with ${code}`);
     });
     failed.catch(() => {});
-    const [line] = await Promise.race([once(createInterface(started.stdout), "line"), failed]);
-    ({ http: this.http, peer: this.peer } = JSON.parse(line));
+    await Promise.race([once(createInterface(started.stdout), "line"), failed]);
     // A node that a failed test left behind must not keep the tests from ending.
     started.unref();
     /** @type {import("node:net").Socket} */ (started.stdout).unref();

@@ -3,12 +3,14 @@
 
 use std::{
     fs,
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::Path,
     process::{Child, Command, Stdio},
 };
 
-use crate::support::{client::NodeClient, process::NodeProcess, wait::until};
+use crate::support::{
+    client::NodeClient, ports::unused_address, process::NodeProcess, wait::until,
+};
 
 const SHIPPED: &str = include_str!("../../../deploy/nginx/grapevine.conf");
 /// The host names of the nodes in `deploy/nginx`.
@@ -28,7 +30,7 @@ impl Nginx {
         nodes: &[NodeProcess],
         page: SocketAddr,
     ) -> Self {
-        let port = free_port();
+        let port = unused_address().port();
         let nodes = nodes
             .iter()
             .map(|node| node.url().replace("http://", " server "));
@@ -45,7 +47,7 @@ impl Nginx {
     /// Starts nginx with the settings in `deploy/nginx` in front of `nodes`, with its files in
     /// `directory`.
     pub(crate) async fn start(directory: &Path, nodes: &[NodeProcess]) -> Self {
-        let port = free_port();
+        let port = unused_address().port();
         let mut server = SHIPPED.replace("listen 8080;", &format!("listen 127.0.0.1:{port};"));
         assert_eq!(nodes.len(), NAMES.len());
         for (name, node) in NAMES.iter().zip(nodes) {
@@ -112,10 +114,4 @@ fn around(directory: &Path) -> String {
         pid = directory.join("nginx.pid").display(),
         server = directory.join("grapevine.conf").display(),
     )
-}
-
-/// Returns a port that was free a moment ago. nginx cannot report a port that the system chose.
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("the socket is bound").port()
 }
