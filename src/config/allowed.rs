@@ -196,27 +196,26 @@ pub(super) fn locale() -> CheckedParser<SortLocale> {
     allowed("a language, such as sv or vi-VN", SortLocale::from_name)
 }
 
-/// The text of a [`log_filter`].
+/// A text that passes [`is_log_level`].
 #[cfg(feature = "clap")]
 pub(super) fn log_level() -> CheckedParser<String> {
     text(
         "off, error, warn, info, debug or trace, or levels by module such as info,grapevine=debug",
-        |text| log_filter(text).is_some(),
+        is_log_level,
     )
 }
 
-/// Reads a log filter in which every part names a level. Otherwise a single word that is not a
-/// level would be read as a module, and nothing would be logged.
+/// Returns true for a log filter in which every part names a level. Otherwise a single word that is
+/// not a level would be read as a module, and nothing would be logged.
 #[must_use]
-pub(crate) fn log_filter(text: &str) -> Option<EnvFilter> {
+pub(crate) fn is_log_level(text: &str) -> bool {
     let level = |part: &str| {
         let word = part.rsplit('=').next().unwrap_or_default().trim();
         ["off", "error", "warn", "info", "debug", "trace"]
             .iter()
             .any(|level| level.eq_ignore_ascii_case(word))
     };
-    text.split(',').all(level).then_some(())?;
-    EnvFilter::builder().parse(text).ok()
+    text.split(',').all(level) && EnvFilter::builder().parse(text).is_ok()
 }
 
 /// Parses an address. An IPv4 address may have brackets too, so that one template such as

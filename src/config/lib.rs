@@ -23,7 +23,6 @@ mod node_config;
 mod setting;
 
 pub use allowed::MAX_LIST_VALUES;
-pub(crate) use allowed::log_filter;
 pub use error::{ConfigError, Origin};
 #[cfg(feature = "clap")]
 pub use layers::Layers;

@@ -6,6 +6,7 @@
 
 use std::{
     borrow::Cow,
+    env,
     io::{self, IsTerminal as _},
     sync::{Mutex, OnceLock},
 };
@@ -13,13 +14,13 @@ use std::{
 use tracing::subscriber::set_global_default;
 use tracing_subscriber::{EnvFilter, Registry, fmt, layer::SubscriberExt as _, reload};
 
-use crate::{LogConfig, LogFormat, log_filter};
+use crate::{LogConfig, LogFormat, allowed::is_log_level};
 
 /// The format and the log level.
 #[derive(Debug)]
 pub struct Logging {
     format: LogFormat,
-    filter: EnvFilter,
+    level: String,
 }
 
 impl Logging {
@@ -33,22 +34,18 @@ impl Logging {
             None if io::stderr().is_terminal() => LogFormat::Human,
             None => LogFormat::Json,
         };
-        let filter = config.log_level.as_deref().and_then(log_filter);
-        // chitchat would log a warning for every datagram of a foreign cluster. The node itself
-        // logs that once a minute. openraft would log an error for every message that a voter does
-        // not answer.
-        let filter = filter.unwrap_or_else(|| {
-            EnvFilter::try_from_default_env()
-                .unwrap_or_else(|_| EnvFilter::new(format!("{level},chitchat=error,openraft=off")))
-        });
-        Self { format, filter }
+        let from_environment = || env::var(EnvFilter::DEFAULT_ENV).ok();
+        let level = (config.log_level.clone())
+            .or_else(|| from_environment().filter(|text| EnvFilter::try_new(text).is_ok()))
+            .unwrap_or_else(|| level.to_owned());
+        Self { format, level }
     }
 
     /// Sends log lines to standard error from now on. Does nothing if the process has a logger
     /// already.
     pub fn start(self) {
-        let first = self.filter.to_string();
-        let (filter, handle) = reload::Layer::new(self.filter);
+        let first = self.level;
+        let (filter, handle) = reload::Layer::new(filter(&first));
         let filtered = tracing_subscriber::registry().with(filter);
         let lines = fmt::layer().with_writer(|| Lines);
         // Records of the `log` crate stay out: the WebSocket library writes whole messages there.
@@ -64,6 +61,18 @@ impl Logging {
             let _only_once = LOG_STATE.set(LogState { handle, first, now });
         }
     }
+}
+
+/// Returns the filter for a log level. Two libraries stay quiet unless `level` names them.
+///
+/// chitchat would log a warning for every datagram of a foreign cluster; the node itself logs that
+/// once a minute. openraft would log an error for every message that a voter does not answer.
+fn filter(level: &str) -> EnvFilter {
+    if level.eq_ignore_ascii_case("off") {
+        return EnvFilter::new(level);
+    }
+    // A later directive replaces an earlier one for the same module.
+    EnvFilter::new(format!("chitchat=error,openraft=off,{level}"))
 }
 
 /// Writes each event to standard error as one line, so that a name or a key with a line end cannot
@@ -152,26 +161,43 @@ pub fn level() -> Result<String, LogLevelError> {
 pub fn set_level(level: Option<&str>) -> Result<(), LogLevelError> {
     let running = LOG_STATE.get().ok_or(LogLevelError::NotOurs)?;
     let level = level.unwrap_or(&running.first);
-    let filter = match log_filter(level) {
-        Some(filter) => filter,
-        // The level of the start may come from the environment, which allows more than the settings
-        // do.
-        None if level == running.first => EnvFilter::new(level),
-        None => return Err(LogLevelError::NotAllowed(level.to_owned())),
-    };
+    // The level of the start may come from the environment, which allows more than the settings do.
+    if level != running.first && !is_log_level(level) {
+        return Err(LogLevelError::NotAllowed(level.to_owned()));
+    }
     let mut now = running.now.lock().expect("no holder of the lock panics");
-    let active = filter.to_string();
-    if running.handle.reload(filter).is_err() {
+    if running.handle.reload(filter(level)).is_err() {
         return Err(LogLevelError::NotOurs);
     }
-    tracing::info!(level = active, "the log level was changed");
-    *now = active;
+    tracing::info!(log_level = level, "the log level was changed");
+    level.clone_into(&mut now);
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use tracing::Level;
+
     use super::*;
+
+    #[test]
+    fn noisy_libraries_stay_quiet_at_every_level_that_does_not_name_them() {
+        // The results for an error of openraft, and for a warning and an error of chitchat.
+        let enabled = |level| {
+            let logger = tracing_subscriber::registry().with(filter(level));
+            tracing::subscriber::with_default(logger, || {
+                [
+                    tracing::enabled!(target: "openraft::core", Level::ERROR),
+                    tracing::enabled!(target: "chitchat::server", Level::WARN),
+                    tracing::enabled!(target: "chitchat::server", Level::ERROR),
+                ]
+            })
+        };
+        assert_eq!(enabled("warn"), [false, false, true]);
+        assert_eq!(enabled("debug,grapevine=trace"), [false, false, true]);
+        assert_eq!(enabled("info,openraft=info,chitchat=warn"), [true; 3]);
+        assert_eq!(enabled("off"), [false; 3]);
+    }
 
     #[test]
     fn a_logged_line_end_is_escaped() {
