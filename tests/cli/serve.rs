@@ -15,6 +15,7 @@ fn a_node_prints_its_addresses_and_exits_with_zero_after_sigterm() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut start = Start::new("one", directory.path(), &[]);
     start.more = ["--log-format", "json"].map(Into::into).to_vec();
+    (start.http, start.peer) = ("127.0.0.1:0".to_owned(), "127.0.0.1:0".to_owned());
     let node = NodeProcess::start(start);
     assert!(!node.url().ends_with(":0"));
     assert!(!node.seed().ends_with(":0"));
@@ -37,6 +38,24 @@ fn a_program_without_otlp_support_warns_that_it_exports_no_traces() {
     NodeProcess::start(start).terminate();
     let log = fs::read_to_string(directory.path().join("one.log")).expect("the log file exists");
     assert!(log.contains("without the feature `otlp`"), "{log}");
+}
+
+#[test]
+fn a_file_that_cannot_be_opened_is_reported_with_its_directory() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let data = NodeProcess::start(Start::new("one", directory.path(), &[]))
+        .terminate()
+        .data;
+    for name in ["data.redb", "wal.log"] {
+        // Permissions would not stop root.
+        fs::remove_file(data.join(name)).expect("the file exists");
+        fs::create_dir(data.join(name)).expect("the name is free");
+        let serve = "serve --name one --http 127.0.0.1:0 --peer 127.0.0.1:0 --data";
+        let output = run(grapevine().args(serve.split(' ')).arg(&data));
+        let message = String::from_utf8_lossy(&output.stderr);
+        let expected = format!("the data directory {} cannot be used", data.display());
+        assert!(message.contains(&expected), "{name}: {message}");
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use std::{fs, io::ErrorKind, sync::Arc};
 
-use redb::DatabaseError;
+use redb::{DatabaseError, StorageError};
 use uuid::Uuid;
 
 use super::{
@@ -262,6 +262,7 @@ impl Opener {
         let file = self.disk.open_wal(&directory.join(WAL));
         let file = file.map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => self.in_use(),
+            kind if is_access_error(kind) => self.directory_error(error),
             _ => StoreError::storage(error),
         })?;
         Wal::new(file, new_store_id, directory)
@@ -272,6 +273,9 @@ impl Opener {
         let database = self.disk.open_data(&path, self.options.cache_bytes);
         let database = database.map_err(|error| match error {
             DatabaseError::DatabaseAlreadyOpen => self.in_use(),
+            DatabaseError::Storage(StorageError::Io(error)) if is_access_error(error.kind()) => {
+                self.directory_error(error)
+            }
             other => StoreError::storage(other),
         })?;
         Data::new(
@@ -294,6 +298,14 @@ impl Opener {
             source,
         }
     }
+}
+
+/// Returns true if the cause lies in the directory, so that the message must name it.
+const fn is_access_error(kind: ErrorKind) -> bool {
+    matches!(
+        kind,
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::IsADirectory
+    )
 }
 
 fn check_same_store(wal: &Wal, data: &Data) -> Result<(), StoreError> {
