@@ -26,6 +26,7 @@ RUN apt-get update \
     && useradd --system --uid 10001 --home-dir /data --shell /usr/sbin/nologin grapevine \
     && install --directory --owner grapevine --group grapevine --mode 0700 /data
 COPY --from=build /grapevine /usr/local/bin/grapevine
+COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/grapevine/
 USER 10001:10001
 VOLUME /data
 # 7801: HTTP. 7901: peers, with TCP for sync and UDP for gossip.
