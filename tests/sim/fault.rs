@@ -95,7 +95,30 @@ pub(crate) enum Fault {
     IgnoresHorizons,
 }
 
+/// The number of random runs in which a check must find a fault.
+const MAX_SEEDS: u64 = 300;
+
 impl Fault {
+    /// Checks that `is_found` is true for the seed of some random run.
+    pub(crate) fn assert_found(self, mut is_found: impl FnMut(u64) -> bool) {
+        let first = self.known_seed();
+        let mut seeds = (first..MAX_SEEDS).chain(0..first);
+        let Some(seed) = seeds.find(|seed| is_found(*seed)) else {
+            panic!("the check does not find {self:?} in {MAX_SEEDS} seeds");
+        };
+        println!("the check finds {self:?} with seed {seed}");
+    }
+
+    /// The seed with which the search begins. If a change to the simulation makes a search slow,
+    /// enter the seed that its test prints.
+    const fn known_seed(self) -> u64 {
+        match self {
+            Self::CollectsWithoutTheAbsent | Self::ForgetsTooEarly => 4,
+            Self::RejoinsWithoutIssuing => 24,
+            _ => 0,
+        }
+    }
+
     /// Returns true if nodes do not remember deletions for clients. If they did, a run would be too
     /// short to show that a node did not wait for a member.
     pub(crate) fn forgets_at_once(fault: Option<Self>) -> bool {

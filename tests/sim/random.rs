@@ -106,12 +106,7 @@ pub(crate) fn collect_all(world: &mut World) -> Result<(), String> {
 
 /// Checks that some run with this fault fails with a message that contains `what`.
 pub(crate) fn assert_found_at_the_end(fault: Fault, what: &str) {
-    const MAX_SEEDS: u64 = 100;
-    let message = |seed| run_with(seed, Some(fault)).is_err_and(|message| message.contains(what));
-    assert!(
-        (0..MAX_SEEDS).any(message),
-        "no check finds {fault:?} in {MAX_SEEDS} seeds"
-    );
+    fault.assert_found(|seed| run_with(seed, Some(fault)).is_err_and(|text| text.contains(what)));
 }
 
 fn number(name: &str) -> Option<u64> {

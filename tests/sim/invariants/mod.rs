@@ -166,11 +166,9 @@ pub(crate) mod fault_test {
     use super::Invariant;
     use crate::{fault::Fault, world::World};
 
-    const MAX_SEEDS: u64 = 300;
-
     /// Checks that a random run with this fault violates this invariant.
     pub(crate) fn assert_finds(invariant: Invariant, fault: Fault) {
-        for seed in 0..MAX_SEEDS {
+        fault.assert_found(|seed| {
             let mut world = World::new(seed, None, Some(fault));
             world.checked = vec![invariant];
             world.start();
@@ -182,11 +180,8 @@ pub(crate) mod fault_test {
                     break;
                 }
             }
-            if let Some((violated, _)) = world.violations.first() {
-                assert_eq!(*violated, invariant);
-                return;
-            }
-        }
-        panic!("{invariant:?} does not notice {fault:?} in {MAX_SEEDS} seeds");
+            let violated = world.violations.first().map(|(violated, _)| *violated);
+            violated == Some(invariant)
+        });
     }
 }
