@@ -13,8 +13,8 @@ def peak(values):
 # from zero has a share of 0.5 or more. Other programs on the machine change latency and CPU time,
 # so those limits are wide.
 MEASURES = {
-    "memory_mib": ("Resident memory, MiB", median, 0.05, 1),
-    "disk_mib": ("Disk space without the reserve, MiB", peak, 0.10, 1),
+    "memory_mib": ("Resident memory, MiB", median, 0.03, 1),
+    "disk_mib": ("Disk space without the reserve, MiB", peak, 0.05, 1),
     "tombstones": ("Deletions that wait for garbage collection", median, 0.20, 0),
     "open_files": ("Open files", median, 0, 3),
     "latency_ms": ("Request latency, ms", median, 1.0, 1),
@@ -33,14 +33,14 @@ def series(samples, measure):
     }
 
 
-def judge(samples):
-    """Prints a table, and returns the names of the lines that do not level off."""
-    end, failures = samples[-1]["minute"], []
+def judge(samples, start):
+    """Prints a table, and returns the lines that do not level off after the minute `start`."""
+    third, failures = (samples[-1]["minute"] - start) / 3, []
     print(f"{'':20}{'middle third':>14}{'last third':>14}{'limit':>14}")
     for measure, (_, statistic, share, amount) in MEASURES.items():
         for name, points in series(samples, measure).items():
-            middle = statistic([value for at, value in points if end / 3 < at <= end * 2 / 3])
-            last = statistic([value for at, value in points if at > end * 2 / 3])
+            middle = statistic([value for at, value in points if third < at - start <= 2 * third])
+            last = statistic([value for at, value in points if at - start > 2 * third])
             limit = middle * (1 + share) + amount
             verdict = "  GROWS" if last > limit else ""
             print(f"{name + ' ' + measure:20}{middle:14.2f}{last:14.2f}{limit:14.2f}{verdict}")
