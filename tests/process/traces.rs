@@ -8,6 +8,7 @@ use std::{
 };
 
 use axum::{Router, body::Bytes, extract::State, routing::post};
+use grapevine_model::PartitionId;
 use opentelemetry_proto::tonic::{
     collector::trace::v1::ExportTraceServiceRequest,
     common::v1::{KeyValue, any_value::Value as AnyValue},
@@ -189,7 +190,12 @@ async fn a_write_can_be_traced_from_one_node_to_another() {
     let batch = received_spans
         .iter()
         .find(|(_, span)| span.name == "POST /v1/batch");
-    assert_eq!(batch.expect("the batch has a span").1.links.len(), 2);
+    // The request may also write a checkpoint for its session token.
+    let checkpoints = format!("{}/", PartitionId::checkpoints().get());
+    let links = batch.expect("the batch has a span").1.links.iter();
+    let writes = links.filter_map(|link| texts(&link.attributes).remove("grapevine.write"));
+    let of_keys = writes.filter(|write| !write.starts_with(&checkpoints));
+    assert_eq!(of_keys.count(), 2);
     let received_spans = format!("{received_spans:?}");
     assert!(!received_spans.contains("/readyz"), "{received_spans}");
     assert!(!received_spans.contains("hush-hush"), "{received_spans}");
