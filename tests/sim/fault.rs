@@ -96,7 +96,7 @@ pub(crate) enum Fault {
 }
 
 /// The number of random runs in which a check must find a fault.
-const MAX_SEEDS: u64 = 300;
+const MAX_SEEDS: u64 = 100;
 
 impl Fault {
     /// Checks that `is_found` is true for the seed of some random run.
