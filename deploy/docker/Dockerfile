@@ -10,6 +10,7 @@ WORKDIR /source
 COPY Cargo.toml Cargo.lock ./
 COPY crdt crdt
 COPY src src
+COPY clients clients
 COPY web web
 COPY benches benches
 COPY examples examples

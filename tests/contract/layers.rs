@@ -13,7 +13,7 @@ use grapevine_model::Collection;
 const PURE: [&str; 19] = [
     "service::search",
     "model",
-    "contacts",
+    "contacts::model",
     "util::codec",
     "lease::bootstrap",
     "lease::deadlines",
@@ -21,7 +21,6 @@ const PURE: [&str; 19] = [
     "lease::leases",
     "service::live::checkpoint_rows",
     "service::live::reading",
-    "api",
     "sync",
     "store::kernel",
     "store::layout",
@@ -64,7 +63,9 @@ fn pure_modules_use_no_clock_and_no_randomness() {
         .filter(|source| PURE.iter().any(|module| is_within(&source.module, module)))
         .flat_map(impurities)
         .collect();
-    wrong.extend(sources(Path::new("crdt/src")).iter().flat_map(impurities));
+    for root in ["crdt/src", "clients/rust/api"] {
+        wrong.extend(sources(Path::new(root)).iter().flat_map(impurities));
+    }
     assert_eq!(
         wrong, [""; 0],
         "a pure module uses these: hand them in as parameters"
@@ -73,9 +74,10 @@ fn pure_modules_use_no_clock_and_no_randomness() {
 
 #[test]
 fn only_the_clock_module_reads_the_time_of_day() {
-    let asking = sources(Path::new("src"));
+    let asking = ["src", "clients"].map(|root| sources(Path::new(root)));
     let asking = asking
         .iter()
+        .flatten()
         .filter(|source| source.code.contains("SystemTime::now"))
         .map(|source| source.module.join("::"));
     assert_eq!(asking.collect::<Vec<_>>(), ["util::clock"]);
@@ -90,7 +92,7 @@ fn the_store_names_no_collection() {
         .collect();
     assert_eq!(
         wrong, [""; 0],
-        "the store must ask the rules of the collection instead: see src/model/collection.rs"
+        "the store must ask the rules of the collection instead: see src/core/model/collection.rs"
     );
 }
 
@@ -164,7 +166,12 @@ fn no_crate_depends_on_what_it_must_not_know() {
 
 #[test]
 fn the_client_and_its_crates_use_nothing_of_unix() {
-    for root in ["src/client", "src/api", "src/util", "crdt/src"] {
+    for root in [
+        "clients/rust/client",
+        "clients/rust/api",
+        "src/core/util",
+        "crdt/src",
+    ] {
         for source in sources(Path::new(root)) {
             let uses = [
                 "os::unix",
@@ -201,6 +208,9 @@ fn sources(root: &Path) -> Vec<Source> {
                 .map(|part| part.to_string_lossy().into_owned())
                 .collect();
             module.pop_if(|last| last == "mod");
+            if ["core", "features"].contains(&module[0].as_str()) {
+                module.remove(0);
+            }
             let code = fs::read_to_string(file).expect("a source can be read");
             Source {
                 module,

@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_all_settings_correctly() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/operations.md");
         let documentation = fs::read_to_string(&path).expect("the file can be read");
         let table = table();
         assert!(

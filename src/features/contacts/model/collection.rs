@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn the_index_version_names_the_collation_data_in_use() {
-        let lock = include_str!("../../Cargo.lock");
+        let lock = include_str!("../../../../Cargo.lock");
         let named = format!("name = \"icu_collator_data\"\nversion = \"{COLLATION}\"\n");
         assert!(lock.contains(&named));
     }

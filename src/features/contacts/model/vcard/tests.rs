@@ -38,7 +38,7 @@ fn check_account(bytes: &[u8]) -> usize {
 
 #[test]
 fn every_line_of_a_sample_card_is_reported() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/vcards");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../tests/data/vcards");
     let mut lines = 0;
     for entry in fs::read_dir(directory).expect("the test data exists") {
         let path = entry.expect("the directory can be read").path();

@@ -80,7 +80,7 @@ fn check(id: &str, entity: &Entity) {
 }
 
 fn sample_cards() -> Vec<(String, Card)> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/vcards");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../../tests/data/vcards");
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).expect("the test data exists") {
         let path = entry.expect("the directory can be read").path();
