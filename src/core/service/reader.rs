@@ -23,7 +23,7 @@ use tokio::{
 use super::{
     Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session,
     sets::read_set,
-    sharding::{DataView, Needs},
+    sharding::{DataView, RequiredWrites},
 };
 
 /// The number of rows that a page fetches in advance beside those of its items.
@@ -151,7 +151,7 @@ impl Service {
         caller: &Caller,
         session: &Session,
         partitions: PartitionSet,
-    ) -> Result<Option<Needs>, ServiceError> {
+    ) -> Result<Option<RequiredWrites>, ServiceError> {
         caller.require(Role::Read)?;
         if self.router.is_sharded() {
             return Box::pin(self.needs(caller, session, partitions))

@@ -30,7 +30,7 @@ use crate::{
     audit::AuditEntry,
     commands::ImportedCard,
     search::{find_card_owner, read_first_rows},
-    sharding::{DataView, Needs},
+    sharding::{DataView, RequiredWrites},
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
@@ -194,7 +194,7 @@ pub struct Import {
     service: Arc<Service>,
     session: Session,
     /// The writes of the session, if the cluster has a layout.
-    needs: Option<Needs>,
+    needs: Option<RequiredWrites>,
     counts: ImportCounts,
     written: Writes,
     /// The cards that each contact got so far, by a hash of its id.

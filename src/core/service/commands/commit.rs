@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Caller, Preconditions, Service, ServiceError, Session, Writes, audit::AuditEntry,
-    sharding::Needs,
+    sharding::RequiredWrites,
 };
 
 impl Service {
@@ -136,7 +136,7 @@ impl Service {
         self.track_writes(caller, &writes, is_sharded)?;
         let audited = begin_audit(caller, &writes);
         let result = if is_sharded {
-            let needs = Needs::default();
+            let needs = RequiredWrites::default();
             forwarded(self.forward(caller, &needs, writes, Commits::Many).await)
         } else {
             self.prefetch(writes.iter().flatten());
@@ -177,7 +177,10 @@ impl Service {
             caller.require(Role::Read)?;
             let authorize =
                 |read: Result<Write, _>| read.and_then(|it| it.authorize(caller).map(|()| it));
-            let (needs, all) = (Needs::default(), reads.iter().cloned().map(authorize));
+            let (needs, all) = (
+                RequiredWrites::default(),
+                reads.iter().cloned().map(authorize),
+            );
             let outcomes = self.forward(caller, &needs, all.collect(), Commits::None);
             for outcome in outcomes.await.into_iter().map_while(|outcome| outcome) {
                 bytes += outcome.as_ref().map_or(0, |(reply, _)| reply.bytes());
@@ -217,7 +220,7 @@ impl Service {
         caller: &Caller,
         session: &Session,
         partitions: &BTreeSet<PartitionId>,
-    ) -> Result<Option<Needs>, ServiceError> {
+    ) -> Result<Option<RequiredWrites>, ServiceError> {
         if self.router.is_sharded() {
             let partitions = partitions.iter().copied().collect();
             return Box::pin(self.needs(caller, session, partitions))
@@ -233,7 +236,7 @@ impl Service {
     pub(crate) async fn commit(
         &self,
         caller: &Caller,
-        needs: Option<&Needs>,
+        needs: Option<&RequiredWrites>,
         writes: Vec<Result<Write, ServiceError>>,
         commits: Commits,
     ) -> Result<CommitResult, ServiceError> {

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Caller, Service, ServiceError,
-    sharding::{Attempts, Call, CallFailure, Needs, Routes},
+    sharding::{Attempts, Call, CallFailure, RequiredWrites, Routes},
 };
 
 /// The approximate size limit for the replies of all replicas to one request. Further writes are
@@ -53,7 +53,7 @@ struct Part {
 struct Forwarding<'a> {
     service: &'a Service,
     caller: &'a Caller,
-    needs: &'a Needs,
+    needs: &'a RequiredWrites,
     commits: Commits,
     attempts: Attempts<'a>,
     /// The parts that have not run, in their order.
@@ -71,7 +71,7 @@ impl Service {
     pub(super) fn forward<'a>(
         &'a self,
         caller: &'a Caller,
-        needs: &'a Needs,
+        needs: &'a RequiredWrites,
         writes: Vec<Result<Write, ServiceError>>,
         commits: Commits,
     ) -> BoxFuture<'a, Vec<Option<Outcome>>> {
@@ -114,7 +114,7 @@ impl Service {
     async fn follow_up(
         &self,
         caller: &Caller,
-        needs: &Needs,
+        needs: &RequiredWrites,
         (causes, writes): (Vec<usize>, Vec<Write>),
         outcomes: &mut [Option<Outcome>],
     ) {

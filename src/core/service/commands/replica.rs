@@ -27,7 +27,7 @@ use crate::{
     Caller, Reader, Service, ServiceError,
     access::Principal,
     search::read_first_rows,
-    sharding::{Call, CallKind, ClusterRows, DataView, Needs, Routes},
+    sharding::{Call, CallKind, ClusterRows, DataView, RequiredWrites, Routes},
 };
 
 /// The maximum number of commits for one call.
@@ -49,7 +49,7 @@ pub(crate) struct Origin {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WriteCall {
     pub(super) origin: Origin,
-    pub(super) needs: Needs,
+    pub(super) needs: RequiredWrites,
     /// The replicas from which changes of contacts read other partitions.
     pub(super) routes: Routes,
     pub(super) is_read: bool,
@@ -69,7 +69,7 @@ pub(crate) struct WriteResponse {
     /// The reason why some writes were not tried.
     pub(super) full: Option<Full>,
     /// The version vectors of the partitions after the writes, if the call asks for them.
-    pub(super) vectors: Needs,
+    pub(super) vectors: RequiredWrites,
 }
 
 /// The access of the writer thread to the partitions of other nodes.
@@ -137,7 +137,7 @@ impl Call for WriteCall {
         }
         let mut response = service.commit_forwarded(writes, context).await?;
         if self.is_tracked {
-            response.vectors = Needs::from_snapshot(&service.store.snapshot(), partitions);
+            response.vectors = RequiredWrites::from_snapshot(&service.store.snapshot(), partitions);
         }
         Ok(response)
     }
@@ -168,7 +168,7 @@ impl WriteCall {
         Ok(WriteResponse {
             results,
             full: None,
-            vectors: Needs::default(),
+            vectors: RequiredWrites::default(),
         })
     }
 }
@@ -230,7 +230,7 @@ impl Service {
         let mut response = WriteResponse {
             results: writes.iter().map(|_| None).collect(),
             full: None,
-            vectors: Needs::default(),
+            vectors: RequiredWrites::default(),
         };
         self.prefetch(writes.iter());
         let mut pending: Vec<_> = writes.into_iter().enumerate().collect();

@@ -8,7 +8,7 @@ use tokio::time::{Instant, interval_at};
 
 use crate::{
     Service, ServiceError,
-    sharding::{Call, CallKind, Needs},
+    sharding::{Call, CallKind, RequiredWrites},
 };
 
 /// Writes arrive by push. After this time without them, the replica asks its peers.
@@ -17,16 +17,16 @@ const PROBE_PERIOD: Duration = Duration::from_millis(200);
 /// Waits until the replica has `needs`. It has no time limit: it ends when its caller gives up.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Confirm {
-    pub(super) needs: Needs,
+    pub(super) needs: RequiredWrites,
     /// The partitions whose version vectors the response has.
     pub(super) read: PartitionSet,
 }
 
 impl Call for Confirm {
     const KIND: CallKind = CallKind::Confirm;
-    type Response = Needs;
+    type Response = RequiredWrites;
 
-    async fn run(self, service: &Service) -> Result<Needs, ServiceError> {
+    async fn run(self, service: &Service) -> Result<RequiredWrites, ServiceError> {
         let partitions = self.needs.partitions().union(self.read);
         let mut commits = service.store.changes();
         let mut probes = interval_at(Instant::now() + PROBE_PERIOD, PROBE_PERIOD);
@@ -37,7 +37,7 @@ impl Call for Confirm {
             snapshot.require(partitions)?;
             if self.needs.lacking(&snapshot) == 0 {
                 check_not_evicted(service)?;
-                return Ok(Needs::from_snapshot(&snapshot, self.read));
+                return Ok(RequiredWrites::from_snapshot(&snapshot, self.read));
             }
             drop(snapshot);
             tokio::select! {

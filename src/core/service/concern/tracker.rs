@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use grapevine_api::WriteConcern;
 use grapevine_model::PartitionSet;
 
-use crate::{WriteReceipt, sharding::Needs};
+use crate::{WriteReceipt, sharding::RequiredWrites};
 
 /// The write concern of a client, and its writes so far. Clones share them.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ struct State {
 #[derive(Debug, Default)]
 pub(super) struct Tracked {
     /// The writes that are known by their dots.
-    pub(super) needs: Needs,
+    pub(super) needs: RequiredWrites,
     /// The partitions whose version vectors must still be read, and added to `needs`.
     pub(super) unread: PartitionSet,
 }
@@ -71,7 +71,7 @@ impl WriteTracker {
     }
 
     /// Adds writes by their dots.
-    pub(crate) fn add_writes(&self, writes: &Needs) {
+    pub(crate) fn add_writes(&self, writes: &RequiredWrites) {
         self.state().recent.needs.join(writes);
     }
 

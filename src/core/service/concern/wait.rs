@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     Caller, Service, ServiceError,
-    sharding::{Call as _, Needs},
+    sharding::{Call as _, RequiredWrites},
 };
 
 /// The settings of write concern, and its metrics.
@@ -160,7 +160,7 @@ impl Service {
                 return Ok(stores);
             }
             let nothing = PartitionId::user_partitions().map(|it| (it, VersionVector::default()));
-            writes.needs = Needs(nothing.collect());
+            writes.needs = RequiredWrites(nothing.collect());
         }
         let counted = Box::pin(self.count_stores(&mut writes, required, deadline));
         let stores = self.unless_closing(counted).await;
@@ -229,12 +229,14 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let snapshot = self.store.snapshot();
         let local = writes.unread.intersection(snapshot.state().present());
-        writes.needs.join(&Needs::from_snapshot(&snapshot, local));
+        writes
+            .needs
+            .join(&RequiredWrites::from_snapshot(&snapshot, local));
         drop(snapshot);
         if self.router.is_sharded() || local != writes.unread {
             let routes = self.router.route(writes.unread, &[])?;
             let calls = routes.into_iter().map(|(store, read)| async move {
-                let needs = Needs::default();
+                let needs = RequiredWrites::default();
                 let within = deadline.saturating_duration_since(Instant::now());
                 self.call(store, &Confirm { needs, read }, within).await
             });
@@ -250,7 +252,7 @@ impl Service {
     async fn confirm_on(
         &self,
         store: Uuid,
-        needs: Needs,
+        needs: RequiredWrites,
         deadline: Instant,
     ) -> (Uuid, PartitionSet) {
         let (partitions, read) = (needs.partitions(), PartitionSet::EMPTY);

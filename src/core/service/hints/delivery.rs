@@ -16,7 +16,7 @@ use crate::{
     Caller, Reply, Service, ServiceError, Write,
     commands::{Commits, EditSource},
     offline::OfflineWindow,
-    sharding::Needs,
+    sharding::RequiredWrites,
 };
 
 /// The pause after a round that leaves hints behind. It doubles with each further one.
@@ -133,7 +133,7 @@ impl Service {
             }
         }
         for (caller, ids, writes) in by_client.into_values() {
-            let needs = Needs::default();
+            let needs = RequiredWrites::default();
             let committed = self.commit(&caller, Some(&needs), writes, Commits::Many);
             let replies = committed.await?.replies.into_iter();
             let replies = replies.map(|outcome| outcome.map(|(reply, _)| reply).into());

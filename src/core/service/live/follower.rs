@@ -20,7 +20,7 @@ use crate::{
         feed::{POSITION_PERIOD, Sender, render_change},
         listener::PAGE,
     },
-    sharding::{ChangeRange, Messages, Needs, PageStart, Selection},
+    sharding::{ChangeRange, Messages, PageStart, RequiredWrites, Selection},
 };
 
 /// The pause after a replica has failed.
@@ -40,7 +40,7 @@ pub(super) struct Follower {
     source: Source,
     listeners: Sender,
     /// The writes that were sent.
-    sent: Needs,
+    sent: RequiredWrites,
     /// The loss count at the start.
     losses: u64,
     /// The number of the last position that was sent, and the earliest time for the next.
@@ -71,7 +71,9 @@ impl Follower {
         listeners: Sender,
         start: &FollowerStart,
     ) {
-        let sent = Needs::from_vectors(source.partitions(), |id| &start.state.partition(id).vector);
+        let sent = RequiredWrites::from_vectors(source.partitions(), |id| {
+            &start.state.partition(id).vector
+        });
         let follower = Self {
             service,
             source,
@@ -209,8 +211,11 @@ impl Follower {
         base: &Cut,
         replica: Uuid,
         mut partitions: PartitionSet,
-    ) -> Result<Needs, ServiceError> {
-        let (mut start, mut sent) = (PageStart::at(PartitionId::new(0)), Needs::default());
+    ) -> Result<RequiredWrites, ServiceError> {
+        let (mut start, mut sent) = (
+            PageStart::at(PartitionId::new(0)),
+            RequiredWrites::default(),
+        );
         loop {
             let call = range.call(partitions, start, PAGE);
             let page = self.service.read_changes_on(replica, call).await?;

@@ -27,7 +27,7 @@ use crate::live::{
     reading::{ChangesRead, PositionError, read_since},
     view::CutView,
 };
-use crate::sharding::{KnownCut, Needs};
+use crate::sharding::{KnownCut, RequiredWrites};
 
 /// This bit of `Position::own_writes` says that the other bits are a loss count. So a position
 /// from before the first layout stays valid.
@@ -274,7 +274,7 @@ impl Positions {
         view: &CutView,
         moment: Moment,
         partitions: PartitionSet,
-    ) -> Result<Option<Needs>, StoreError> {
+    ) -> Result<Option<RequiredWrites>, StoreError> {
         let partitions = partitions.intersection(PartitionSet::USER);
         let cut = if self.is_ours(moment) {
             let then = self.remembered(moment, partitions);
@@ -285,7 +285,7 @@ impl Positions {
                 cut => cut,
             }
         };
-        Ok(cut.map(|cut| Needs::from_vectors(partitions, |id| cut.vector(id))))
+        Ok(cut.map(|cut| RequiredWrites::from_vectors(partitions, |id| cut.vector(id))))
     }
 
     /// Returns true if the cut of a moment is in memory.

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::Instant};
 use uuid::Uuid;
 
-use super::{Attempts, Call, CallFailure, CallKind, Needs};
+use super::{Attempts, Call, CallFailure, CallKind, RequiredWrites};
 use crate::{
     PositionError, Service, ServiceError,
     live::{checkpoint_rows::retains_deletions_in, reading::base_hash},
@@ -55,9 +55,9 @@ pub(crate) struct Selection {
 pub(crate) struct Changes {
     partitions: PartitionSet,
     /// The writes that the client has; `None` in a first reading.
-    base: Option<Needs>,
+    base: Option<RequiredWrites>,
     /// The known vectors.
-    needs: Needs,
+    needs: RequiredWrites,
     start: PageStart,
     selection: Selection,
     max_entities: usize,
@@ -72,7 +72,7 @@ pub(crate) struct ChangesResponse {
     /// `None` after the last page.
     pub(crate) next: Option<PageStart>,
     /// The entries in which the vectors of the replica are above `needs`.
-    pub(crate) ahead: Needs,
+    pub(crate) ahead: RequiredWrites,
 }
 
 /// The changes that a reading covers.
@@ -133,8 +133,9 @@ impl ChangeRange<'_> {
     ) -> Changes {
         Changes {
             partitions,
-            base: (self.base).map(|base| Needs::from_vectors(partitions, |id| base.vector(id))),
-            needs: Needs::from_vectors(partitions, |id| &self.known.partition(id).vector),
+            base: (self.base)
+                .map(|base| RequiredWrites::from_vectors(partitions, |id| base.vector(id))),
+            needs: RequiredWrites::from_vectors(partitions, |id| &self.known.partition(id).vector),
             start,
             selection: self.selection.clone(),
             max_entities: budget.entities,
@@ -164,10 +165,10 @@ impl Changes {
         store: Uuid,
     ) -> Result<ChangesResponse, ServiceError> {
         self.needs.require(snapshot, self.partitions)?;
-        let base = self.base.as_ref().map(Needs::to_cut);
+        let base = self.base.as_ref().map(RequiredWrites::to_cut);
         let base = base.as_ref();
         // `read_changes` skips the other partitions, because they are empty here.
-        let (mut state, mut ahead) = (State::default(), Needs::default());
+        let (mut state, mut ahead) = (State::default(), RequiredWrites::default());
         for id in self.partitions.iter() {
             let stored = snapshot.state().partition(id);
             if base.is_some_and(|base| !retains_deletions_in(id, stored, horizon, base)) {

@@ -13,7 +13,7 @@ use grapevine_crdt::{Dot, Origin};
 use grapevine_model::{PartitionId, PartitionSet, SessionToken};
 use tokio::time::{Instant, sleep};
 
-use super::{Needs, known_cut::LOWER_AFTER};
+use super::{RequiredWrites, known_cut::LOWER_AFTER};
 use crate::{Caller, Service};
 
 /// Maximum time for which a new holder waits until the known cut has dropped lost writes.
@@ -57,7 +57,7 @@ impl Service {
         caller: &Caller,
         released: BoxFuture<'_, Option<String>>,
         partitions: PartitionSet,
-    ) -> Needs {
+    ) -> RequiredWrites {
         let mut writes = self.writes_of_all_replicas(partitions).await;
         let elsewhere = self.released_elsewhere(caller, released, partitions).await;
         for (partition, vector) in elsewhere.writes() {

@@ -5,7 +5,7 @@ use grapevine_crdt::{Dot, VersionVector};
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Topic};
 use serde::{Deserialize, Serialize};
 
-use super::{Call, CallFailure, CallKind, Needs, changes::change_read};
+use super::{Call, CallFailure, CallKind, RequiredWrites, changes::change_read};
 use crate::{
     ChangeItem, PositionError, Service, ServiceError,
     live::{
@@ -65,7 +65,7 @@ impl Call for Messages {
     async fn run(self, service: &Service) -> Result<MessagesResponse, ServiceError> {
         let (topic, partition) = self.topic()?;
         let partitions = PartitionSet::from(partition);
-        let needs = Needs::from_vectors(partitions, |_| &self.upto);
+        let needs = RequiredWrites::from_vectors(partitions, |_| &self.upto);
         service.wait_for_needs(partitions, &needs).await?;
         let snapshot = service.store.snapshot();
         needs.require(&snapshot, partitions)?;
@@ -79,7 +79,7 @@ impl Call for Messages {
             let (items, next) = if let Some((from, exclusive)) = &self.from {
                 scan_page(&snapshot, range, from, *exclusive)?
             } else {
-                let base = Needs::from_vectors(partitions, |_| &self.seen).to_cut();
+                let base = RequiredWrites::from_vectors(partitions, |_| &self.seen).to_cut();
                 let stored = snapshot.state().partition(partition);
                 if !retains_deletions_in(partition, stored, &*positions.horizon(&snapshot)?, &base)
                 {

@@ -33,7 +33,7 @@ pub(crate) use call::{decode, encode};
 pub(crate) use changes::{ChangeRange, PageStart, Selection};
 pub(crate) use known_cut::KnownCut;
 pub(crate) use messages::Messages;
-pub(crate) use needs::Needs;
+pub(crate) use needs::RequiredWrites;
 pub(crate) use router::{Router, Routes};
 pub(crate) use rows::{ClusterRows, DataView, ViewSource};
 pub(crate) use vectors::Stale;

@@ -16,9 +16,9 @@ use crate::{
 
 /// The writes that a replica must have before it runs a call, for each partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Needs(pub(crate) BTreeMap<PartitionId, VersionVector>);
+pub(crate) struct RequiredWrites(pub(crate) BTreeMap<PartitionId, VersionVector>);
 
-impl Needs {
+impl RequiredWrites {
     /// Collects the vectors of `partitions`.
     pub(crate) fn from_vectors<'a>(
         partitions: PartitionSet,
@@ -97,14 +97,14 @@ impl Service {
         caller: &Caller,
         session: &Session,
         partitions: PartitionSet,
-    ) -> Result<Needs, ServiceError> {
+    ) -> Result<RequiredWrites, ServiceError> {
         let chars = session.0.as_ref().map_or(0, |token| token.to_text().len());
         if partitions.len() > 1 || chars > MAX_CHARS_LACKING {
             // A full disk must not stop the requests that other nodes run.
             let _stays_long = self.checkpoints.begin().await;
         }
         let Session(Some(token)) = session else {
-            return Ok(Needs::default());
+            return Ok(RequiredWrites::default());
         };
         if chars > MAX_CHARS_LACKING {
             let excess = |view: &CutView| self.excess(token, view);
@@ -121,8 +121,8 @@ impl Service {
         caller: &Caller,
         token: &SessionToken,
         partitions: PartitionSet,
-    ) -> Result<Needs, ServiceError> {
-        let mut needs = Needs::default();
+    ) -> Result<RequiredWrites, ServiceError> {
+        let mut needs = RequiredWrites::default();
         for (id, vector) in token.writes().filter(|(id, _)| partitions.contains(*id)) {
             needs.insert(id, vector);
         }
@@ -177,7 +177,7 @@ impl Service {
     pub(crate) async fn wait_for_needs(
         &self,
         partitions: PartitionSet,
-        needs: &Needs,
+        needs: &RequiredWrites,
     ) -> Result<(), ServiceError> {
         self.store.snapshot().require(partitions)?;
         if needs.0.is_empty() {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use super::{Call, CallFailure, CallKind, Needs, router::Routes};
+use super::{Call, CallFailure, CallKind, RequiredWrites, router::Routes};
 use crate::{Service, ServiceError};
 
 /// The time for a response that does not wait.
@@ -211,7 +211,7 @@ impl Service {
     }
 
     /// Returns the writes to `partitions` that any reachable replica has.
-    pub(crate) async fn writes_of_all_replicas(&self, partitions: PartitionSet) -> Needs {
+    pub(crate) async fn writes_of_all_replicas(&self, partitions: PartitionSet) -> RequiredWrites {
         let map = self.router.map();
         let nodes = map.iter().flat_map(|map| &map.nodes);
         let nodes = nodes.filter(|(_, node)| node.is_up && !node.is_evicted);
@@ -220,7 +220,7 @@ impl Service {
         let calls = routes
             .iter()
             .map(|(to, ids)| self.fetch_reports(*to, *ids, false));
-        let mut writes = Needs::default();
+        let mut writes = RequiredWrites::default();
         for (partition, report) in join_all(calls).await.into_iter().flatten().flatten() {
             writes.insert(partition, &report.vector);
         }

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     Service, ServiceError,
     reader::begin_remote_read,
-    sharding::{Attempts, Call, CallFailure, Needs, router::Routes},
+    sharding::{Attempts, Call, CallFailure, RequiredWrites, router::Routes},
 };
 
 /// The number of rows that each replica sends for the first page of a scan. Each further page has
@@ -49,7 +49,7 @@ const MAX_READ_AHEAD_ROUNDS: usize = 6;
 pub(crate) struct ClusterRows {
     service: Arc<Service>,
     runtime: Handle,
-    needs: Arc<Needs>,
+    needs: Arc<RequiredWrites>,
     /// For a write, the replicas that its coordinator has chosen. Such rows always speculate,
     /// because the writer thread reads them. Partitions without a replica count as empty.
     coordinator_routes: Option<Routes>,
@@ -68,7 +68,7 @@ struct State {
 }
 
 impl ClusterRows {
-    pub(crate) fn new(service: Arc<Service>, runtime: Handle, needs: Arc<Needs>) -> Self {
+    pub(crate) fn new(service: Arc<Service>, runtime: Handle, needs: Arc<RequiredWrites>) -> Self {
         Self {
             service,
             runtime,
@@ -79,7 +79,7 @@ impl ClusterRows {
     }
 
     /// Returns the rows that the writes of one call read outside their own partitions.
-    pub(crate) fn for_writes(service: Arc<Service>, needs: Needs, routes: Routes) -> Self {
+    pub(crate) fn for_writes(service: Arc<Service>, needs: RequiredWrites, routes: Routes) -> Self {
         let mut rows = Self::new(service, Handle::current(), Arc::new(needs));
         rows.coordinator_routes = Some(routes);
         rows.state().misses = Some(Vec::new());

@@ -15,7 +15,7 @@ use grapevine_util::codec;
 use tokio::runtime::Handle;
 
 use super::{ClusterRows, fetch::Source};
-use crate::{Service, ServiceError, sharding::Needs};
+use crate::{Service, ServiceError, sharding::RequiredWrites};
 
 type VisitEntity<'a> = dyn FnMut(EntityId, Entity) -> ControlFlow<()> + 'a;
 
@@ -34,12 +34,15 @@ pub(crate) struct ViewSource {
     store: Store,
     service: Weak<Service>,
     runtime: Handle,
-    needs: Arc<Needs>,
+    needs: Arc<RequiredWrites>,
 }
 
 impl Service {
     /// Returns the data now. A replica serves it once it has the writes in `needs`.
-    pub(crate) fn view_with(&self, needs: Option<Needs>) -> Result<DataView, ServiceError> {
+    pub(crate) fn view_with(
+        &self,
+        needs: Option<RequiredWrites>,
+    ) -> Result<DataView, ServiceError> {
         let snapshot = self.store.snapshot();
         if !self.router.is_sharded() {
             snapshot.require(PartitionSet::ALL)?;
@@ -65,7 +68,7 @@ impl Service {
         Ok((view, entity.unwrap_or_default()))
     }
 
-    pub(crate) fn view_source(&self, needs: Option<Needs>) -> ViewSource {
+    pub(crate) fn view_source(&self, needs: Option<RequiredWrites>) -> ViewSource {
         ViewSource {
             store: self.store.clone(),
             service: self.router.service.get().cloned().unwrap_or_default(),

@@ -13,7 +13,7 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use crate::{
     Service, ServiceError,
-    sharding::{Call, CallKind, Needs},
+    sharding::{Call, CallKind, RequiredWrites},
 };
 
 /// A page ends after the row with which it reaches this size.
@@ -96,7 +96,7 @@ pub(super) struct RowPage {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RowsCall {
     pub(super) partitions: PartitionSet,
-    pub(super) needs: Needs,
+    pub(super) needs: RequiredWrites,
     pub(super) queries: Vec<Query>,
 }
 
