@@ -17,7 +17,7 @@ use grapevine_config::NodeConfig;
 use grapevine_contacts::{
     CardFile, Contact, ContactDraft, WriteStamp, edits, read_contact, vcard::edit,
 };
-use grapevine_model::{Collection, Counter, Direction, EntityId, counter};
+use grapevine_model::{Collection, Direction, EntityId, counter};
 use grapevine_node::Node;
 use grapevine_store::{Edit, Listing};
 use serde_json::json;
@@ -75,7 +75,7 @@ async fn main() -> Result<(), Failure> {
     println!("  {}", show(&merged[first]));
     println!("  {}", show(&merged[second]));
     println!("  {}", show(&merged[third]));
-    println!("  the counter is {}", counter(&nodes[0])?.value);
+    println!("  the counter is {}", counter(&nodes[0])?);
     let responses = nodes
         .iter()
         .map(response_bytes)
@@ -171,10 +171,10 @@ fn book(node: &Node) -> Result<BTreeMap<String, Contact>, Failure> {
     Ok(book)
 }
 
-fn counter(node: &Node) -> Result<Counter, Failure> {
+fn counter(node: &Node) -> Result<i128, Failure> {
     let id = EntityId::new(Collection::Counters, "cargo")?;
     let entity = node.store().snapshot().entity(&id)?.unwrap_or_default();
-    Ok(counter::read("cargo", &entity))
+    Ok(counter::value(&entity))
 }
 
 /// Returns all data of a node as bytes.

@@ -27,6 +27,7 @@ mod checkpoints;
 mod embedded;
 mod error;
 mod expiry;
+mod features;
 mod first_token;
 mod group_names;
 mod handle;

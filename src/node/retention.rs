@@ -233,7 +233,6 @@ mod tests {
     use grapevine_crdt::ReplicaId;
     use std::convert::Infallible;
 
-    use grapevine_contacts::SCHEMA;
     use grapevine_model::MessageDraft;
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
@@ -286,7 +285,7 @@ mod tests {
     #[tokio::test]
     async fn topics_are_kept_within_their_limits() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), SCHEMA);
+        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let now = SystemClock.unix_ms();
         let [by_count, by_age] =

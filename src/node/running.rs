@@ -37,6 +37,7 @@ use super::{
     census::{Census, LastCount},
     checkpoints::{self, CheckpointWorker},
     expiry::Expiry,
+    features,
     first_token::FirstToken,
     group_names::GroupNameWorker,
     leases,
@@ -85,6 +86,7 @@ impl NodeCore {
         redis: Option<ExportMetrics>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
+        features::contacts::check_settings(config)?;
         let store = open_store(config, Arc::clone(&clock)).await?;
         let advertiser = Advertiser::new(config, addresses.peer_addr, http);
         let started = match check_guarded(config, &store).and_then(|()| config_for(config, &store))

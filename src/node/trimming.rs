@@ -1,14 +1,13 @@
-//! Trims the conflicts of contacts and maps regularly. [`trim`](grapevine_contacts::trim) explains
+//! Trims the conflicts of contacts and maps regularly. [`trim`](grapevine_model::trim) explains
 //! which ones are deleted, and why two nodes cannot undo each other's work.
 //!
-//! One live replica is chosen for each contact, so that not every node writes the same. If the
-//! nodes disagree about which members are alive, a contact may be trimmed by more than one node, or
+//! One live replica is chosen for each entity, so that not every node writes the same. If the
+//! nodes disagree about which members are alive, an entity may be trimmed by more than one node, or
 //! by none until the next round.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use grapevine_cluster::ClusterView;
-use grapevine_contacts as contacts;
 use grapevine_crdt::{Dot, Entity, FieldCell, OrMap, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId, generations};
 use grapevine_store::{Store, StoreError};
@@ -18,8 +17,8 @@ use super::worker::{WorkShare, Worker, blocking, write};
 
 /// The pause before each search for conflicts to trim.
 const TRIM_PERIOD: Duration = Duration::from_secs(60 * 60);
-/// How many contacts are checked in one step, from one snapshot.
-const CONTACTS_PER_STEP: usize = 1_000;
+/// How many entities are checked in one step, from one snapshot.
+const ENTITIES_PER_STEP: usize = 1_000;
 /// The pause between two steps.
 const STEP_PERIOD: Duration = Duration::from_millis(100);
 
@@ -34,7 +33,7 @@ pub(super) struct TrimWorker {
 #[derive(Debug, Default)]
 struct TrimCandidates {
     to_trim: Vec<EntityId>,
-    /// The key of the last contact that was checked, if there may be more.
+    /// The key of the last entity that was checked, if there may be more.
     next: Option<String>,
 }
 
@@ -47,7 +46,7 @@ impl Worker for TrimWorker {
         "cannot trim conflicts"
     }
 
-    /// Checks every contact that may have conflicts, and trims those for which this node is chosen.
+    /// Checks every entity that may have conflicts, and trims those for which this node is chosen.
     async fn round(&self) -> Result<(), StoreError> {
         let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
             return Ok(());
@@ -78,7 +77,7 @@ impl Worker for TrimWorker {
 /// Returns the cells of the write `dot` that trims conflicts. Concurrent counts and deadlines of a
 /// map or a set are not conflicts, so they stay. So do additions that expire at different times.
 fn trim(collection: Collection, entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
-    let mut markers = contacts::trim(entity, dot, now);
+    let mut markers = grapevine_model::trim(entity, dot, now);
     if collection == Collection::Maps {
         let map = OrMap::new(entity);
         markers.retain(|marker| map.can_trim(&marker.field));
@@ -99,7 +98,7 @@ impl TrimWorker {
         let now = Timestamp::from_unix_ms(self.clock.unix_ms());
         blocking(move || {
             let mut found = TrimCandidates::default();
-            let mut left = CONTACTS_PER_STEP;
+            let mut left = ENTITIES_PER_STEP;
             snapshot.list_conflicting(collection, after.as_deref(), &mut |id, entity| {
                 let key = id.key().to_owned();
                 let any_dot = Dot::new(share.ours, Seq::new(u64::MAX));
@@ -123,14 +122,10 @@ impl TrimWorker {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_contacts::{
-        ContactDraft, MAX_CONFLICTS_PER_FIELD, SCHEMA, WriteStamp, conflicts::conflicts, edits,
-    };
-    use grapevine_crdt::{CausalContext, FieldCell, ReplicaId};
-    use grapevine_model::{Claim, EntityCells, Op};
+    use grapevine_crdt::{CausalContext, LwwMap, ReplicaId};
+    use grapevine_model::{Claim, EntityCells, MAX_CONFLICTS_PER_FIELD, Op, Schema};
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
-    use serde_json::json;
 
     use super::*;
     use crate::worker::{is_chosen, tests::Alive};
@@ -140,15 +135,9 @@ mod tests {
     }
 
     fn edit(number: u8) -> Vec<FieldCell> {
-        let contact = json!({"name": "Ada", "note": format!("note {number}")});
-        let draft = ContactDraft::from_json(None, &contact).expect("the contact is valid");
-        let stamp = WriteStamp {
-            dot: Dot::new(replica(number), Seq::new(1)),
-            time: Timestamp::from_unix_ms(SystemClock.unix_ms() - u64::from(number)),
-            collected: None,
-            region: None,
-        };
-        edits::put(&grapevine_crdt::Entity::default(), &draft, stamp).0
+        let dot = Dot::new(replica(number), Seq::new(1));
+        let time = Timestamp::from_unix_ms(SystemClock.unix_ms() - u64::from(number));
+        LwwMap::new(&Entity::default()).set("note", &[number], dot, time)
     }
 
     async fn torn(store: &Store, key: &str) -> EntityId {
@@ -186,25 +175,20 @@ mod tests {
     #[tokio::test]
     async fn only_the_chosen_member_trims_the_conflicts() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), SCHEMA);
+        let options = StoreOptions::new(directory.path(), Schema::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let id = torn(&store, "ada").await;
         let count = || {
             let entity = store.snapshot().entity(&id).expect("the store can be read");
-            conflicts(&entity.expect("the contact exists")).len()
+            let entity = entity.expect("the contact exists");
+            let notes = entity.fields().filter(|(key, _)| key.attribute().is_some());
+            let conflicts = notes.flat_map(|(_, field)| field.conflicts());
+            conflicts.filter(|cell| !cell.is_marker()).count()
         };
         // A write of this node's own gives this incarnation its replica id.
         let other = EntityId::new(Collection::Contacts, "own").expect("a valid key");
-        let draft =
-            ContactDraft::from_json(None, &json!({"name": "Own"})).expect("a valid contact");
-        let own = store.write(other, move |edit| {
-            let stamp = WriteStamp {
-                dot: edit.dot,
-                time: edit.time,
-                collected: None,
-                region: None,
-            };
-            let cells = edits::put(edit.entity, &draft, stamp).0;
+        let own = store.write(other, |edit| {
+            let cells = LwwMap::new(edit.entity).set("name", b"Own", edit.dot, edit.time);
             Ok::<_, std::convert::Infallible>((cells, ()))
         });
         own.await.expect("the contact is written");

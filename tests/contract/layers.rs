@@ -63,7 +63,7 @@ fn pure_modules_use_no_clock_and_no_randomness() {
         .filter(|source| PURE.iter().any(|module| is_within(&source.module, module)))
         .flat_map(impurities)
         .collect();
-    for root in ["crdt/src", "clients/rust/api"] {
+    for root in ["crdt/src", "clients/rust/api", "src/core/consistency"] {
         wrong.extend(sources(Path::new(root)).iter().flat_map(impurities));
     }
     assert_eq!(
@@ -169,6 +169,7 @@ fn the_client_and_its_crates_use_nothing_of_unix() {
     for root in [
         "clients/rust/client",
         "clients/rust/api",
+        "src/core/consistency",
         "src/core/util",
         "crdt/src",
     ] {

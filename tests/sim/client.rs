@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use grapevine_contacts::{MAX_CONFLICT_AGE_MS, Settlement, conflicts, trim};
+use grapevine_contacts::{Settlement, conflicts};
 use grapevine_crdt::{
     CausalContext, Cell, CounterError, Dot, Fence, FieldCell, FieldKey, KeyedCount, LwwMap,
     PnCounter, Rank, RequestKey, Seq, Timestamp, Value,
 };
 use grapevine_model::{
-    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, counter, remove_checkpoint,
+    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, MAX_CONFLICT_AGE_MS, counter,
+    remove_checkpoint, trim,
 };
 use grapevine_store::Edit;
 use rand::{Rng, RngExt};

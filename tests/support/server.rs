@@ -271,7 +271,7 @@ impl TestServer {
 async fn start_sharded(directory: &Path, options: ServiceOptions) -> Vec<Node> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).expect("a short time");
     let mut config = nodes::config(directory, "alpha", &[]);
-    config.default_region = options.region;
+    config.default_region = options.region.map(|region| region.to_string());
     config.merge_cards = options.merges_cards;
     config.max_listeners = options.max_listeners;
     config.token_wait_ms = milliseconds(options.token_wait);

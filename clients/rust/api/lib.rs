@@ -22,13 +22,11 @@ mod maps;
 mod offline;
 mod problem_kind;
 mod recovery;
-pub mod session;
 mod sets;
 mod summary;
 mod tokens;
 mod topics;
 mod trash;
-mod write_concern;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -48,6 +46,7 @@ pub use contacts::{
 pub use counters::{CountBody, Counter, Tally, TallyBody};
 pub use duplicates::{ContactName, DuplicateReason, Duplicates};
 pub use export::ExportFormat;
+pub use grapevine_consistency::{InvalidWriteConcern, WriteConcern, session};
 pub use hints::{Hint, Hinted, HintsSummary};
 pub use import::{
     CardReport, CardStatus, ImportCounts, ImportLine, ImportReport, RejectedProperty,
@@ -75,7 +74,6 @@ pub use summary::{ContactsSummary, GroupSize};
 pub use tokens::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo};
 pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
 pub use trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
-pub use write_concern::{InvalidWriteConcern, WriteConcern};
 
 /// A page of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -8,7 +8,6 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_contacts::{Region, SortLocale};
 use grapevine_model::WriteConcern;
 use ipnet::IpNet;
 use serde_json::Value;
@@ -183,17 +182,19 @@ pub(super) fn network() -> CheckedParser<IpNet> {
     })
 }
 
-/// A region with its own telephone numbers.
-pub(super) fn region() -> CheckedParser<Region> {
-    allowed(
+/// The form of a region's code. The address book checks that the region exists.
+pub(super) fn region() -> CheckedParser<String> {
+    text(
         "the two-letter code of a country or territory (ISO 3166-1 alpha-2), such as FR",
-        Region::from_name,
+        |text| text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_alphabetic()),
     )
 }
 
-/// A language, optionally with a country (BCP 47).
-pub(super) fn locale() -> CheckedParser<SortLocale> {
-    allowed("a language, such as sv or vi-VN", SortLocale::from_name)
+/// A language, optionally with a country (BCP 47). The address book checks the details.
+pub(super) fn locale() -> CheckedParser<String> {
+    text("a language, such as sv or vi-VN", |text| {
+        text.starts_with(|first: char| first.is_ascii_alphabetic()) && !is_secret(text)
+    })
 }
 
 /// A text that passes [`is_log_level`].

@@ -36,6 +36,8 @@ pub enum Origin {
     File(PathBuf),
     /// The program itself.
     Program,
+    /// One of the above. A feature checks its settings after the sources are merged.
+    Settings,
 }
 
 impl fmt::Display for Origin {
@@ -46,6 +48,7 @@ impl fmt::Display for Origin {
             Self::Environment => f.write_str("the environment"),
             Self::File(path) => write!(f, "the settings file {}", path.display()),
             Self::Program => f.write_str("the program"),
+            Self::Settings => f.write_str("the settings of the node"),
         }
     }
 }

@@ -5,7 +5,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use grapevine_contacts::{Region, SortLocale};
 use grapevine_model::{Retention, WriteConcern};
 use grapevine_secret::Secrets;
 use ipnet::IpNet;
@@ -274,8 +273,7 @@ settings! {
     ///
     /// Default: none: only numbers that begin with a plus sign are interpreted
     #[arg(long, help_heading = "Contacts", value_name = "CODE")]
-    #[serde(skip)]
-    default_region: Option<Region>, allow region();
+    default_region: Option<String>, allow region();
     /// Merge edits that an address book program made to an earlier version of a card; if false,
     /// they are refused with 412
     #[arg(long, help_heading = "Contacts", value_name = "BOOL")]
@@ -284,9 +282,8 @@ settings! {
     /// Language for sorting names, if a request gives none
     ///
     /// Default: none: the order that fits most languages
-    #[arg(long, help_heading = "Contacts", value_name = "LANGUAGE", default_value = "und")]
-    #[serde(skip)]
-    locale: SortLocale, allow locale();
+    #[arg(long, help_heading = "Contacts", value_name = "LANGUAGE")]
+    locale: Option<String>, allow locale();
     /// Origins of web pages that may use this node from a browser; repeat the flag, or separate
     /// them with commas
     #[arg(long = "cors-origin", help_heading = "Security", value_name = "ORIGIN")]

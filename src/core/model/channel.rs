@@ -7,7 +7,7 @@ use percent_encoding::{
     AsciiSet, CONTROLS, percent_decode_str, percent_encode, percent_encode_byte,
 };
 
-use super::{GROUP_SEPARATOR, Message, Topic, topic::MAX_TOPIC_BYTES};
+use super::{GROUP_SEPARATOR, Topic, topic::MAX_TOPIC_BYTES};
 
 /// The maximum length of the name of a channel, in bytes.
 const MAX_CHANNEL_BYTES: usize = 4_096;
@@ -62,12 +62,13 @@ impl<'a> Channel<'a> {
         topic.contains('%') || topic.len() + 4 > MAX_TOPIC_BYTES
     }
 
-    /// Returns the name of the channel in which `message` was published.
+    /// Returns the name of the channel of a message in `topic`. `label` is
+    /// [`MessageDraft::channel`](crate::MessageDraft::channel).
     #[must_use]
-    pub fn name_in(message: &Message) -> Vec<u8> {
-        match &message.channel {
+    pub fn name_in(topic: &str, label: Option<&str>) -> Vec<u8> {
+        match label {
             Some(escaped) => percent_decode_str(escaped).collect(),
-            None => message.topic.clone().into_bytes(),
+            None => topic.as_bytes().to_vec(),
         }
     }
 
@@ -100,11 +101,10 @@ fn escape(name: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::Timestamp;
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
-    use crate::{MessageDraft, MessageId};
+    use crate::MessageDraft;
 
     proptest! {
         #[test]
@@ -117,11 +117,10 @@ mod tests {
             let channel = Channel::new(&name).expect("a short name");
             prop_assert!(channel.topic().name().starts_with(&Channel::topic_prefix(&prefix)));
             let draft = MessageDraft::published("ada".to_owned(), channel, &payload);
-            let id = MessageId::new(Timestamp::ZERO, 0);
-            let message = draft.expect("a short message").to_api(&channel.topic(), id);
-            prop_assert!(message.channel.is_none() || Channel::may_differ_from(&message.topic));
-            prop_assert_eq!(Channel::name_in(&message), name);
-            prop_assert_eq!(MessageDraft::payload(message), Some(payload));
+            let (message, topic) = (draft.expect("a short message"), channel.topic());
+            prop_assert!(message.channel.is_none() || Channel::may_differ_from(topic.name()));
+            prop_assert_eq!(Channel::name_in(topic.name(), message.channel.as_deref()), name);
+            prop_assert_eq!(MessageDraft::payload(message.body, message.is_base64), Some(payload));
         }
     }
 }

@@ -13,7 +13,6 @@ use super::{
     ReadOperation, offline_edit::text,
 };
 
-pub use grapevine_api::{Counter, Tally};
 pub use grapevine_crdt::Direction;
 
 /// The rules of the collection.
@@ -36,23 +35,20 @@ pub struct CountKey {
     pub until: Timestamp,
 }
 
-/// Returns the counter `name`. A counter that was never changed has the value 0.
+/// Returns the value of a counter. A counter that was never changed has the value 0.
 #[must_use]
-pub fn read(name: &str, entity: &Entity) -> Counter {
-    Counter {
-        name: name.to_owned(),
-        value: PnCounter::new(entity).value(),
-    }
+pub fn value(entity: &Entity) -> i128 {
+    PnCounter::new(entity).value()
 }
 
-/// Returns the counter `name` after `cells` are merged.
+/// Returns the value of a counter after `cells` are merged.
 #[must_use]
-pub fn after(name: &str, entity: &Entity, cells: &[FieldCell]) -> Counter {
+pub fn value_after(entity: &Entity, cells: &[FieldCell]) -> i128 {
     let mut entity = entity.clone();
     for cell in cells {
         entity.merge_cell(cell.clone());
     }
-    read(name, &entity)
+    value(&entity)
 }
 
 /// Returns the cells that count `by` up or down.
@@ -90,27 +86,15 @@ pub fn is_writer(name: &str) -> bool {
     (1..=MAX_WRITER_BYTES).contains(&name.len()) && !name.chars().any(char::is_control)
 }
 
-/// Returns the external count of `writer`, if it has sent one.
-#[must_use]
-pub fn tally(entity: &Entity, writer: &str) -> Option<Tally> {
-    PnCounter::new(entity).tally(writer).map(to_tally)
-}
-
-/// Returns all external counts of a counter, in the order of their writers.
-#[must_use]
-pub fn tallies(entity: &Entity) -> Vec<Tally> {
-    PnCounter::new(entity).tallies().map(to_tally).collect()
-}
-
 /// Returns the cells that raise the external count of `writer` to `value`, and the new count.
 /// Returns no cells if the stored count is already as high, because the request is late or
 /// repeated.
-pub fn raise_tally(
-    entity: &Entity,
-    writer: &str,
+pub fn raise_tally<'a>(
+    entity: &'a Entity,
+    writer: &'a str,
     value: u64,
     dot: Dot,
-) -> Result<(Vec<FieldCell>, Tally), CounterError> {
+) -> Result<(Vec<FieldCell>, TallyCount<'a>), CounterError> {
     let counter = PnCounter::new(entity);
     let cell = counter.raise_tally(writer, value, dot)?;
     let stored = counter.tally(writer).unwrap_or(TallyCount {
@@ -122,15 +106,7 @@ pub fn raise_tally(
         count: stored.count.max(value),
         ..stored
     };
-    Ok((cell.into_iter().collect(), to_tally(after)))
-}
-
-fn to_tally(tally: TallyCount<'_>) -> Tally {
-    Tally {
-        writer: tally.writer.to_owned(),
-        value: tally.count,
-        counted: tally.counted(),
-    }
+    Ok((cell.into_iter().collect(), after))
 }
 
 /// An offline edit of a counter.

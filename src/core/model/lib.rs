@@ -29,13 +29,13 @@ mod placement;
 mod positions;
 mod presence;
 mod recovery_filter;
-mod region;
 mod register;
 mod replication;
 mod schema;
 pub mod set;
 mod token_epoch;
 mod topic;
+mod trim;
 
 pub use address::{EntityId, InvalidKey, MAX_KEY_BYTES};
 pub use attributes::{
@@ -44,16 +44,16 @@ pub use attributes::{
 pub use bearer::{Bearer, SECRET_BYTES};
 pub use channel::{Channel, InvalidChannel};
 pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Partitioning};
-pub use counter::{CountKey, Counter, Direction, Tally};
+pub use counter::{CountKey, Direction};
 pub use expiry_index::ExpiryRow;
 pub use garbage_kind::GarbageKind;
 pub use grant::{
     FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, Limit, Role, closed_id, closing, is_closed,
 };
 pub use grant_id::GrantId;
-pub use grapevine_api::WriteConcern;
-pub use grapevine_api::session::token_text::InvalidToken;
-pub use grapevine_api::session::{
+pub use grapevine_consistency::WriteConcern;
+pub use grapevine_consistency::session::token_text::InvalidToken;
+pub use grapevine_consistency::session::{
     MAX_SESSION_TOKEN_BYTES, Moment, PARTITIONS, PartitionId, SessionToken,
 };
 pub use grapevine_crdt::Origin;
@@ -62,7 +62,7 @@ pub use instant::{read_instant, rfc3339};
 pub use key_counts::{KEY_COLLECTIONS, KeyCounts};
 pub use kv::kv_json;
 pub use layout::{Layout, LayoutId, LayoutMember, StoredLayout};
-pub use message::{InvalidMessage, Message, MessageDraft, PostRecord};
+pub use message::{InvalidMessage, MessageDraft, PostRecord};
 pub use message_id::MessageId;
 pub use offline_edit::{
     EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit,
@@ -79,7 +79,6 @@ pub use positions::entity_version::EntityVersion;
 pub use positions::position::{LogCursor, PageCursor, Position, Since};
 pub use presence::{Inventory, Presence, ReleaseCondition, Transition};
 pub use recovery_filter::{RecoveryFilter, UnknownCollection};
-pub use region::Region;
 pub use register::register_cell;
 pub use replication::compact_vector::{CompactVector, HashedVector, InvalidCompactVector, Table};
 pub use replication::frontier::Frontier;
@@ -93,3 +92,4 @@ pub use replication::{
 pub use schema::{Hooks, IndexRules, Schema};
 pub use token_epoch::TokenEpoch;
 pub use topic::{InvalidTopic, Retention, Topic, TopicEntity, read_topic_key};
+pub use trim::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, trim};

@@ -6,16 +6,12 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Channel, MessageId, Topic, instant::rfc3339, register::Register};
-pub use grapevine_api::Message;
+use super::{Channel, MessageId, register::Register};
 
 /// The maximum length of an author's name, in bytes.
 pub(crate) const MAX_AUTHOR_BYTES: usize = 256;
 /// The maximum length of the body of a message, in bytes.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 262_144;
-
-/// The name of the encoding of a body that is not a text.
-const BASE64: &str = "base64";
 
 const MESSAGE: Register = Register {
     name: "message",
@@ -42,15 +38,18 @@ pub enum InvalidMessage {
 
 /// The content of a new message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct MessageDraft {
-    author: String,
-    body: String,
+    /// 1 to 256 bytes without control characters.
+    pub author: String,
+    /// The text, or the encoded bytes.
+    pub body: String,
     /// The digest of the idempotency key of the request that posted it.
     pub request: Option<[u8; 16]>,
     /// True if `body` is the base64 of the published bytes.
-    is_base64: bool,
+    pub is_base64: bool,
     /// The escaped name of the [`Channel`], if it is not that of the topic.
-    channel: Option<String>,
+    pub channel: Option<String>,
 }
 
 impl MessageDraft {
@@ -92,12 +91,13 @@ impl MessageDraft {
         })
     }
 
-    /// Returns the bytes that were published as `message`; `None` if they cannot be decoded.
+    /// Returns the bytes that were published as `body`; `None` if they cannot be decoded.
     #[must_use]
-    pub fn payload(message: Message) -> Option<Vec<u8>> {
-        match message.encoding {
-            Some(_) => STANDARD.decode(message.body).ok(),
-            None => Some(message.body.into_bytes()),
+    pub fn payload(body: String, is_base64: bool) -> Option<Vec<u8>> {
+        if is_base64 {
+            STANDARD.decode(body).ok()
+        } else {
+            Some(body.into_bytes())
         }
     }
 
@@ -123,20 +123,6 @@ impl MessageDraft {
     #[must_use]
     pub fn post(&self, dot: Dot, time: Timestamp) -> FieldCell {
         MESSAGE.put(self, dot, time)
-    }
-
-    /// Returns the content as the message `id` of `topic`.
-    #[must_use]
-    pub fn to_api(self, topic: &Topic, id: MessageId) -> Message {
-        Message {
-            id: id.to_string(),
-            topic: topic.name().to_owned(),
-            author: self.author,
-            body: self.body,
-            at: rfc3339(id.time()),
-            encoding: self.is_base64.then(|| BASE64.to_owned()),
-            channel: self.channel,
-        }
     }
 }
 
@@ -208,7 +194,6 @@ mod tests {
 
     #[test]
     fn the_encoding_of_a_message_does_not_change_and_a_removal_hides_it() {
-        let topic = Topic::new("news").expect("the name is valid");
         let draft =
             MessageDraft::new("ada".to_owned(), "hi".to_owned()).expect("the message is valid");
         let dot = |seq| Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(seq));
@@ -220,9 +205,8 @@ mod tests {
             Some(&b"\x01\x03ada\x02hi\x00\x00\x00"[..])
         );
         entity.merge_cell(cell);
-        let message = MessageDraft::read(&entity).expect("the message was just posted");
-        let message = message.to_api(&topic, id);
-        assert_eq!(message.at, "1970-01-01T00:00:01.000Z");
+        assert_eq!(MessageDraft::read(&entity), Some(draft));
+        assert_eq!(crate::rfc3339(id.time()), "1970-01-01T00:00:01.000Z");
         for cell in LwwMap::new(&entity).remove(dot(2)) {
             entity.merge_cell(cell);
         }

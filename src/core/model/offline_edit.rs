@@ -23,11 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::{
-    Collection, DELETION_PREFIX, EntityId, EntityVersion, Frontier, Region, Schema, read_instant,
-};
-
-pub use grapevine_api::WinningEdit;
+use super::{Collection, DELETION_PREFIX, EntityId, EntityVersion, Frontier, Schema, read_instant};
 
 /// The prefix of the name of a trace. The id of the edit follows.
 const TRACE_PREFIX: &str = "edit/";
@@ -83,6 +79,19 @@ pub struct OfflineEdit {
     operation: Arc<dyn OfflineOperation>,
 }
 
+/// A later edit that the client had not seen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WinningEdit {
+    /// The field, as in a patch.
+    pub field: String,
+    /// The current value; null if the field was deleted.
+    pub value: Value,
+    /// The time of the later edit (RFC 3339).
+    pub at: String,
+    /// The replica that made it.
+    pub by: String,
+}
+
 /// The result of an edit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EditOutcome {
@@ -133,8 +142,8 @@ pub struct MergeContext<'a> {
     pub forgotten: Rank,
     /// The time of the edit by the clock of this replica: see [`OfflineEdit::adjusted_time`].
     pub edit_time: Timestamp,
-    /// The region for reading phone numbers without a country code.
-    pub region: Option<Region>,
+    /// The setting `default_region` of the node that received the edit, such as `FR`.
+    pub region: Option<&'a str>,
     /// A short digest of the writer that sends the edit: see
     /// [`RequestKey`](grapevine_crdt::RequestKey).
     pub writer: [u8; 2],

@@ -51,7 +51,7 @@ pub struct Hooks {
 
 impl Hooks {
     /// No index, no history and no offline edits.
-    pub(crate) const NONE: Self = Self {
+    pub const NONE: Self = Self {
         index: None,
         history: None,
         offline: |_op, _edit, _id| Ok(None),
@@ -66,6 +66,12 @@ pub struct Schema {
 }
 
 impl Schema {
+    /// The schema of a node without the address book. It stores and merges contacts like all other
+    /// entities, but has no index, no history and no offline edits for them.
+    pub const CORE: &Self = &Self {
+        contacts: Hooks::NONE,
+    };
+
     /// Returns the hooks of a collection.
     #[must_use]
     pub const fn hooks(&self, collection: Collection) -> &Hooks {

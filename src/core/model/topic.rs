@@ -5,7 +5,6 @@
 //! posted under an idempotency key. Message ids begin with the hexadecimal digits of their time, so
 //! the keys have the order of the messages. `!` sorts before them and `~` after them.
 
-use grapevine_api::TopicSettings;
 use grapevine_crdt::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -147,16 +146,6 @@ impl Retention {
     #[must_use]
     pub fn put(self, dot: Dot, time: Timestamp) -> FieldCell {
         SETTINGS.put(&self, dot, time)
-    }
-
-    /// Returns the settings as those of `topic`.
-    #[must_use]
-    pub fn to_api(self, topic: &Topic) -> TopicSettings {
-        TopicSettings {
-            topic: topic.name().to_owned(),
-            retain_count: self.count,
-            retain_seconds: self.seconds,
-        }
     }
 
     /// Returns the settings, lowered to at most `max`.

@@ -36,6 +36,7 @@ mod service;
 mod session;
 mod sets;
 mod sharding;
+mod to_api;
 mod tokens;
 mod topics;
 mod written;

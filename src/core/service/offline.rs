@@ -19,6 +19,7 @@ use super::{
     Caller, Command, OfflineCommand, Preconditions, Reply, Service, ServiceError, Session, Write,
     Writes,
     commands::{Commits, EditSource},
+    to_api,
 };
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
@@ -190,7 +191,8 @@ fn set_reply(result: &mut MergeResult, reply: Reply, later_bytes: &mut usize) {
     *later_bytes += reply.bytes();
     if let Reply::Merged { outcome, version } = reply {
         if !outcome.later().is_empty() {
-            result.later = has_space.then(|| outcome.later().to_vec());
+            let later = outcome.later().iter().map(to_api::winning_edit);
+            result.later = has_space.then(|| later.collect());
             result.leaves_out_later = (!has_space).then_some(true);
         }
         result.version = (version != EntityVersion::default()).then(|| version.to_text());

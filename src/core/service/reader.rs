@@ -7,10 +7,10 @@ use std::{
     time::Duration,
 };
 
-use grapevine_crdt::Entity;
+use grapevine_api::{Counter, Tally};
+use grapevine_crdt::{Entity, PnCounter};
 use grapevine_model::{
-    Collection, Counter, EntityId, PartitionId, PartitionSet, Role, Tally, counter, kv::KeyValue,
-    set::SetKey,
+    Collection, EntityId, PartitionId, PartitionSet, Role, kv::KeyValue, set::SetKey,
 };
 use grapevine_store::Listing;
 use tokio::{
@@ -24,6 +24,7 @@ use super::{
     Caller, Page, PageBuilder, PageRequest, Service, ServiceError, Session,
     sets::read_set,
     sharding::{DataView, RequiredWrites},
+    to_api,
 };
 
 /// The number of rows that a page fetches in advance beside those of its items.
@@ -295,7 +296,7 @@ impl Reader {
 
     /// Returns a counter. One that was never changed stands at 0.
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
-        Ok(counter::read(id.key(), &self.entity(id)?))
+        Ok(to_api::counter(id.key(), &self.entity(id)?))
     }
 
     /// Lists counters.
@@ -305,7 +306,9 @@ impl Reader {
         render: impl Fn(&Counter) -> Result<Vec<u8>, ServiceError> + Send + 'static,
     ) -> Result<Page, ServiceError> {
         self.list(Collection::Counters, request, move |_, id, entity| {
-            let counter = entity.is_visible().then(|| counter::read(id.key(), entity));
+            let counter = entity
+                .is_visible()
+                .then(|| to_api::counter(id.key(), entity));
             counter.as_ref().map(&render).transpose()
         })
         .await
@@ -313,11 +316,16 @@ impl Reader {
 
     /// Returns the external counts of a counter, in the order of their writers.
     pub fn tallies(&self, id: &EntityId) -> Result<Vec<Tally>, ServiceError> {
-        Ok(counter::tallies(&self.entity(id)?))
+        let entity = self.entity(id)?;
+        Ok(PnCounter::new(&entity)
+            .tallies()
+            .map(to_api::tally)
+            .collect())
     }
 
     /// Returns the external count of a writer, if it has sent one.
     pub fn tally(&self, id: &EntityId, writer: &str) -> Result<Option<Tally>, ServiceError> {
-        Ok(counter::tally(&self.entity(id)?, writer))
+        let entity = self.entity(id)?;
+        Ok(PnCounter::new(&entity).tally(writer).map(to_api::tally))
     }
 }

@@ -89,9 +89,13 @@ impl From<&NodeConfig> for ServiceOptions {
             peers: None,
             is_open: (config.is_local() || config.insecure) && config.first_token_file.is_none(),
             audit: config.audit_log,
-            region: config.default_region,
+            region: config.default_region.as_deref().and_then(Region::from_name),
             merges_cards: config.merge_cards,
-            sort_locale: config.locale,
+            sort_locale: config
+                .locale
+                .as_deref()
+                .and_then(SortLocale::from_name)
+                .unwrap_or_default(),
             retention: config.topic_retention(),
             token_wait: Duration::from_millis(config.token_wait_ms),
             max_listeners: config.max_listeners,

@@ -14,7 +14,7 @@ use grapevine_store::{
 
 use super::{
     MAX_SCANNED_PER_PAGE, Page, PageBuilder, PageRequest, Reader, ServiceError,
-    commands::no_message,
+    commands::no_message, to_api,
 };
 
 /// Bounds for message ids: one before the first and one after the last.
@@ -24,7 +24,7 @@ impl Reader {
     /// Returns a message.
     pub fn message(&self, topic: &Topic, id: MessageId) -> Result<Message, ServiceError> {
         let draft = MessageDraft::read(&self.entity(&topic.message_id(&id))?);
-        Ok(draft.ok_or_else(no_message)?.to_api(topic, id))
+        Ok(to_api::message(draft.ok_or_else(no_message)?, topic, id))
     }
 
     /// Lists the messages of a topic: all, or those from the time `since` on.
@@ -80,7 +80,10 @@ impl Reader {
 
     /// Returns how many messages a topic keeps, and for how long.
     pub fn topic(&self, topic: &Topic) -> Result<TopicSettings, ServiceError> {
-        Ok(Retention::read(&self.entity(&topic.settings_id())?).to_api(topic))
+        Ok(to_api::topic_settings(
+            Retention::read(&self.entity(&topic.settings_id())?),
+            topic,
+        ))
     }
 
     /// Lists the topics. The number of messages that are read for a page is limited, hidden ones
@@ -135,7 +138,7 @@ pub(super) fn listed_message(
             return Ok(None);
         }
     }
-    Ok(Some(draft.to_api(&topic, id)))
+    Ok(Some(to_api::message(draft, &topic, id)))
 }
 
 /// Returns true if anything in a topic is visible. Also returns true if finding out would take too

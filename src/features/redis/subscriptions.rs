@@ -123,11 +123,12 @@ fn message(subject: &Subject, item: &ChangeItem) -> Option<(Bytes, Bytes)> {
             serde_json::from_value(change.value?).ok()?
         }
     };
-    let channel = Channel::name_in(&message);
+    let channel = Channel::name_in(&message.topic, message.channel.as_deref());
     let is_subscribed = match subject {
         Subject::Channel(name) => *name == channel,
         Subject::Pattern(pattern) => matches(pattern, &channel),
     };
-    let body = is_subscribed.then(|| MessageDraft::payload(message))??;
+    let is_base64 = message.encoding.is_some();
+    let body = is_subscribed.then(|| MessageDraft::payload(message.body, is_base64))??;
     Some((channel.into(), body.into()))
 }

@@ -1,4 +1,3 @@
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{GenerationId, SharedLifetimes};
 use grapevine_model::{Collection, EntityId, kv, set};
 use grapevine_store::{StoreOptions, group_size};
@@ -28,7 +27,7 @@ impl Fixture {
     async fn new(max_retained_bytes: u64) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let store = Store::open(
-            StoreOptions::new(directory.path(), SCHEMA),
+            StoreOptions::new(directory.path(), grapevine_model::Schema::CORE),
             Arc::new(SystemClock),
         );
         let (store, now_ms) = (store.expect("a new store opens"), SystemClock.unix_ms());

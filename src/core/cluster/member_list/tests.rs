@@ -2,7 +2,6 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use grapevine_contacts::SCHEMA;
 use grapevine_store::StoreOptions;
 use grapevine_util::clock::SystemClock;
 use tempfile::TempDir;
@@ -10,7 +9,7 @@ use tempfile::TempDir;
 use super::*;
 
 fn opened(directory: &TempDir) -> Store {
-    let options = StoreOptions::new(directory.path(), SCHEMA);
+    let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
     Store::open(options, Arc::new(SystemClock)).expect("no other process uses the directory")
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_api::session::token_text::{self, InvalidToken, Packed, Vectors};
+use grapevine_consistency::session::token_text::{self, InvalidToken, Packed, Vectors};
 use grapevine_crdt::{ReplicaId, Seq, VersionVector};
 use serde::{Deserialize, Serialize};
 

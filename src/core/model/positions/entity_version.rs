@@ -5,7 +5,7 @@
 //! could see. It depends only on what is visible, so nodes that show the same entity return the
 //! same version.
 
-use grapevine_api::session::token_text::{self, InvalidToken};
+use grapevine_consistency::session::token_text::{self, InvalidToken};
 use grapevine_crdt::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@
 //! Invariant: a client with a position has received everything that the incarnation held at that
 //! moment.
 
-use grapevine_api::session::{
+use grapevine_consistency::session::{
     Moment, six_bytes,
     token_text::{self, InvalidToken},
 };

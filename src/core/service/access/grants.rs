@@ -348,7 +348,6 @@ fn random<const N: usize>() -> Result<[u8; N], GrantError> {
 mod tests {
     use std::sync::Arc;
 
-    use grapevine_contacts::SCHEMA;
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
 
@@ -357,7 +356,7 @@ mod tests {
     #[tokio::test]
     async fn a_request_in_progress_changes_no_token_after_all_were_revoked() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), SCHEMA);
+        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("the store opens");
         let grants = Grants::new(store.clone());
         let (stolen, _) = grants.create_first(0).await.expect("the first token");

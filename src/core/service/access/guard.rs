@@ -289,7 +289,6 @@ impl std::fmt::Debug for Guard {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use grapevine_contacts::SCHEMA;
     use grapevine_model::{GrantDraft, Role};
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
@@ -304,7 +303,7 @@ mod tests {
     const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
     fn opened(directory: &TempDir) -> Store {
-        let options = StoreOptions::new(directory.path(), SCHEMA);
+        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
         Store::open(options, Arc::new(SystemClock)).expect("the store opens")
     }
 

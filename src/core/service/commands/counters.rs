@@ -1,11 +1,12 @@
 //! Changes of counters.
 
+use grapevine_api::Counter;
 use grapevine_crdt::{CounterError, Entity, KeyedCount, PnCounter, RequestKey, Timestamp};
 use grapevine_model::{CountKey, Direction, EntityId, counter};
 use serde::{Deserialize, Serialize};
 
 use super::{Reply, Writer};
-use crate::{Preconditions, ServiceError, Tag};
+use crate::{Preconditions, ServiceError, Tag, to_api};
 
 /// A key that would be good for longer than this comes from a wrong clock. It takes a slot of the
 /// keys that stay for ever.
@@ -72,7 +73,7 @@ impl CounterCommand {
             let cells = match self {
                 Self::RaiseTally { writer, value } => {
                     preconditions.check_write(|| {
-                        let tally = counter::tally(entity, &writer);
+                        let tally = PnCounter::new(entity).tally(&writer).map(to_api::tally);
                         tally.as_ref().map(Tag::from_json).transpose()
                     })?;
                     let raised = counter::raise_tally(entity, &writer, value, dot);
@@ -82,7 +83,7 @@ impl CounterCommand {
                         }
                         error => error.into(),
                     })?;
-                    return Ok((cells, Reply::Tally(tally)));
+                    return Ok((cells, Reply::Tally(to_api::tally(tally))));
                 }
                 Self::Count { direction, by, key } => {
                     preconditions.check_write(|| tag(id, entity))?;
@@ -117,7 +118,10 @@ impl CounterCommand {
                     return Ok((cells, Reply::Deleted));
                 }
             };
-            let counter = counter::after(id.key(), entity, &cells);
+            let counter = Counter {
+                name: id.key().to_owned(),
+                value: counter::value_after(entity, &cells),
+            };
             Ok((cells, Reply::Counter(counter)))
         })
     }
@@ -125,5 +129,5 @@ impl CounterCommand {
 
 /// Returns the tag of a counter. One that was never changed has a tag too: it stands at 0.
 fn tag(id: &EntityId, entity: &Entity) -> Result<Option<Tag>, ServiceError> {
-    Tag::from_json(&counter::read(id.key(), entity)).map(Some)
+    Tag::from_json(&to_api::counter(id.key(), entity)).map(Some)
 }

@@ -145,7 +145,10 @@ impl OfflineCommand {
                 own: &own,
                 forgotten: self.forgotten,
                 edit_time: self.requested_time,
-                region: context.region,
+                region: context
+                    .region
+                    .as_ref()
+                    .map(grapevine_contacts::Region::code),
                 writer: context.writer,
                 until: self.until,
             });

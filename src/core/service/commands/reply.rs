@@ -1,12 +1,10 @@
 //! The replies to writes.
 
 use grapevine_api::{
-    FieldNumber, Hinted, Message, Number, RecoveryOutcome, SetChange, TopicSettings,
+    Counter, FieldNumber, Hinted, Message, Number, RecoveryOutcome, SetChange, Tally, TopicSettings,
 };
 use grapevine_contacts::{Change, Contact, Photo};
-use grapevine_model::{
-    Collection, Counter, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR, Tally,
-};
+use grapevine_model::{Collection, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR};
 use serde::{Deserialize, Serialize};
 
 use super::{KeyReply, KeysCommand};

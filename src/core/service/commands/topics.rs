@@ -14,7 +14,7 @@ use grapevine_model::{
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Reply, Write, Writer};
-use crate::{IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Tag};
+use crate::{IDEMPOTENCY_KEY, Preconditions, Service, ServiceError, Tag, to_api};
 
 /// A change of a topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -142,10 +142,17 @@ impl TopicCommand {
                 let (topic, _settings) = read_topic_key(id.key()).ok_or_else(no_message)?;
                 writer.write(id, |edit| {
                     preconditions.check_write(|| {
-                        Tag::from_json(&Retention::read(edit.entity).to_api(&topic)).map(Some)
+                        Tag::from_json(&to_api::topic_settings(
+                            Retention::read(edit.entity),
+                            &topic,
+                        ))
+                        .map(Some)
                     })?;
                     let cell = retention.put(edit.dot, edit.time);
-                    Ok((vec![cell], Reply::Topic(retention.to_api(&topic))))
+                    Ok((
+                        vec![cell],
+                        Reply::Topic(to_api::topic_settings(retention, &topic)),
+                    ))
                 })
             }
         }
@@ -186,7 +193,7 @@ fn post(
             Err(deleted())
         }
     })?;
-    Ok(draft.to_api(&topic, id))
+    Ok(to_api::message(draft, &topic, id))
 }
 
 /// Deletes a message, and the record of its idempotency key.
@@ -198,7 +205,9 @@ fn delete(
     let (topic, message) = message_id(id)?;
     let request = writer.write(id, |edit| {
         let draft = MessageDraft::read(edit.entity);
-        let current = draft.clone().map(|draft| draft.to_api(&topic, message));
+        let current = draft
+            .clone()
+            .map(|draft| to_api::message(draft, &topic, message));
         preconditions.check_write(|| Ok(current.as_ref().map(message_tag)))?;
         let draft = draft.ok_or_else(no_message)?;
         Ok((LwwMap::new(edit.entity).remove(edit.dot), draft.request))

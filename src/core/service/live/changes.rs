@@ -8,7 +8,7 @@ use grapevine_contacts::read_contact;
 use grapevine_crdt::Entity;
 use grapevine_model::{
     Collection, EntityId, EntityVersion, MessageDraft, Origin, PartitionSet, Position, Retention,
-    Role, Since, TopicEntity, counter, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
+    Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, read_topic_key, set::Member,
 };
 use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
@@ -20,6 +20,7 @@ use crate::{
     maps::map_entry,
     session::{behind, missing_writes},
     sharding::Selection,
+    to_api,
 };
 
 /// A page ends after the entity with which it reaches this size.
@@ -174,7 +175,7 @@ pub(crate) fn change(
         Collection::Contacts => read_contact(id.key(), entity).map(|contact| json!(contact)),
         Collection::Counters => entity
             .is_visible()
-            .then(|| counter::read(id.key(), entity).to_json()),
+            .then(|| to_api::counter(id.key(), entity).to_json()),
         Collection::Kv => kv_json(entity, now_ms, max_value_bytes),
         Collection::Maps => map_entry(id.key(), entity, now_ms).map(|map| json!(map)),
         Collection::Sets => {
@@ -187,9 +188,12 @@ pub(crate) fn change(
         }
         Collection::Topics => match read_topic_key(id.key())? {
             (topic, TopicEntity::Message(id)) => {
-                MessageDraft::read(entity).map(|draft| json!(draft.to_api(&topic, id)))
+                MessageDraft::read(entity).map(|draft| json!(to_api::message(draft, &topic, id)))
             }
-            (topic, TopicEntity::Settings) => Some(json!(Retention::read(entity).to_api(&topic))),
+            (topic, TopicEntity::Settings) => Some(json!(to_api::topic_settings(
+                Retention::read(entity),
+                &topic
+            ))),
             (_, TopicEntity::Request) => return None,
         },
         Collection::Members | Collection::Tokens | Collection::Checkpoints | Collection::Fences => {

@@ -191,13 +191,13 @@ fn install_files(partial: &Path, directory: &Path) -> io::Result<()> {
 mod tests {
     use std::convert::Infallible;
 
-    use grapevine_contacts::SCHEMA;
     use grapevine_crdt::LwwMap;
     use grapevine_model::{Collection, EntityId, Outcome, PartitionId};
     use grapevine_util::clock::SystemClock;
     use tokio::task::spawn_blocking;
 
     use super::*;
+    use crate::tests::schema::SCHEMA;
     use crate::{
         Edit,
         bundle::{Export, tests::whole},

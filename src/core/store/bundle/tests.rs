@@ -2,7 +2,6 @@
 
 use std::{convert::Infallible, io::Cursor, sync::Arc};
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Dot, LwwMap, Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Cut, EntityCells, EntityId, Frontier, PartitionId, PartitionState, RejoinCause,
@@ -18,6 +17,7 @@ use super::{
     head::PartitionHead,
     verify,
 };
+use crate::tests::schema::SCHEMA;
 use crate::{Store, StoreOptions};
 
 fn open(directory: &tempfile::TempDir, name: &str) -> Store {

@@ -69,10 +69,10 @@ impl<R: Rows + ?Sized> Rows for WriteBatch<'_, R> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use grapevine_contacts::SCHEMA;
     use proptest::prelude::*;
 
     use super::*;
+    use crate::tests::schema::SCHEMA;
     use crate::{MemoryRows, State};
 
     /// Values of a few keys; `None` deletes the row.

@@ -3,12 +3,12 @@
 
 use std::{collections::BTreeMap, convert::Infallible};
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Entity, LwwMap, ReplicaId};
 use grapevine_model::{Claim, Cut, EntityId, Op, PartitionId};
 use proptest::prelude::*;
 
 use super::fixture::kv;
+use super::schema::SCHEMA;
 use crate::{
     ChangesCursor, ChangesPage, DeltaBudget, MemoryRows, State, WriteBatch, read_changes,
     read_delta, read_entity,

@@ -3,7 +3,6 @@
 use std::cell::Cell as Counter;
 
 use bytes::Bytes;
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
     VersionVector,
@@ -11,6 +10,7 @@ use grapevine_crdt::{
 use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op, PartitionId};
 
 use super::fixture::{check_state, register};
+use super::schema::SCHEMA;
 use crate::{
     DeltaBudget, Listing, MemoryRows, Rows, State, StoreError, Table, Visit, WriteBatch,
     list_entities, read_delta, read_entity, read_sound_delta, read_state,

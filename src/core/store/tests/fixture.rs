@@ -12,11 +12,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{CausalContext, Cell, Entity, FieldCell, FieldKey, Rank, Timestamp, Value};
 use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId};
 use grapevine_util::{clock::WallClock, codec};
 
+use super::schema::SCHEMA;
 use crate::{
     CommitGroup, Edit, MemoryRows, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
     StoreOptions, Table, WriteBatch, WriteError, entity_hash,

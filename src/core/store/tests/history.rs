@@ -1,8 +1,7 @@
 //! The history of contacts: its limits, and its replay after a crash.
 
-use grapevine_contacts::ContactVersion;
 use grapevine_crdt::LwwMap;
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Attributes, Collection, EntityId};
 use tempfile::tempdir;
 
 use super::fixture::{SetClock, TestResult, copy_files, open, options, rows};
@@ -51,7 +50,7 @@ async fn the_history_of_a_contact_has_a_limited_length() -> TestResult {
         name(&store, "ada2", &format!("Ada {number}")).await?;
     }
     let snapshot = store.snapshot();
-    let remembered = snapshot.history::<ContactVersion>(&contact("ada"))?;
+    let remembered = snapshot.history::<Attributes>(&contact("ada"))?;
     assert_eq!(remembered.len(), 3);
     assert!(remembered.is_sorted_by(|newer, older| newer.0 > older.0));
     assert_eq!(count(&*snapshot, Table::History), 6);
@@ -80,7 +79,7 @@ async fn writes_to_other_contacts_delete_expired_versions() -> TestResult {
     let snapshot = store.snapshot();
     // The first write creates `z` and stores no version. The second began before the old versions
     // expired.
-    assert_eq!(snapshot.history::<ContactVersion>(&contact("z"))?.len(), 4);
+    assert_eq!(snapshot.history::<Attributes>(&contact("z"))?.len(), 4);
     assert_eq!(count(&*snapshot, Table::History), 4);
     assert_eq!(count(&*snapshot, Table::HistoryTimes), 4);
     Ok(())
@@ -106,7 +105,7 @@ async fn the_history_is_the_same_after_a_crash() -> TestResult {
     assert_eq!(
         crashed
             .snapshot()
-            .history::<ContactVersion>(&contact("ada"))?
+            .history::<Attributes>(&contact("ada"))?
             .len(),
         3
     );

@@ -3,7 +3,6 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, Frontier, Op, PartitionId};
 use grapevine_util::codec;
@@ -11,6 +10,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, kv, open, options, register, until};
+use super::schema::SCHEMA;
 use crate::{MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch};
 
 /// More incarnations than a vector keeps as recent entries.

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, PnCounter, Rank, ReplicaId,
     Timestamp, Value, VersionVector,
@@ -16,6 +15,7 @@ use grapevine_model::{
 use proptest::prelude::*;
 
 use super::fixture::{apply_group, rows};
+use super::schema::SCHEMA;
 use crate::{
     DeltaBudget, Edit, MemoryRows, Outcome, State, StoreError, WriteBatch, read_delta, read_entity,
 };

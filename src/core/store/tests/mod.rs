@@ -18,6 +18,7 @@ mod offline;
 mod packs;
 mod readers;
 mod restart;
+pub(crate) mod schema;
 mod search;
 mod transitions;
 mod wal;

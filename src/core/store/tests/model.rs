@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::Timestamp;
 use grapevine_model::{Collection, PartitionId};
 use proptest::prelude::*;
 use tempfile::tempdir;
 
 use super::fixture::{check_state, kv, open, options, put, range, rows};
+use super::schema::SCHEMA;
 use crate::{
     Listing, MemoryRows, Rows, State, Store, StoreOptions, Table, WriteBatch, layout,
     list_entities, rows::Order,

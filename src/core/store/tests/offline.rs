@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, EntityCells, Frontier, Op, PartitionId};
 use redb::{Database, TableDefinition};
@@ -11,6 +10,7 @@ use tempfile::tempdir;
 use super::fixture::{
     SetClock, TestResult, change_rows, check_state, get, kv, open, options, put, visible_value,
 };
+use super::schema::SCHEMA;
 use crate::{
     DeltaBudget, Outcome, Store, StoreError, StoreOptions, Table, WriteError, compact, indexed,
     read_delta, repair_clock, scrub, verify,

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_contacts::SCHEMA;
 use grapevine_model::Collection;
 use proptest::prelude::*;
 use redb::{Database, ReadableDatabase, ReadableTableMetadata, TableDefinition};
@@ -12,6 +11,7 @@ use tempfile::tempdir;
 use super::fixture::{
     StoredRows, TestResult, get, kv, open, open_data, options, put, read_rows, write_rows,
 };
+use super::schema::SCHEMA;
 use crate::{Listing, Table, compact};
 
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{LwwMap, Timestamp, VersionVector};
 use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op};
 use redb::{Database, TableDefinition};
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, change_rows, check_state, open, options, rows, until};
+use super::schema::SCHEMA;
 use crate::{Outcome, Store, StoreError, Table, WriteError, verify};
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta_v1");
@@ -77,8 +77,8 @@ async fn a_start_rebuilds_an_outdated_or_incomplete_search_index() -> TestResult
             transaction.commit()?;
         }
         change_rows(directory.path(), Table::Search, |rows| {
-            // The deleted contact has one row, in the trash.
-            assert_eq!(rows.len(), 29 * 9 + 1);
+            // A contact has a row for each of its two attributes. The deleted one has one row.
+            assert_eq!(rows.len(), 29 * 2 + 1);
             rows.pop_first();
             rows.insert(b"\x01old\0old\0c1".to_vec(), vec![1]);
         })?;

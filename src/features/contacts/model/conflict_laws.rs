@@ -6,14 +6,15 @@ use std::collections::BTreeSet;
 use grapevine_crdt::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, ReplicaId, Seq, Timestamp, Value,
 };
+use grapevine_model::{MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, trim};
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value as Json, json};
 
 use super::{
-    Conflict, ContactDraft, MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD, Settlement, WriteStamp,
+    Conflict, ContactDraft, Settlement, WriteStamp,
     attributes::is_bookkeeping,
     conflicts::{conflicts, settle},
-    edits, trim,
+    edits,
 };
 use crate::read_contact;
 

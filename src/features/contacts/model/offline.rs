@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::{
-    ContactDraft, Creation, WriteStamp,
+    ContactDraft, Creation, Region, WriteStamp,
     attributes::NAME,
     contact_key, edits,
     patch::{self, ContactPatch},
@@ -95,7 +95,7 @@ impl OfflineOperation for Operation {
         outside: &OutsideEdit<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
-        let (dot, region) = (context.dot, context.region);
+        let (dot, region) = (context.dot, context.region.and_then(Region::from_name));
         let trace = FieldKey::Attribute(edit.trace());
         match self {
             Self::Create(draft, hash) => {

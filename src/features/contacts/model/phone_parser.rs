@@ -10,10 +10,9 @@
 //! This module handles all other characters, so that user input reaches as little of the library as
 //! possible.
 
-use grapevine_model::Region;
 use phonenumber::{Type, country, metadata::DATABASE};
 
-use super::fold::fold;
+use super::{Region, fold::fold};
 
 /// Maximum number of digits of an international number (E.164, section 6.1).
 const MAX_DIGITS: usize = 15;

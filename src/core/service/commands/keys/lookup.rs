@@ -235,7 +235,7 @@ impl KeyEntities {
         match latest {
             Some(visible) => visible,
             None if self.counter.is_visible() => {
-                VisibleValue::Counter(counter::read("", &self.counter).value)
+                VisibleValue::Counter(counter::value(&self.counter))
             }
             None => VisibleValue::Nothing,
         }

@@ -271,7 +271,7 @@ fn count(id: &EntityId, by: i64, writer: &mut Writer<'_, '_, '_, '_>) -> Result<
             Err(CounterError::OutOfRange) => return Ok((Vec::new(), None)),
             cells => cells?,
         };
-        let after = counter::after(id.key(), edit.entity, &cells).value;
+        let after = counter::value_after(edit.entity, &cells);
         match i64::try_from(after) {
             Ok(after) => Ok((cells, Some(after))),
             Err(_) => Ok((Vec::new(), None)),

@@ -265,10 +265,8 @@ impl Node {
                 visible.deadline = state.expires_ms();
             }
             DataType::Counter => {
-                let counter = entity.is_visible().then(|| counter::read(KEY, &entity))?;
-                visible
-                    .values
-                    .insert(String::new(), counter.value.to_string());
+                let counter = entity.is_visible().then(|| counter::value(&entity))?;
+                visible.values.insert(String::new(), counter.to_string());
             }
             DataType::Contact => {
                 let contact = json!(read_contact(KEY, &entity)?);

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::{FieldKey, Value, VersionVector};
 use grapevine_model::{Claim, Op, register_cell};
 use grapevine_store::{Edit, Store, StoreOptions};
@@ -33,7 +32,7 @@ fn partition() -> PartitionId {
 impl Replica {
     fn open() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), SCHEMA);
+        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
         Self {
             store: Store::open(options, Arc::new(SystemClock)).expect("the store opens"),
             _directory: directory,

@@ -7,11 +7,11 @@ use serde::{Serialize, Serializer};
 /// The number of replicas that make a write durable before the response.
 ///
 /// ```
-/// use grapevine_api::WriteConcern;
+/// use grapevine_consistency::WriteConcern;
 ///
 /// assert_eq!("majority".parse(), Ok(WriteConcern::Majority));
 /// assert_eq!("2".parse::<WriteConcern>()?.required(3), 2);
-/// # Ok::<(), grapevine_api::InvalidWriteConcern>(())
+/// # Ok::<(), grapevine_consistency::InvalidWriteConcern>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteConcern {

@@ -22,7 +22,7 @@ impl Region {
 
     /// The two-letter code, in upper case.
     #[must_use]
-    pub(crate) fn code(&self) -> &str {
+    pub fn code(&self) -> &str {
         self.0.as_ref()
     }
 

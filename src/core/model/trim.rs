@@ -1,8 +1,8 @@
-//! Trims the conflicts of a contact: removes those that are too many or too old.
+//! Trims the conflicts of an entity: removes those that are too many or too old.
 //!
 //! Trimming is an ordinary write, but it does not rewrite the winning value. It writes a *marker*:
 //! a cell of rank 0 without a value, whose causal context covers the trimmed cells. So the winning
-//! value keeps its writer and time, a concurrent edit still wins, and a contact that was deleted at
+//! value keeps its writer and time, a concurrent edit still wins, and an entity that was deleted at
 //! the same time stays deleted. Markers are tombstones, and are garbage-collected like them.
 //!
 //! If two nodes trim at the same time, they leave two markers. That is stable, because a marker is
@@ -24,7 +24,7 @@ pub const MAX_CONFLICTS_PER_FIELD: usize = 16;
 /// How long a conflict is kept after it was written, in milliseconds (90 days).
 pub const MAX_CONFLICT_AGE_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
 
-/// Returns the cells of the write `dot` at `now` that trims the conflicts of a contact; none if
+/// Returns the cells of the write `dot` at `now` that trims the conflicts of an entity; none if
 /// there is nothing to trim. Law: after they are merged, there is nothing left to trim at `now`.
 #[must_use]
 pub fn trim(entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {

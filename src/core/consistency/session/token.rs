@@ -25,7 +25,7 @@ pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 /// The writes of a session.
 ///
 /// ```
-/// use grapevine_api::session::{PartitionId, SessionToken};
+/// use grapevine_consistency::session::{PartitionId, SessionToken};
 /// use grapevine_crdt::{Dot, ReplicaId, Seq, VersionVector};
 ///
 /// let (partition, replica) = (PartitionId::new(7), ReplicaId::from_bytes([1; 16]));
@@ -35,7 +35,7 @@ pub const MAX_SESSION_TOKEN_BYTES: usize = 375;
 /// assert_eq!(read, token);
 /// let behind: VersionVector = [(replica, Seq::new(1))].into_iter().collect();
 /// assert_eq!(read.lacking(|_| &behind), 2);
-/// # Ok::<(), grapevine_api::session::token_text::InvalidToken>(())
+/// # Ok::<(), grapevine_consistency::session::token_text::InvalidToken>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionToken {

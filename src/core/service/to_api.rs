@@ -1,0 +1,49 @@
+//! Converts values of the data model into the types of the API.
+
+use grapevine_api::{Counter, Message, Tally, TopicSettings, WinningEdit};
+use grapevine_crdt::{Entity, TallyCount};
+use grapevine_model::{self as model, MessageDraft, MessageId, Retention, Topic, rfc3339};
+
+pub(crate) fn counter(name: &str, entity: &Entity) -> Counter {
+    Counter {
+        name: name.to_owned(),
+        value: model::counter::value(entity),
+    }
+}
+
+pub(crate) fn tally(tally: TallyCount<'_>) -> Tally {
+    Tally {
+        writer: tally.writer.to_owned(),
+        value: tally.count,
+        counted: tally.counted(),
+    }
+}
+
+pub(crate) fn message(draft: MessageDraft, topic: &Topic, id: MessageId) -> Message {
+    Message {
+        id: id.to_string(),
+        topic: topic.name().to_owned(),
+        author: draft.author,
+        body: draft.body,
+        at: rfc3339(id.time()),
+        encoding: draft.is_base64.then(|| "base64".to_owned()),
+        channel: draft.channel,
+    }
+}
+
+pub(crate) fn topic_settings(retention: Retention, topic: &Topic) -> TopicSettings {
+    TopicSettings {
+        topic: topic.name().to_owned(),
+        retain_count: retention.count,
+        retain_seconds: retention.seconds,
+    }
+}
+
+pub(crate) fn winning_edit(edit: &model::WinningEdit) -> WinningEdit {
+    WinningEdit {
+        field: edit.field.clone(),
+        value: edit.value.clone(),
+        at: edit.at.clone(),
+        by: edit.by.clone(),
+    }
+}

@@ -1,0 +1,3 @@
+//! Connects the features to the node.
+
+pub(super) mod contacts;
