@@ -10,7 +10,7 @@ use std::{
 use grapevine_model::Collection;
 
 /// The pure modules: their callers hand in the time and the randomness.
-const PURE: [&str; 19] = [
+const PURE: [&str; 18] = [
     "service::search",
     "model",
     "contacts::model",
