@@ -3,7 +3,7 @@
 //! Invariant: the number of series is bounded. At most [`MAX_NAMED_PEERS`] peers are listed by
 //! name.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use grapevine_cluster::{
     ClusterView as _, GossipTotals, Health, MemberStatus, Route, driver::DriverTotals,
@@ -25,12 +25,13 @@ pub(super) async fn export(view: &View, out: &mut Exposition) {
     export_census(&view.count, out);
     view.expiry.export(out);
     export_sync(&view.driver.totals(), out);
-    export_members(view, out).await;
+    let members = view.members().await;
+    export_members(view, &members, out).await;
     export_gossip(view.gossip.totals(), out);
     if let Some(redis) = &view.redis {
         redis(out);
     }
-    export_health(&view.health().await, out);
+    export_health(&view.health().await, &members, out);
     let refused = view.refused();
     out.gauge(
         "grapevine_peers_refused",
@@ -289,7 +290,7 @@ fn export_sync(totals: &DriverTotals, out: &mut Exposition) {
     }
 }
 
-async fn export_members(view: &View, out: &mut Exposition) {
+async fn export_members(view: &View, members: &[MemberStatus], out: &mut Exposition) {
     let traffic = view.driver.traffic_by_peer();
     let bytes = |count: fn(&TrafficTotals) -> u64| {
         let of_peer = traffic.iter().map(move |(name, totals)| {
@@ -318,7 +319,6 @@ async fn export_members(view: &View, out: &mut Exposition) {
         waiting.take(MAX_NAMED_PEERS),
     );
 
-    let members = view.members().await;
     let help = "Nodes on the member list or alive, including this node";
     out.gauge("grapevine_members", help, to_f64(members.len()));
     let ourselves = view.store.replica();
@@ -458,7 +458,7 @@ fn export_gossip(totals: GossipTotals, out: &mut Exposition) {
     }
 }
 
-fn export_health(health: &Health, out: &mut Exposition) {
+fn export_health(health: &Health, members: &[MemberStatus], out: &mut Exposition) {
     let collection = &health.collection;
     out.gauge(
         "grapevine_collection_partitions",
@@ -482,12 +482,15 @@ fn export_health(health: &Health, out: &mut Exposition) {
     );
     // If several blockers have the same name and reason, the last one counts, which is the longest.
     let mut blocked: Vec<_> = collection.blocked_by.iter().collect();
-    blocked.sort_by_key(|blocker| blocker.lasted);
+    blocked.sort_by_key(|blocker| blocker.blocked_ms);
     let blocked = blocked.into_iter().rev().take(MAX_NAMED_PEERS).rev();
     let blocked = blocked.map(|blocker| {
-        let mut labels = labels("peer", &blocker.name);
+        let mut labels = labels("peer", &MemberStatus::name_of(members, blocker.replica));
         labels.push(("why", blocker.why.name().to_owned()));
-        (labels, blocker.lasted.as_secs_f64())
+        (
+            labels,
+            Duration::from_millis(blocker.blocked_ms).as_secs_f64(),
+        )
     });
     out.gauges(
         "grapevine_collection_blocked_seconds",

@@ -7,15 +7,13 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Gossip, Health,
-    LeaveError, MemberList, MemberListError, MemberStatus, NodeStatus, RefusedStatus, Route,
-    TransferStatus,
+    ClusterView, ForgetError, Gossip, Health, LeaveError, MemberList, MemberListError,
+    MemberStatus, NodeStatus, RefusedStatus, Route, TransferStatus,
     driver::{Driver, LocalPeer, PeerReport},
 };
 use grapevine_crdt::ReplicaId;
 use grapevine_model::Root;
 use grapevine_store::Store;
-use grapevine_sync::engine::BlockCause;
 use grapevine_telemetry::metrics::Exposition;
 use tokio::{
     sync::watch,
@@ -89,47 +87,7 @@ impl ClusterView for View {
     }
 
     async fn health(&self) -> Health {
-        let known = Arc::clone(&self.known.borrow());
-        let name = |replica| {
-            let member = known.member_list.get(&replica);
-            member.map_or_else(String::new, |member| member.name.clone())
-        };
-        let health = self.driver.health().await;
-        let totals = self.driver.totals();
-        let blocked_by = health.collection.blocked_by.iter().map(|blocker| Blocker {
-            name: name(blocker.replica),
-            replica: blocker.replica,
-            why: match blocker.why {
-                BlockCause::Silent => BlockReason::Silent,
-                BlockCause::Open => BlockReason::Open,
-                BlockCause::Ahead => BlockReason::Ahead,
-                BlockCause::Unwarned => BlockReason::Unwarned,
-                BlockCause::Behind => BlockReason::Behind,
-                BlockCause::Unmet => BlockReason::Unmet,
-            },
-            lasted: Duration::from_millis(blocker.blocked_ms),
-        });
-        let divergences = health.divergences.iter().map(|divergence| Divergence {
-            name: name(divergence.peer),
-            replica: divergence.peer,
-            partition: divergence.partition.get(),
-            lasted: Duration::from_millis(divergence.lasted_ms),
-        });
-        Health {
-            collection: GcStatus {
-                partitions_collected: health.collection.partitions_collected,
-                garbage: health.collection.garbage,
-                remembered: health.collection.remembered,
-                remembered_bytes: health.collection.remembered_bytes,
-                blocked_by: blocked_by.collect(),
-            },
-            divergences: divergences.collect(),
-            alarms: Alarms {
-                damaged: totals.damaged,
-                divergences: totals.divergences,
-                clashes: self.store.stats().clashes,
-            },
-        }
+        self.driver.health().await
     }
 
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError> {

@@ -1,9 +1,11 @@
 use std::time::Duration;
 
 use grapevine_cluster::{
-    Alarms, BlockReason, Blocker, Divergence, GcStatus, Health, MemberStatus, Route, TransferStatus,
+    Alarms, BlockCause, BlockedBy, Divergence, GcProgress, Health, MemberStatus, Route,
+    TransferStatus,
 };
 use grapevine_crdt::ReplicaId;
+use grapevine_model::PartitionId;
 use serde_json::json;
 
 use crate::support::{
@@ -143,29 +145,29 @@ async fn the_cluster_status_names_who_blocks_garbage_collection_and_what_differs
     let nothing = json!({"partitions_collected": 0, "garbage": 0, "remembered": 0, "remembered_bytes": 0, "blocked_by": []});
     assert_eq!(calm["collection"], nothing);
     assert_eq!(calm["divergences"], json!([]));
-    let replica = ReplicaId::from_bytes([7; 16]);
+    let beta = member("beta", true);
+    let replica = beta.replica;
+    set_members(&server, vec![beta]);
     *server
         .cluster
         .health
         .lock()
         .expect("no holder of the lock panics") = Health {
-        collection: GcStatus {
+        collection: GcProgress {
             partitions_collected: 3,
             garbage: 12,
             remembered: 34,
             remembered_bytes: 5_600,
-            blocked_by: vec![Blocker {
-                name: "beta".to_owned(),
+            blocked_by: vec![BlockedBy {
                 replica,
-                why: BlockReason::Silent,
-                lasted: Duration::from_secs(60),
+                why: BlockCause::Silent,
+                blocked_ms: 60_000,
             }],
         },
         divergences: vec![Divergence {
-            name: "beta".to_owned(),
-            replica,
-            partition: 9,
-            lasted: Duration::from_secs(2),
+            peer: replica,
+            partition: PartitionId::new(9),
+            lasted_ms: 2_000,
         }],
         alarms: Alarms {
             damaged: 1,

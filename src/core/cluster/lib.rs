@@ -41,7 +41,9 @@ mod window;
 pub use bundle_link::BundleLink;
 pub use copy::{cluster_of_copy, make_copy};
 pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
+pub use driver::{Alarms, Health};
 pub use gossip::{Gossip, GossipConfig, GossipPeer, GossipTotals};
+pub use grapevine_sync::engine::{BlockCause, BlockedBy, Divergence, GcProgress};
 pub use losses::loss_count;
 pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
@@ -50,6 +52,6 @@ pub use sealed_datagram::is_sealed_datagram;
 pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
 pub use tcp_fallback::{Carrier, TcpFallback};
 pub use view::{
-    Alarms, BlockReason, Blocker, ClusterView, Divergence, ForgetError, GcStatus, Health,
-    LeaveError, MemberStatus, NodeStatus, RefusedStatus, Route, TransferStatus,
+    ClusterView, ForgetError, LeaveError, MemberStatus, NodeStatus, RefusedStatus, Route,
+    TransferStatus,
 };

@@ -9,7 +9,7 @@ use grapevine_crdt::ReplicaId;
 use grapevine_model::Root;
 use grapevine_telemetry::metrics::Exposition;
 
-use super::driver::Driver;
+use super::driver::{Driver, Health};
 
 /// The status of the answering node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +64,15 @@ pub struct MemberStatus {
     pub transfer: TransferStatus,
 }
 
+impl MemberStatus {
+    /// Returns the name of the member with this replica id; empty if it is not among `members`.
+    #[must_use]
+    pub fn name_of(members: &[Self], replica: ReplicaId) -> String {
+        let member = members.iter().find(|member| member.replica == replica);
+        member.map_or_else(String::new, |member| member.name.clone())
+    }
+}
+
 /// How data gets from this node to a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Route {
@@ -112,105 +121,6 @@ pub struct RefusedStatus {
     pub offset_ms: Option<i64>,
     /// The time of the first refusal (milliseconds since 1970-01-01T00:00:00Z).
     pub since_unix_ms: u64,
-}
-
-/// Why a member blocks garbage collection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BlockReason {
-    /// It is away and lacks writes. Or it has not reported its version vectors since its own start
-    /// or since the start of the answering node.
-    Silent,
-    /// It holds writes whose predecessors are still missing.
-    Open,
-    /// It holds writes that the answering node does not have yet.
-    Ahead,
-    /// It may not know yet that another member was evicted, and could still accept data from the
-    /// evicted one.
-    Unwarned,
-    /// It is connected, and has lacked writes of the answering node for a while.
-    Behind,
-    /// It is the answering node: it has seeds, but has met no member since its start.
-    Unmet,
-}
-
-impl BlockReason {
-    /// The name in the API and in the metrics.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Silent => "silent",
-            Self::Open => "open",
-            Self::Ahead => "ahead",
-            Self::Unwarned => "unwarned",
-            Self::Behind => "behind",
-            Self::Unmet => "unmet",
-        }
-    }
-}
-
-/// A member that blocks garbage collection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Blocker {
-    /// The name of the node; empty if it is not known.
-    pub name: String,
-    /// The replica id of its incarnation.
-    pub replica: ReplicaId,
-    /// The reason.
-    pub why: BlockReason,
-    /// How long it has blocked.
-    pub lasted: Duration,
-}
-
-/// The progress of garbage collection.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct GcStatus {
-    /// The number of partitions, of 256, in which something was collected.
-    pub partitions_collected: u64,
-    /// The number of entities with tombstones that can be collected once every member has them.
-    pub garbage: u64,
-    /// The number of entities with tombstones that are kept because clients may still have to read
-    /// them.
-    pub remembered: u64,
-    /// The approximate size of these tombstones.
-    pub remembered_bytes: u64,
-    /// The members that block garbage collection.
-    pub blocked_by: Vec<Blocker>,
-}
-
-/// A partition that differs from a member's copy although both hold the same writes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Divergence {
-    /// The name of the member; empty if it is not known.
-    pub name: String,
-    /// The replica id of its incarnation.
-    pub replica: ReplicaId,
-    /// The number of the partition.
-    pub partition: u8,
-    /// How long it has differed.
-    pub lasted: Duration,
-}
-
-/// Counts of events that must never happen, since the node started. A number above 0 is an alarm,
-/// even if the damage was repaired.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Alarms {
-    /// Entities with damaged rows.
-    pub damaged: u64,
-    /// How often a partition differed from a member's copy although both held the same writes.
-    pub divergences: u64,
-    /// Cells from members that have the same dot as a stored cell, but another content.
-    pub clashes: u64,
-}
-
-/// The state of the partitions.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Health {
-    /// The progress of garbage collection.
-    pub collection: GcStatus,
-    /// The partitions that differ from a member's copy. They are being repaired.
-    pub divergences: Vec<Divergence>,
-    /// The alarms since the start.
-    pub alarms: Alarms,
 }
 
 /// The member was not removed. No state changed.

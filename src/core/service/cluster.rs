@@ -7,7 +7,7 @@ use grapevine_api::{
     NodeStatus, RefusedPeer, Route,
 };
 use grapevine_cluster as cluster;
-use grapevine_cluster::{ForgetError, LeaveError, MemberStatus};
+use grapevine_cluster::{ForgetError, GcProgress, LeaveError, MemberStatus};
 use grapevine_config::logging::{self, LogLevelError};
 use grapevine_crdt::{ReplicaId, Timestamp};
 use grapevine_model::{Collection, EntityId, Role, rfc3339};
@@ -46,14 +46,20 @@ impl Service {
             name,
             replicas: replicas.iter().map(ReplicaId::to_string).collect(),
         });
+        let divergences = health.divergences.iter().map(|divergence| Divergence {
+            name: MemberStatus::name_of(&members, divergence.peer),
+            replica: divergence.peer.to_string(),
+            partition: divergence.partition.get(),
+            lasted_ms: divergence.lasted_ms,
+        });
         Ok(ClusterStatus {
             node: self.node_status(),
-            members: members.into_iter().map(member).collect(),
             sharding: self.sharding_status(),
             refused: self.cluster.refused().into_iter().map(refused).collect(),
             namesakes: namesakes.collect(),
-            collection: garbage_collection(health.collection),
-            divergences: health.divergences.into_iter().map(divergence).collect(),
+            collection: garbage_collection(&health.collection, &members),
+            divergences: divergences.collect(),
+            members: members.into_iter().map(member).collect(),
             alarms: Alarms {
                 damaged: health.alarms.damaged,
                 divergences: health.alarms.divergences,
@@ -293,12 +299,12 @@ fn refused(peer: cluster::RefusedStatus) -> RefusedPeer {
     }
 }
 
-fn garbage_collection(collection: cluster::GcStatus) -> GarbageCollection {
-    let blocked_by = collection.blocked_by.into_iter().map(|blocker| Blocker {
-        name: blocker.name,
+fn garbage_collection(collection: &GcProgress, members: &[MemberStatus]) -> GarbageCollection {
+    let blocked_by = collection.blocked_by.iter().map(|blocker| Blocker {
+        name: MemberStatus::name_of(members, blocker.replica),
         replica: blocker.replica.to_string(),
         why: blocker.why.name().to_owned(),
-        blocked_ms: milliseconds(blocker.lasted),
+        blocked_ms: blocker.blocked_ms,
     });
     GarbageCollection {
         partitions_collected: collection.partitions_collected,
@@ -306,15 +312,6 @@ fn garbage_collection(collection: cluster::GcStatus) -> GarbageCollection {
         remembered: collection.remembered,
         remembered_bytes: collection.remembered_bytes,
         blocked_by: blocked_by.collect(),
-    }
-}
-
-fn divergence(divergence: cluster::Divergence) -> Divergence {
-    Divergence {
-        name: divergence.name,
-        replica: divergence.replica.to_string(),
-        partition: divergence.partition,
-        lasted_ms: milliseconds(divergence.lasted),
     }
 }
 

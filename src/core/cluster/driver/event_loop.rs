@@ -15,7 +15,7 @@ use grapevine_model::{
 use grapevine_store::{Snapshot, Store};
 use grapevine_sync::{
     Message, Report,
-    engine::{Activity, Command, Engine, Event, EvictedStores, View},
+    engine::{Activity, Command, Divergence, Engine, Event, EvictedStores, GcProgress, View},
 };
 use rand::rngs::StdRng;
 use tokio::{
@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use super::{
-    DriverHealth, PeerReport,
+    PeerReport,
     apply::PendingOp,
     clocks::base_ms,
     peers::{Closed, Peers},
@@ -62,7 +62,7 @@ pub(super) enum Control {
     Carry(SocketAddr, Bytes),
     MemberList(MemberListRead),
     HorizonAdvanced,
-    Health(oneshot::Sender<DriverHealth>),
+    Health(oneshot::Sender<(GcProgress, Vec<Divergence>)>),
 }
 
 /// The content of the member list when it was last read.
@@ -279,10 +279,8 @@ impl EventLoop {
             }
             Control::Health(reply) => {
                 let (view, now) = (self.view(), self.shared.now());
-                let _receiver_gone = reply.send(DriverHealth {
-                    collection: self.engine.gc_status(&view, now),
-                    divergences: self.engine.divergences(now),
-                });
+                let collection = self.engine.gc_status(&view, now);
+                let _receiver_gone = reply.send((collection, self.engine.divergences(now)));
             }
             Control::Reachable(reply) => {
                 let _receiver_gone = reply.send(self.engine.reachable().collect());

@@ -18,9 +18,7 @@ use grapevine_model::{Collection, EntityId, Horizon, PartitionId};
 use grapevine_store::{Edit, Store};
 use grapevine_sync::{
     Channel, PeerInfo, Report,
-    engine::{
-        Divergence, Engine, EngineConfig, EvictionId, GcProgress, MAX_CLOCK_AHEAD_MS, PeerStatus,
-    },
+    engine::{Engine, EngineConfig, EvictionId, MAX_CLOCK_AHEAD_MS, PeerStatus},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use rand::{SeedableRng, rngs::StdRng};
@@ -28,7 +26,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    DriverConfig, DriverTotals, Guard, LocalPeer, MAX_CARRIED_BYTES, accept,
+    Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_CARRIED_BYTES, accept,
     accounts::TrafficStats,
     apply,
     call_links::MAX_CALL_LINKS_WAITING,
@@ -69,15 +67,6 @@ pub struct PeerReport {
     pub waiting_bytes: usize,
     /// What the engine knows of it.
     pub status: PeerStatus,
-}
-
-/// The state of the partitions.
-#[derive(Clone, Debug, Default)]
-pub struct DriverHealth {
-    /// The progress of garbage collection.
-    pub collection: GcProgress,
-    /// The partitions that differ from a peer's copy although both have the same writes.
-    pub divergences: Vec<Divergence>,
 }
 
 /// Gossip messages that came through links to peers, each with the address of its sender.
@@ -354,13 +343,21 @@ impl Driver {
         self.shared.returned.borrow().clone()
     }
 
-    /// Returns the state of the partitions. A stopped driver reports no problems.
-    pub async fn health(&self) -> DriverHealth {
-        let (reply, health) = oneshot::channel();
-        if self.control.send(Control::Health(reply)).await.is_err() {
-            return DriverHealth::default();
+    /// Returns the state of the partitions. A stopped driver reports only the alarms.
+    pub async fn health(&self) -> Health {
+        let (reply, state) = oneshot::channel();
+        let _stopped = self.control.send(Control::Health(reply)).await.is_err();
+        let (collection, divergences) = state.await.unwrap_or_default();
+        let totals = *self.shared.counters();
+        Health {
+            collection,
+            divergences,
+            alarms: Alarms {
+                damaged: totals.damaged,
+                divergences: totals.divergences,
+                clashes: self.shared.store.stats().clashes,
+            },
         }
-        health.await.unwrap_or_default()
     }
 
     /// Returns the peers that were refused at the handshake in the last minutes, ordered by

@@ -71,6 +71,21 @@ pub enum BlockCause {
     Unmet,
 }
 
+impl BlockCause {
+    /// The name in the API and in the metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Silent => "silent",
+            Self::Open => "open",
+            Self::Ahead => "ahead",
+            Self::Unwarned => "unwarned",
+            Self::Behind => "behind",
+            Self::Unmet => "unmet",
+        }
+    }
+}
+
 /// A member that blocks garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockedBy {

@@ -1,0 +1,26 @@
+//! The state of the partitions, and the alarms.
+
+use grapevine_sync::engine::{Divergence, GcProgress};
+
+/// Counts of events that must never happen, since the node started. A number above 0 is an alarm,
+/// even if the damage was repaired.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Alarms {
+    /// Entities with damaged rows.
+    pub damaged: u64,
+    /// How often a partition differed from a member's copy although both held the same writes.
+    pub divergences: u64,
+    /// Cells from members that have the same dot as a stored cell, but another content.
+    pub clashes: u64,
+}
+
+/// The state of the partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// The progress of garbage collection.
+    pub collection: GcProgress,
+    /// The partitions that differ from a member's copy. They are being repaired.
+    pub divergences: Vec<Divergence>,
+    /// The alarms since the start.
+    pub alarms: Alarms,
+}
