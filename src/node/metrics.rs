@@ -1,15 +1,11 @@
-//! The metrics of the store, of sync, of gossip and of the members.
+//! Gathers the metrics of the parts of a node, and adds those of the members.
 //!
 //! Invariant: the number of series is bounded. At most [`MAX_NAMED_PEERS`] peers are listed by
 //! name.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use grapevine_cluster::{
-    ClusterView as _, GossipTotals, Health, MemberStatus, Route, driver::DriverTotals,
-    transport::TrafficTotals,
-};
-use grapevine_store::Store;
+use grapevine_cluster::{ClusterView as _, Health, MemberStatus, Route, transport::TrafficTotals};
 use grapevine_telemetry::metrics::{Exposition, Labels, to_f64};
 
 use super::{census::LastCount, view::View};
@@ -21,13 +17,15 @@ const MAX_NAMED_PEERS: usize = 256;
 const OTHERS: &str = "others";
 
 pub(super) async fn export(view: &View, out: &mut Exposition) {
-    export_store(&view.store, out);
+    view.store.measure(out);
     export_census(&view.count, out);
     view.expiry.export(out);
-    export_sync(&view.driver.totals(), out);
+    let totals = view.driver.totals();
+    totals.traffic.measure(out);
+    totals.measure(out);
     let members = view.members().await;
     export_members(view, &members, out).await;
-    export_gossip(view.gossip.totals(), out);
+    view.gossip.totals().measure(out);
     if let Some(redis) = &view.redis {
         redis(out);
     }
@@ -47,106 +45,6 @@ pub(super) async fn export(view: &View, out: &mut Exposition) {
         "grapevine_caught_up",
         "1 once this node has caught up with its peers since its start",
         view.catching_up().is_none(),
-    );
-}
-
-fn export_store(store: &Store, out: &mut Exposition) {
-    let stats = store.stats();
-    out.count(
-        "grapevine_store_steps",
-        "Local writes and writes from peers that the writer has processed",
-        stats.steps,
-    );
-    out.count(
-        "grapevine_store_commits",
-        "Group commits: rows appended to the write-ahead log",
-        stats.commits,
-    );
-    out.count(
-        "grapevine_store_failed_commits",
-        "Group commits that failed",
-        stats.failed_commits,
-    );
-    out.count(
-        "grapevine_store_batches",
-        "Batches written to data.redb",
-        stats.applied_batches,
-    );
-    out.count(
-        "grapevine_store_batch_rows",
-        "Rows written to data.redb",
-        stats.applied_rows,
-    );
-    out.count(
-        "grapevine_store_waits_for_space",
-        "Times that the writer thread waited for a flush",
-        stats.waits_for_space,
-    );
-    out.count(
-        "grapevine_store_disk_reads",
-        "Reads of data.redb that missed the page cache",
-        stats.disk_reads,
-    );
-    out.count_seconds(
-        "grapevine_store_disk_read_seconds",
-        "Time that those reads took",
-        stats.disk_read_time,
-    );
-    out.count(
-        "grapevine_store_recoveries",
-        "Times that the files were opened again after an error",
-        stats.recoveries,
-    );
-    let collected = stats.collected;
-    let kind = |kind: &str, number| (labels("kind", kind), number);
-    out.counts(
-        "grapevine_collection_cells",
-        "Garbage-collected cells: tombstones of fields, removals of entities, values of deleted entities, and requests that counters have forgotten",
-        [
-            kind("tombstones", collected.tombstones),
-            kind("removals", collected.removals),
-            kind("values", collected.values),
-            kind("requests", collected.requests),
-        ],
-    );
-    let histograms = store.histograms();
-    out.histogram(
-        "grapevine_store_commit_duration_seconds",
-        "Duration of a group commit to the write-ahead log, including fsync",
-        &histograms.commit_seconds,
-    );
-    out.histogram(
-        "grapevine_store_commit_steps",
-        "Writes per group commit",
-        &histograms.commit_steps,
-    );
-    out.histogram(
-        "grapevine_store_batch_duration_seconds",
-        "Duration of a batch written to data.redb, including fsync",
-        &histograms.batch_seconds,
-    );
-    let (waiting, limit) = store.queue();
-    let help = "Writes that wait for the writer thread";
-    out.gauge("grapevine_store_queue_steps", help, to_f64(waiting));
-    let help = "The most writes that may wait for the writer thread";
-    out.gauge("grapevine_store_queue_limit_steps", help, to_f64(limit));
-    out.gauge(
-        "grapevine_store_memtable_rows",
-        "Rows in the write-ahead log that are not in data.redb yet",
-        to_f64(store.snapshot().memtable_rows()),
-    );
-    let help = "1 if the store accepts writes";
-    out.flag(
-        "grapevine_store_writable",
-        help,
-        store.write_fault().is_none(),
-    );
-    let (wal, data) = store.file_bytes();
-    let file = |name: &str, bytes| (labels("file", name), to_f64(bytes));
-    out.gauges(
-        "grapevine_store_file_bytes",
-        "Size of the files of the store",
-        [file("wal.log", wal), file("data.redb", data)],
     );
 }
 
@@ -190,104 +88,6 @@ fn export_census(count: &LastCount, out: &mut Exposition) {
         "Time of the last background count, in seconds since 1970",
         to_f64(count.unix_ms) / 1_000.0,
     );
-}
-
-fn export_sync(totals: &DriverTotals, out: &mut Exposition) {
-    let traffic = totals.traffic;
-    for (name, help, value) in [
-        (
-            "grapevine_sync_received_bytes",
-            "Bytes received from peers",
-            traffic.bytes_in,
-        ),
-        (
-            "grapevine_sync_sent_bytes",
-            "Bytes sent to peers",
-            traffic.bytes_out,
-        ),
-        (
-            "grapevine_sync_received_messages",
-            "Messages received from peers",
-            traffic.frames_in,
-        ),
-        (
-            "grapevine_sync_sent_messages",
-            "Messages sent to peers",
-            traffic.frames_out,
-        ),
-        (
-            "grapevine_sync_pushes_dropped",
-            "Pushes that were dropped because a peer's queue was full; the peer pulls them later",
-            traffic.pushes_dropped,
-        ),
-        (
-            "grapevine_sync_fell_behind",
-            "Times that a peer's queue for pushes became full",
-            traffic.fell_behind,
-        ),
-        (
-            "grapevine_sync_replies_dropped",
-            "Replies that were dropped because a peer's queue was full",
-            traffic.replies_dropped,
-        ),
-        (
-            "grapevine_sync_rounds",
-            "Probes: times that a peer was asked for its digest",
-            totals.probes,
-        ),
-        (
-            "grapevine_sync_pages_pulled",
-            "Pages of deltas requested from peers",
-            totals.pulls,
-        ),
-        (
-            "grapevine_sync_pages_served",
-            "Pages of deltas read for peers",
-            totals.pages_served,
-        ),
-        (
-            "grapevine_sync_pages_dropped",
-            "Requested pages that were not sent because a queue was full",
-            totals.pages_dropped,
-        ),
-        (
-            "grapevine_sync_steps_applied",
-            "Writes from peers that the store accepted",
-            totals.steps_applied,
-        ),
-        (
-            "grapevine_sync_steps_failed",
-            "Writes from peers that the store could not accept",
-            totals.steps_failed,
-        ),
-        (
-            "grapevine_sync_handshakes",
-            "Successful handshakes with peers",
-            totals.handshakes,
-        ),
-        (
-            "grapevine_sync_refusals",
-            "Refused handshakes with peers",
-            totals.refusals,
-        ),
-        (
-            "grapevine_sync_disconnects",
-            "Peers that were disconnected because they broke the protocol",
-            totals.disconnects,
-        ),
-        (
-            "grapevine_sync_tasks_dropped",
-            "Tasks for the store that were postponed because the queue was full",
-            totals.tasks_dropped,
-        ),
-        (
-            "grapevine_collection_steps",
-            "Garbage collection steps",
-            totals.collections,
-        ),
-    ] {
-        out.count(name, help, value);
-    }
 }
 
 async fn export_members(view: &View, members: &[MemberStatus], out: &mut Exposition) {
@@ -399,63 +199,6 @@ fn by_name<'a>(
         }
     }
     named
-}
-
-fn export_gossip(totals: GossipTotals, out: &mut Exposition) {
-    for (name, help, value) in [
-        (
-            "grapevine_gossip_received_messages",
-            "Gossip messages received",
-            totals.received,
-        ),
-        (
-            "grapevine_gossip_sent_messages",
-            "Gossip messages sent",
-            totals.sent,
-        ),
-        (
-            "grapevine_gossip_unreadable_messages",
-            "Received datagrams that are not gossip messages of this cluster",
-            totals.unreadable,
-        ),
-        (
-            "grapevine_gossip_foreign_messages",
-            "Received datagrams that are not sealed with a cluster secret of this node",
-            totals.strangers,
-        ),
-        (
-            "grapevine_gossip_repeated_messages",
-            "Sealed datagrams that were received before",
-            totals.repeated,
-        ),
-        (
-            "grapevine_gossip_unproven_messages",
-            "Sealed datagrams without a valid token for their sender's address",
-            totals.unproven,
-        ),
-        (
-            "grapevine_gossip_carried_messages",
-            "Gossip messages that were sent over TCP because they were too large for a datagram",
-            totals.carried,
-        ),
-        (
-            "grapevine_gossip_unsent_messages",
-            "Gossip messages that the operating system refused to send",
-            totals.unsent,
-        ),
-        (
-            "grapevine_gossip_oversized_messages",
-            "Gossip messages that were too large even for TCP",
-            totals.too_large,
-        ),
-        (
-            "grapevine_gossip_restarts",
-            "Times that gossip failed and was restarted",
-            totals.restarts,
-        ),
-    ] {
-        out.count(name, help, value);
-    }
 }
 
 fn export_health(health: &Health, members: &[MemberStatus], out: &mut Exposition) {

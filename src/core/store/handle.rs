@@ -4,7 +4,10 @@ use std::{os::unix::fs::MetadataExt as _, path::PathBuf, sync::Arc, time::Durati
 
 use grapevine_crdt::{FieldCell, ReplicaId, Timestamp};
 use grapevine_model::{CommitRecord, EntityId, Op};
-use grapevine_telemetry::traces::WriteSpans;
+use grapevine_telemetry::{
+    metrics::{Exposition, to_f64},
+    traces::WriteSpans,
+};
 use grapevine_util::clock::WallClock;
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -13,7 +16,7 @@ use tokio::{
 
 use super::{
     BatchWriter, Commit, Edit, HistoryLimits, Identity, Outcome, Snapshot, StoreError,
-    StoreHistograms, StoreOptions, StoreStats,
+    StoreOptions, StoreStats,
     files::{
         disk::{Disk, FileSystem},
         disk_reads::DiskReads,
@@ -169,13 +172,35 @@ impl Store {
     /// Returns the counters since the store was opened.
     #[must_use]
     pub fn stats(&self) -> StoreStats {
-        self.inner.publication.counters.read(&self.inner.reads)
+        let mut stats = *self.inner.publication.stats();
+        (stats.disk_reads, stats.disk_read_time) = self.inner.reads.totals();
+        stats
     }
 
-    /// Returns the histograms of commits since the store was opened.
-    #[must_use]
-    pub fn histograms(&self) -> &StoreHistograms {
-        &self.inner.publication.counters.histograms
+    /// Adds the metrics of the store.
+    pub fn measure(&self, out: &mut Exposition) {
+        let stats = self.stats();
+        stats.measure(out);
+        stats.measure_others(out);
+        self.inner.publication.histograms.measure(out);
+        let (waiting, limit) = self.queue();
+        let help = "Writes that wait for the writer thread";
+        out.gauge("grapevine_store_queue_steps", help, to_f64(waiting));
+        let help = "The most writes that may wait for the writer thread";
+        out.gauge("grapevine_store_queue_limit_steps", help, to_f64(limit));
+        let rows = self.snapshot().memtable_rows();
+        let help = "Rows in the write-ahead log that are not in data.redb yet";
+        out.gauge("grapevine_store_memtable_rows", help, to_f64(rows));
+        let is_writable = self.write_fault().is_none();
+        let help = "1 if the store accepts writes";
+        out.flag("grapevine_store_writable", help, is_writable);
+        let sizes = [WAL, DATA].map(|name| {
+            let file = self.inner.directory.join(name).metadata();
+            let bytes = file.map_or(0, |file| file.len());
+            (vec![("file", name.to_owned())], to_f64(bytes))
+        });
+        let help = "Size of the files of the store";
+        out.gauges("grapevine_store_file_bytes", help, sizes);
     }
 
     /// Returns the number of writes in the writer's queue, and the length of the queue.
@@ -183,16 +208,6 @@ impl Store {
     pub fn queue(&self) -> (usize, usize) {
         let capacity = self.inner.queue.max_capacity();
         (capacity - self.inner.queue.capacity(), capacity)
-    }
-
-    /// Returns the sizes of the write-ahead log and of `data.redb` in bytes; 0 for a missing file.
-    #[must_use]
-    pub fn file_bytes(&self) -> (u64, u64) {
-        let length = |name| {
-            let file = self.inner.directory.join(name);
-            file.metadata().map_or(0, |file| file.len())
-        };
-        (length(WAL), length(DATA))
     }
 
     /// Returns the disk space of `data.redb` plus the free space of its file system, in bytes;

@@ -67,7 +67,7 @@ pub use rows::{MemoryRows, RowChange, Rows, Table, Visit};
 pub use runtime::runtime_builder;
 pub use snapshot::Snapshot;
 pub use state::State;
-pub use stats::{StoreHistograms, StoreStats};
+pub use stats::StoreStats;
 pub use writing::batch::BatchWriter;
 pub use writing::commit::Commit;
 

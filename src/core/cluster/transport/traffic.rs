@@ -5,27 +5,30 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use grapevine_telemetry::counters;
+
 /// Counts of what links sent and received, since the start of the node.
 #[derive(Debug, Default)]
 pub struct Traffic(Mutex<TrafficTotals>);
 
-/// [`Traffic`] at one moment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TrafficTotals {
-    /// Bytes received, compressed, with headers and keep-alives.
-    pub bytes_in: u64,
-    /// Bytes sent, compressed, with headers and keep-alives.
-    pub bytes_out: u64,
-    /// Messages received.
-    pub frames_in: u64,
-    /// Messages sent.
-    pub frames_out: u64,
-    /// Pushes that were dropped because their lane was full or the peer was behind.
-    pub pushes_dropped: u64,
-    /// How often a peer fell behind.
-    pub fell_behind: u64,
-    /// Replies that were dropped because their lane was full.
-    pub replies_dropped: u64,
+counters! {
+    /// [`Traffic`] at one moment.
+    pub struct TrafficTotals {
+        /// Bytes received from peers. They are counted compressed, with headers and keep-alives.
+        pub bytes_in: u64 => "grapevine_sync_received_bytes",
+        /// Bytes sent to peers. They are counted compressed, with headers and keep-alives.
+        pub bytes_out: u64 => "grapevine_sync_sent_bytes",
+        /// Messages received from peers.
+        pub frames_in: u64 => "grapevine_sync_received_messages",
+        /// Messages sent to peers.
+        pub frames_out: u64 => "grapevine_sync_sent_messages",
+        /// Pushes that were dropped because a peer's queue was full; the peer pulls them later.
+        pub pushes_dropped: u64 => "grapevine_sync_pushes_dropped",
+        /// Times that a peer's queue for pushes became full.
+        pub fell_behind: u64 => "grapevine_sync_fell_behind",
+        /// Replies that were dropped because a peer's queue was full.
+        pub replies_dropped: u64 => "grapevine_sync_replies_dropped",
+    }
 }
 
 impl AddAssign for TrafficTotals {

@@ -125,7 +125,7 @@ fn run(publication: &Publication, data: Data, mut state: State, alarm: &Alarm) -
             .and_then(|()| data.view());
         match view {
             Ok(view) => {
-                let histograms = &publication.counters.histograms;
+                let histograms = &publication.histograms;
                 histograms
                     .batch_seconds
                     .observe(started.elapsed().as_secs_f64());

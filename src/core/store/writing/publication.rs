@@ -21,7 +21,7 @@ use crate::{
     error::Fault,
     files::{data::Mark, data_view::DataView, memtable::Generation},
     options::BatchLimits,
-    stats::Counters,
+    stats::{StoreHistograms, StoreStats},
 };
 
 /// A generation that is being written to `data.redb`.
@@ -157,7 +157,8 @@ pub(crate) struct Publication {
     subscribers: Mutex<Vec<mpsc::Sender<Arc<[CommitRecord]>>>>,
     watchers: Mutex<Vec<mpsc::Sender<Commit>>>,
     changes: watch::Sender<()>,
-    pub(crate) counters: Counters,
+    stats: Mutex<StoreStats>,
+    pub(crate) histograms: StoreHistograms,
 }
 
 impl Publication {
@@ -173,13 +174,19 @@ impl Publication {
             write_fault: Mutex::new(None),
             subscribers: Mutex::new(Vec::new()),
             watchers: Mutex::new(Vec::new()),
-            counters: Counters::default(),
+            stats: Mutex::default(),
+            histograms: StoreHistograms::default(),
         }
     }
 
     /// Returns the latest snapshot.
     pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
         self.snapshot.load_full()
+    }
+
+    /// Returns the counters. Do not take another lock while you hold them.
+    pub(crate) fn stats(&self) -> MutexGuard<'_, StoreStats> {
+        self.stats.lock().expect(NOT_POISONED)
     }
 
     /// Returns the last published group, and the last one that is durable in `data.redb`.
@@ -223,7 +230,7 @@ impl Publication {
         let mut live = self.live();
         let pause = self.pause(&live);
         if !pause.is_zero() || live.active.is_full(&self.limits) {
-            Counters::add(&self.counters.waits_for_space, 1);
+            self.stats().waits_for_space += 1;
         }
         if !pause.is_zero() {
             drop(live);
@@ -321,8 +328,8 @@ impl Publication {
     pub(crate) fn applied(&self, view: Arc<DataView>) {
         let mut live = self.live();
         if let Some(frozen) = live.frozen.take() {
-            Counters::add(&self.counters.applied_batches, 1);
-            Counters::add(&self.counters.applied_rows, frozen.rows.len() as u64);
+            self.stats().applied_batches += 1;
+            self.stats().applied_rows += frozen.rows.len() as u64;
             live.applied = frozen.mark.number;
         }
         live.view = view;

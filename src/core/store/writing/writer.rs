@@ -36,7 +36,6 @@ use crate::{
     },
     kernel::ONLY_DELETIONS,
     maintenance::watched_clock::WatchedClock,
-    stats::Counters,
 };
 
 /// The maximum number of writes in one group.
@@ -153,10 +152,10 @@ impl Writer {
                 next = more();
             }
         }
-        Counters::add(&self.publication.counters.steps, writes.len() as u64);
+        self.publication.stats().steps += writes.len() as u64;
         if write_batch.clashes() > 0 {
             let clashes = write_batch.clashes();
-            Counters::add(&self.publication.counters.clashes, clashes);
+            self.publication.stats().clashes += clashes;
             tracing::error!(
                 clashes,
                 "a peer sent cells that differ from stored cells with the same dot"
@@ -170,7 +169,7 @@ impl Writer {
         };
         match result {
             Ok(committed) => {
-                self.publication.counters.collected(collected);
+                self.publication.stats().collected += collected;
                 self.publication.set_replica(self.incarnation.replica());
                 for write in writes {
                     write.complete(Ok(()));
@@ -180,7 +179,7 @@ impl Writer {
                 }
             }
             Err(error) => {
-                Counters::add(&self.publication.counters.failed_commits, 1);
+                self.publication.stats().failed_commits += 1;
                 let fault = Fault::from(&error);
                 for write in writes {
                     write.complete(Err(&|| fault.to_commit_error()));
@@ -209,7 +208,7 @@ impl Writer {
         let steps = u32::try_from(local.len()).unwrap_or(u32::MAX);
         let began = Instant::now();
         let chain = storage.wal.append(&group, mark.chain, applied)?;
-        let histograms = &self.publication.counters.histograms;
+        let histograms = &self.publication.histograms;
         let took = began.elapsed();
         self.commit_time = (self.commit_time * 7 + took) / 8;
         histograms.commit_seconds.observe(took.as_secs_f64());
@@ -221,7 +220,7 @@ impl Writer {
         };
         let ids = commit::changed_ids(&changes);
         self.publication.publish(changes, mark);
-        Counters::add(&self.publication.counters.commits, 1);
+        self.publication.stats().commits += 1;
         Ok(DurableGroup { group, local, ids })
     }
 
@@ -395,7 +394,7 @@ impl Writer {
                 self.publication.set_write_fault(None);
                 self.has_space = true;
                 self.reopened_at = Some(Instant::now());
-                Counters::add(&self.publication.counters.recoveries, 1);
+                self.publication.stats().recoveries += 1;
                 tracing::info!("the storage is open again");
             }
             Err((error, retained)) => {
