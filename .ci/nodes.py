@@ -1,10 +1,15 @@
-"""Nodes as processes with a cluster secret, for `fixtures` and `upgrade`."""
+"""Nodes as processes, and their clients, for the scripts in .ci/ and benches/."""
 
+import contextlib
 import http.client
 import json
 import os
+import re
+import socket
 import subprocess
+import time
 from dataclasses import dataclass
+from pathlib import Path
 
 from sandbox import DEADLINE_S, until
 
@@ -35,57 +40,144 @@ class Response:
         return self.body.decode().split("sync-token>")[1].removesuffix("</")
 
 
-class Node:
-    def __init__(self, cluster, name):
-        self.cluster, self.name, self.process = cluster, name, None
-        self.data, self.log = cluster.directory / name, cluster.directory / f"{name}.log"
-        self.http = self.peer = f"{cluster.host}:0"
+class Refused(Exception):
+    """A response with an error status."""
 
-    def start(self, program):
-        """Starts the node. It keeps its ports after a restart."""
-        command = [program, "serve", "--name", self.name, "--cluster", self.cluster.name]
-        command += ["--data", self.data, "--http", self.http, "--peer", self.peer]
-        command += ["--cluster-secret-file", self.cluster.secret]
-        if self is not self.cluster.nodes[0]:
-            command += ["--seed", self.cluster.nodes[0].peer]
+    def __init__(self, request, response):
+        super().__init__(f"{request}: {response.status} {response.body[:500]}")
+        self.status = response.status
+
+
+FAILURES = (OSError, Refused, http.client.HTTPException)
+
+
+class Connection(http.client.HTTPConnection):
+    """An HTTP connection that stays open. After an error, the next request opens it again."""
+
+    def __init__(self, address, timeout=DEADLINE_S, token=None):
+        super().__init__(address, timeout=timeout)
+        self.login = {"Authorization": f"Bearer {token}"} if token else {}
+
+    def begin(self, method, path, body=None, headers=None):
+        """Sends a request, and returns when the headers are there. A dictionary is sent as JSON."""
+        headers = self.login | (headers or {})
+        if isinstance(body, dict):
+            body, headers = json.dumps(body), JSON | headers
+        self.request(method, path, body.encode() if isinstance(body, str) else body, headers)
+        return self.getresponse()
+
+    def fetch(self, *request):
+        """Returns the response, whatever its status."""
+        try:
+            response = self.begin(*request)
+            return Response(response.status, response.headers, response.read())
+        except FAILURES:
+            self.close()
+            raise
+
+    def call(self, method, path, *more):
+        """Sends a request that must succeed."""
+        response = self.fetch(method, path, *more)
+        if response.status >= 300:
+            raise Refused(f"{self.host}:{self.port}: {method} {path}", response)
+        return response
+
+
+class Redis:
+    """A connection that sends commands of the Redis protocol. An error reply ends the script."""
+
+    def __init__(self, node):
+        self.socket = socket.create_connection(host_and_port(node.redis), node.timeout_s)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.file = self.socket.makefile("rb")
+        if node.token:
+            self.send("AUTH", node.token)
+
+    def pipeline(self, commands):
+        part = lambda word: f"${len(str(word))}\r\n{word}\r\n"
+        encoded = (f"*{len(words)}\r\n" + "".join(map(part, words)) for words in commands)
+        self.socket.sendall("".join(encoded).encode())
+        return [self.read() for _ in commands]
+
+    def send(self, *words):
+        return self.pipeline([words])[0]
+
+    def read(self):
+        line = self.file.readline().decode()
+        kind, rest = line[:1], line[1:-2]
+        assert kind in ("+", ":", "$", "*"), f"Redis replied {line!r}"
+        if kind == "$":
+            return None if rest == "-1" else self.file.read(int(rest) + 2)[:-2].decode()
+        if kind == "*":
+            return [self.read() for _ in range(int(rest))]
+        return int(rest) if kind == ":" else rest
+
+    def close(self):
+        self.file.close()
+        self.socket.close()
+
+
+class Node:
+    """A process of `grapevine serve`, with its data and its log in `directory`.
+
+    `settings` become flags, unless they are None. By default, each start takes new ports on
+    loopback. `http`, `redis` and `peer` are the addresses of the last start.
+    """
+
+    timeout_s = DEADLINE_S
+
+    def __init__(self, program, directory, name, log=None, **settings):
+        self.program, self.name, self.process, self.token = program, name, None, None
+        self.data, self.log = Path(directory, name), Path(log or f"{directory}/{name}.log")
+        ports = {"http": "127.0.0.1:0", "peer": "127.0.0.1:0"}
+        self.settings = {"name": name, "data": self.data} | ports | settings
+        self.take_addresses(self.settings)
+
+    def take_addresses(self, addresses):
+        self.http, self.redis, self.peer = map(addresses.get, ("http", "redis", "peer"))
+
+    def spawn(self, **options):
+        """Starts the process, and does not wait for it. `options` are those of `Popen`."""
+        given = [(name, value) for name, value in self.settings.items() if value is not None]
+        flags = [f"--{name.replace('_', '-')}={value}" for name, value in given]
         with self.log.open("a") as log:
-            self.process = subprocess.Popen(
-                command, stdout=subprocess.PIPE, stderr=log, env=ENVIRONMENT
-            )
+            self.process = subprocess.Popen([self.program, "serve", *flags], stderr=log, **options)
+
+    def start(self, **options):
+        """Starts the process, and waits until it listens."""
+        self.spawn(stdout=subprocess.PIPE, **options)
         line = self.process.stdout.readline()
-        assert line, f"{self.name} did not start"
-        self.http, self.peer = (json.loads(line)[it] for it in ("http", "peer"))
-        until(f"{self.name} to be ready", lambda: self.send("GET", "/readyz").status == 200)
+        assert line, f"{self.name} did not start: {self.log.read_text()[-300:].strip()}"
+        self.take_addresses(json.loads(line))
+        return self
 
     def stop(self):
         self.process.terminate()
-        assert self.process.wait(DEADLINE_S) == 0, f"{self.name} did not end cleanly"
+        assert self.process.wait(self.timeout_s) == 0, f"{self.name} did not end cleanly"
 
     def kill(self):
         if self.process:
             self.process.kill()
             self.process.wait()
 
-    def send(self, method, path, body=None, headers=None):
-        """Returns the response, whatever its status. A dictionary is sent as JSON."""
-        headers = {"Authorization": f"Bearer {self.cluster.token}"} | (headers or {})
-        if not self.cluster.token:
-            del headers["Authorization"]
-        if isinstance(body, dict):
-            body, headers = json.dumps(body), JSON | headers
-        connection = http.client.HTTPConnection(self.http, timeout=DEADLINE_S)
-        try:
-            connection.request(method, path, body and body.encode(), headers)
-            response = connection.getresponse()
-            return Response(response.status, response.headers, response.read())
-        finally:
-            connection.close()
+    def connect(self):
+        return Connection(self.http, self.timeout_s, self.token)
 
-    def call(self, method, path, body=None, headers=None):
-        """Sends a request that must succeed."""
-        response = self.send(method, path, body, headers)
-        assert response.status < 300, f"{self.name}: {method} {path}: {response.body}"
-        return response
+    def send(self, *request):
+        """Like `Connection.fetch`, on a new connection."""
+        with contextlib.closing(self.connect()) as connection:
+            return connection.fetch(*request)
+
+    def call(self, *request):
+        """Like `Connection.call`, on a new connection."""
+        with contextlib.closing(self.connect()) as connection:
+            return connection.call(*request)
+
+    def status(self):
+        return self.call("GET", "/v1/cluster").json()
+
+    def alive(self):
+        return {member["name"] for member in self.status()["members"] if member["alive"]}
 
     def changes(self, since=None):
         """Returns all changes after a position, and the next position."""
@@ -99,13 +191,14 @@ class Node:
 
 
 class Cluster:
-    """Nothing runs after the `with` block. A failure in it prints the logs."""
+    """Nodes with a secret. None runs after the `with` block. A failure in it prints the logs."""
 
     def __init__(self, directory, names, secret, host="127.0.0.1"):
         directory.mkdir()
-        self.directory, self.name, self.secret, self.host = directory, directory.name, secret, host
-        self.token = ""
-        self.nodes = [Node(self, name) for name in names]
+        self.name, self.token = directory.name, ""
+        settings = {"cluster": self.name, "cluster_secret_file": secret}
+        settings |= {"http": f"{host}:0", "peer": f"{host}:0"}
+        self.nodes = [Node(None, directory, name, **settings) for name in names]
 
     def __enter__(self):
         return self
@@ -116,12 +209,23 @@ class Cluster:
             if error and node.log.exists():
                 print(f"--- {node.name}\n{node.log.read_text()[-3000:]}")
 
+    def start_node(self, node, program):
+        """Starts a node, and waits until it is ready. It keeps its ports after a restart."""
+        node.program = program
+        if node is not self.nodes[0]:
+            node.settings["seed"] = self.nodes[0].peer
+        node.start(env=ENVIRONMENT)
+        node.settings |= {"http": node.http, "peer": node.peer}
+        until(f"{node.name} to be ready", lambda: node.send("GET", "/readyz").status == 200)
+
     def start(self, program, voters, replication_factor=None):
         """Starts all nodes, makes an admin token, names the voters, and shards if asked to."""
         for node in self.nodes:
-            node.start(program)
+            self.start_node(node, program)
         first = self.nodes[0]
         self.token = first.call("POST", "/v1/tokens/first").json()["token"]
+        for node in self.nodes:
+            node.token = self.token
         self.converge()
         first.call("PUT", "/v1/cluster/voters", {"voters": voters})
         if replication_factor:
@@ -143,3 +247,48 @@ def new_secret(program, path):
     command = [program, "secret", "new", "--out", path]
     subprocess.run(command, check=True, capture_output=True, env=ENVIRONMENT)
     return path
+
+
+def retry(what, attempt, limit_s=300):
+    """Calls `attempt` until its requests succeed and its result is true. Returns the result."""
+    deadline, failure = time.monotonic() + limit_s, None
+    while time.monotonic() < deadline:
+        try:
+            if result := attempt():
+                return result
+        except FAILURES as error:
+            failure = error
+        time.sleep(0.02)
+    raise RuntimeError(f"{what} did not happen") from failure
+
+
+def host_and_port(address):
+    host, port = address.rsplit(":", 1)
+    return host, int(port)
+
+
+def free_ports(count, host="127.0.0.1"):
+    sockets = [socket.create_server((host, 0)) for _ in range(count)]
+    ports = [each.getsockname()[1] for each in sockets]
+    for each in sockets:
+        each.close()
+    return ports
+
+
+def proc(process, file, name):
+    """Returns a number from a file in /proc, such as `VmHWM` from `status`."""
+    text = Path(f"/proc/{process.pid}/{file}").read_text()
+    return int(re.search(rf"^{name}:\s+(\d+)", text, re.M)[1])
+
+
+def cpu_s(process):
+    """Returns the CPU time of a process."""
+    # The id of its CPU clock, as `clock_getcpuclockid` makes it.
+    return time.clock_gettime((~process.pid << 3) | 2)
+
+
+def timed(work):
+    """Returns the seconds that `work` takes."""
+    began = time.perf_counter()
+    work()
+    return time.perf_counter() - began

@@ -1,65 +1,50 @@
 """A visit counter with redis-py on three nodes: one is killed, one is partitioned, and the sum is right. So are the sum in a field of a hash,
 and the members of a set: redis_visits.py GRAPEVINE DIRECTORY"""
 
-import json
-import subprocess
 import sys
 import time
 
 import redis
 
+sys.dont_write_bytecode = True
+from nodes import Node
+
 VISITS = 200
 
 
-class Node:
-    """A process with its data in a directory."""
-
-    def __init__(self, program, directory, name):
-        self.program, self.directory, self.name = program, directory, name
-
-    def start(self, *seeds):
-        data = f"{self.directory}/{self.name}"
-        command = [self.program, "serve", "--name", self.name, "--data", data, "--cluster", "visits"]
-        command += [f"--{kind}=127.0.0.1:0" for kind in ("http", "redis", "peer")]
-        command += [f"--seed={seed.peer}" for seed in seeds]
-        with open(f"{data}.log", "a") as log:
-            self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
-        ready = json.loads(self.process.stdout.readline())
-        self.peer = ready["peer"]
-        self.redis = redis.Redis.from_url(f"redis://{ready['redis']}")
-
-    def stop(self, kill=False):
-        self.process.kill() if kill else self.process.terminate()
-        self.process.wait()
+def start(node, seed=None):
+    node.settings["seed"] = seed and seed.peer
+    node.client = redis.Redis.from_url(f"redis://{node.start().redis}")
 
 
 def visit(nodes):
     for number in range(VISITS):
         for node in nodes:
-            node.redis.incr("visits")
-            node.redis.hincrby("pages", "home", 2)
-            node.redis.sadd("visitors", f"{node.name}-{number}")
+            node.client.incr("visits")
+            node.client.hincrby("pages", "home", 2)
+            node.client.sadd("visitors", f"{node.name}-{number}")
 
 
 def counted(node):
     """What a node counts, each as the number of visits."""
-    visits, pages = int(node.redis.get("visits")), int(node.redis.hget("pages", "home"))
-    return visits, pages // 2, node.redis.scard("visitors")
+    visits, pages = int(node.client.get("visits")), int(node.client.hget("pages", "home"))
+    return visits, pages // 2, node.client.scard("visitors")
 
 
 def main(program, directory):
-    home, ship, hut = nodes = [Node(program, directory, name) for name in ("home", "ship", "hut")]
+    settings = {"cluster": "visits", "redis": "127.0.0.1:0"}
+    home, ship, hut = nodes = [Node(program, directory, name, **settings) for name in ("home", "ship", "hut")]
     try:
-        home.start()
-        ship.start(home)
+        start(home)
+        start(ship, home)
         # Nobody reaches the hut.
-        hut.start()
+        start(hut)
         visit(nodes)
-        ship.stop(kill=True)
+        ship.kill()
         visit([home, hut])
-        ship.start(home)
+        start(ship, home)
         hut.stop()
-        hut.start(home)
+        start(hut, home)
         visit(nodes)
         expected, deadline = (8 * VISITS, 8 * VISITS, 3 * VISITS), time.monotonic() + 60
         while True:
@@ -71,7 +56,7 @@ def main(program, directory):
         print(f"three nodes, one killed and one partitioned: each counts {8 * VISITS} visits")
     finally:
         for node in nodes:
-            node.stop()
+            node.kill()
 
 
 main(*sys.argv[1:])

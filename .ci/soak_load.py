@@ -14,7 +14,8 @@ from collections import Counter, deque
 from contextlib import closing, suppress
 from datetime import datetime, timezone
 
-from soak_cluster import Redis, Unavailable
+from nodes import Redis
+from soak_cluster import Unavailable
 
 SLOTS_PER_KIND = 20
 BATCH_KEYS = 40

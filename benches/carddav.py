@@ -12,17 +12,20 @@ first synchronization began.
 
 import base64
 import http.client
-import json
 import os
 import random
 import re
-import socket
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
 import uuid
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parent.parent / ".ci"))
+from nodes import Connection, Node, free_ports, proc
 
 PROGRAM = os.path.abspath(sys.argv[1])
 CONTACTS = int(sys.argv[2]) if len(sys.argv) > 2 else 10_000
@@ -47,27 +50,18 @@ def card(uid, name, photo):
 class Server:
     """A server, and what a phone does with it."""
 
-    def __init__(self, name, process, port, book):
-        self.name, self.process, self.port, self.book = name, process, port, book
-        self.connection = None
+    def __init__(self, name, process, address, book):
+        self.name, self.process, self.book = name, process, book
+        self.connection = Connection(address, timeout=600)
         self.bytes = 0
 
-    def request(self, method, path, body=b"", headers={}):
-        for attempt in range(2):
-            try:
-                if self.connection is None:
-                    self.connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=600)
-                self.connection.request(method, path, body, {**LOGIN, **headers})
-                response = self.connection.getresponse()
-                text = response.read()
-                break
-            except (http.client.HTTPException, ConnectionError):
-                self.connection = None
-                if attempt:
-                    raise
-        self.bytes += len(text)
-        assert response.status < 300, (self.name, method, path, response.status, text[:500])
-        return text.decode()
+    def request(self, method, path, body, headers):
+        try:
+            response = self.connection.call(method, path, body, LOGIN | headers)
+        except (http.client.HTTPException, ConnectionError):
+            response = self.connection.call(method, path, body, LOGIN | headers)
+        self.bytes += len(response.body)
+        return response.body.decode()
 
     def changes(self, token):
         xml = (f'<sync-collection xmlns="DAV:"><sync-token>{token}</sync-token><sync-level>1</sync-level>'
@@ -97,8 +91,7 @@ class Server:
         return len(hrefs), token, time.perf_counter() - began, self.bytes
 
     def memory(self):
-        with open(f"/proc/{self.process.pid}/status") as status:
-            return int(re.search(r"VmHWM:\s+(\d+)", status.read()).group(1)) / 1024
+        return proc(self.process, "status", "VmHWM") / 1024
 
     def report(self, what, seconds, size):
         print(f"| {self.name} | {what} | {seconds * 1000:,.1f} ms | {size:,} | {self.memory():,.0f} MiB |", flush=True)
@@ -137,19 +130,15 @@ def main():
     cards = "".join(card(uid, f"Name{number}", photo.decode()) for number, (uid, photo) in enumerate(zip(uids, photos)))
     print(f"{CONTACTS:,} contacts, {len(cards):,} bytes\n\n| server | synchronization | time | bytes | memory |\n|---|---|---|---|---|")
     with tempfile.TemporaryDirectory() as work:
-        node = subprocess.Popen(
-            [PROGRAM, "serve", "--name", "bench", "--data", f"{work}/data", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"],
-            stdout=subprocess.PIPE, stderr=open(f"{work}/log", "w"))
-        port = int(json.loads(node.stdout.readline())["http"].rsplit(":", 1)[1])
-        grapevine = Server("Grapevine", node, port, "/dav/contacts/")
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            other_port = free.getsockname()[1]
+        node = Node(PROGRAM, work, "bench").start()
+        grapevine = Server("Grapevine", node.process, node.http, "/dav/contacts/")
+        [other_port] = free_ports(1)
         with open(f"{work}/config", "w") as config:
             config.write(f"[server]\nhosts = 127.0.0.1:{other_port}\nmax_content_length = 10000000000\ntimeout = 600\n"
                          f"[auth]\ntype = none\n[rights]\ntype = authenticated\n[storage]\nfilesystem_folder = {work}/radicale\n")
         other = subprocess.Popen([sys.executable, "-m", "radicale", "--config", f"{work}/config"],
                                  stdout=subprocess.DEVNULL, stderr=open(f"{work}/radicale.log", "w"))
-        radicale = Server("Radicale", other, other_port, "/ada/contacts/")
+        radicale = Server("Radicale", other, f"127.0.0.1:{other_port}", "/ada/contacts/")
         try:
             vcard = {"Content-Type": "text/vcard"}
             grapevine.request("POST", "/v1/contacts/import", cards.encode(), vcard)

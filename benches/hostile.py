@@ -8,17 +8,18 @@ hard limit of at least 13,000 open files.
 """
 
 import contextlib
-import http.client
-import json
-import pathlib
 import resource
 import socket
-import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 
-PROGRAM = sys.argv[1] if sys.argv[1:] else pathlib.Path(__file__).parent.parent / "target/release/grapevine"
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parent.parent / ".ci"))
+from nodes import Node, cpu_s, host_and_port, proc
+
+PROGRAM = sys.argv[1] if sys.argv[1:] else Path(__file__).parent.parent / "target/release/grapevine"
 CONNECTIONS = 10_000
 UPGRADE = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: " + "A" * 22 + "==\r\n"
 
@@ -45,10 +46,8 @@ KINDS = {
 def put(client, key, value):
     """Returns the time of one write in milliseconds."""
     began = time.perf_counter()
-    client.request("PUT", f"/v1/kv/{key}", value)
-    response = client.getresponse()
-    text = response.read()
-    assert response.status == 204, text
+    response = client.fetch("PUT", f"/v1/kv/{key}", value)
+    assert response.status == 204, response.body
     return (time.perf_counter() - began) * 1_000
 
 
@@ -56,22 +55,19 @@ def wait_until_quiet(node):
     """Returns when the node has handled the new connections, or after 10 seconds."""
     before = 0
     for _ in range(50):
-        ticks = sum(map(int, pathlib.Path(f"/proc/{node.pid}/stat").read_text().split()[13:15]))
-        if ticks - before < 3:
+        used = cpu_s(node.process)
+        if used - before < 0.03:
             return
-        before = ticks
+        before = used
         time.sleep(0.2)
 
 
 def measure(server, sent):
     with contextlib.ExitStack() as stack:
-        data = stack.enter_context(tempfile.TemporaryDirectory())
-        ports = [f"--{name}=127.0.0.1:0" for name in ("http", "peer", "redis")]
-        command = [PROGRAM, "serve", "--name=bench", f"--data={data}", "--log-level=off", *ports]
-        node = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+        directory = stack.enter_context(tempfile.TemporaryDirectory())
+        node = Node(PROGRAM, directory, "bench", redis="127.0.0.1:0", log_level="off")
         stack.callback(node.kill)
-        addresses = json.loads(node.stdout.readline())
-        client = http.client.HTTPConnection(addresses["http"], timeout=60)
+        client = node.start().connect()
         put(client, "large", bytes(900_000))
         alone = sorted(put(client, key, b"value") for key in range(1_000))
         for _ in range(CONNECTIONS):
@@ -80,13 +76,12 @@ def measure(server, sent):
             # As on a real network. On loopback, the kernel would take a whole response at once.
             hostile.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1_400)
             hostile.settimeout(30)
-            hostile.connect(("127.0.0.1", int(addresses[server].split(":")[1])))
+            hostile.connect(host_and_port(getattr(node, server)))
             hostile.sendall(sent)
         wait_until_quiet(node)
         client.close()
         beside = sorted(put(client, key, b"value") for key in range(1_000))
-        status = pathlib.Path(f"/proc/{node.pid}/status").read_text().split()
-        memory = int(status[status.index("VmHWM:") + 1]) // 1_024
+        memory = proc(node.process, "status", "VmHWM") // 1_024
         return f"{memory} MiB | {alone[500]:.2f} ms | {beside[500]:.2f} ms | {beside[-1]:.0f} ms"
 
 

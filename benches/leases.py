@@ -8,7 +8,6 @@ Prints how much CPU time and disk the nodes use, and how much slower other write
 Both are used over HTTP with JSON. The time of the client does not count, but it runs on the same machine.
 """
 
-import http.client
 import json
 import os
 import re
@@ -19,6 +18,11 @@ import sys
 import tempfile
 import threading
 import time
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parent.parent / ".ci"))
+from nodes import Connection, Node, cpu_s, free_ports, host_and_port, new_secret, proc, retry
 
 LEASES = int(os.environ.get("LEASES", 1000))
 SECONDS = int(os.environ.get("SECONDS", 30))
@@ -26,29 +30,6 @@ PROGRAM = sys.argv[1] if len(sys.argv) > 1 else "target/release/grapevine"
 NODES = 3
 CLIENTS = 15
 ROUNDS = 3
-
-
-def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
-
-
-class Connection:
-    """A connection that stays open."""
-
-    def __init__(self, port):
-        self.http = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
-
-    def send(self, method, path, body):
-        self.http.request(method, path, json.dumps(body), {"Content-Type": "application/json"})
-        response = self.http.getresponse()
-        text = response.read()
-        if response.status >= 300:
-            raise RuntimeError(f"{method} {path}: {response.status} {text}")
-        return json.loads(text or "null")
 
 
 def encoded(method, path, body):
@@ -74,44 +55,28 @@ def is_complete(response):
     return bool(end) and (len(body) >= int(length[1]) if length else body.endswith(b"0\r\n\r\n"))
 
 
-def until(what, holds):
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            return holds()
-        except (OSError, RuntimeError, http.client.HTTPException) as error:
-            if time.monotonic() > deadline:
-                raise RuntimeError(f"{what} did not happen") from error
-            time.sleep(0.1)
-
-
 class Grapevine:
     name = "Grapevine"
 
     def __init__(self, directory):
-        self.ports, peers = free_ports(NODES), free_ports(NODES)
-        secret = f"{directory}/secret"
-        subprocess.run([PROGRAM, "secret", "new", "--out", secret], check=True, capture_output=True)
-        self.processes, self.granted = [], {}
-        for index, port in enumerate(self.ports):
-            flags = ["--name", f"node-{index}", "--data", f"{directory}/grapevine-{index}", "--cluster-secret-file", secret]
-            flags += ["--http", f"127.0.0.1:{port}", "--peer", f"127.0.0.1:{peers[index]}"]
-            flags += ["--seed", f"127.0.0.1:{peers[0]}"] if index else []
-            self.processes.append(subprocess.Popen([PROGRAM, "serve", *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        names = [f"node-{index}" for index in range(NODES)]
-        put = lambda: Connection(self.ports[0]).send("PUT", "/v1/cluster/voters", {"voters": names})
-        until("a group of voters", put)
+        secret, nodes = new_secret(PROGRAM, f"{directory}/secret"), []
+        for index in range(NODES):
+            settings = {"cluster_secret_file": secret, "seed": nodes[0].peer if nodes else None}
+            nodes.append(Node(PROGRAM, directory, f"node-{index}", os.devnull, **settings).start())
+        self.addresses, self.processes, self.granted = [it.http for it in nodes], [it.process for it in nodes], {}
+        voters = {"voters": [node.name for node in nodes]}
+        retry("a group of voters", lambda: nodes[0].call("PUT", "/v1/cluster/voters", voters), 60)
 
     def grant(self, connection, number):
         if number not in self.granted:
             path = f"/v1/leases/bench-{number}"
-            lease = connection.send("POST", f"{path}/acquire", {"holder": "bench", "ttl": 600})
+            lease = connection.call("POST", f"{path}/acquire", {"holder": "bench", "ttl": 600}).json()
             self.granted[number] = (f"{path}/renew", {"token": lease["token"]})
         return self.granted[number]
 
     def write(self):
         """Returns how many key-values clients write in a second."""
-        nodes = [flag for port in self.ports for flag in ("--node", f"http://127.0.0.1:{port}")]
+        nodes = [flag for address in self.addresses for flag in ("--node", f"http://{address}")]
         command = [PROGRAM, "stress", *nodes, "--connections", "16", "--duration", "3s", "--mix", "kv", "--json"]
         ran = subprocess.run(command, check=True, capture_output=True, text=True)
         return json.loads(ran.stdout)["per_second"]
@@ -121,32 +86,25 @@ class Etcd:
     name = "etcd"
 
     def __init__(self, directory):
-        self.ports, peers = free_ports(NODES), free_ports(NODES)
+        ports, peers = free_ports(NODES), free_ports(NODES)
         cluster = ",".join(f"node-{index}=http://127.0.0.1:{port}" for index, port in enumerate(peers))
-        self.processes = []
-        for index, port in enumerate(self.ports):
+        self.addresses, self.processes = [f"127.0.0.1:{port}" for port in ports], []
+        for index, port in enumerate(ports):
             client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peers[index]}"
             flags = ["--name", f"node-{index}", "--data-dir", f"{directory}/etcd-{index}", "--initial-cluster", cluster]
             flags += ["--listen-client-urls", client, "--advertise-client-urls", client]
             flags += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
             self.processes.append(subprocess.Popen(["etcd", *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        until("a leader of etcd", lambda: self.grant(Connection(self.ports[0]), 0))
+        retry("a leader of etcd", lambda: self.grant(Connection(self.addresses[0]), 0), 60)
 
     def grant(self, connection, _number):
-        lease = connection.send("POST", "/v3/lease/grant", {"TTL": 60})
+        lease = connection.call("POST", "/v3/lease/grant", {"TTL": 60}).json()
         return ("/v3/lease/keepalive", {"ID": lease["ID"]})
 
 
 def used(cluster):
     """Returns the CPU time and the written bytes of all nodes."""
-    seconds, written = 0.0, 0
-    for process in cluster.processes:
-        with open(f"/proc/{process.pid}/stat", encoding="ascii") as file:
-            fields = file.read().rsplit(")", 1)[1].split()
-        seconds += (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-        with open(f"/proc/{process.pid}/io", encoding="ascii") as file:
-            written += int(re.search(r"^write_bytes: (\d+)", file.read(), re.M)[1])
-    return seconds, written
+    return sum(map(cpu_s, cluster.processes)), sum(proc(it, "io", "write_bytes") for it in cluster.processes)
 
 
 def measure(cluster, what):
@@ -170,9 +128,9 @@ class Renewing:
         self.ready.wait()
 
     def run(self, cluster, index):
-        connection = Connection(cluster.ports[index % NODES])
+        connection = Connection(cluster.addresses[index % NODES])
         leases = [encoded("POST", *cluster.grant(connection, number)) for number in range(index, LEASES, CLIENTS)]
-        renewing = socket.create_connection(("127.0.0.1", cluster.ports[index % NODES]))
+        renewing = socket.create_connection(host_and_port(cluster.addresses[index % NODES]))
         self.ready.wait()
         due = time.monotonic()
         while not self.stop.is_set():
