@@ -5,18 +5,13 @@ use core::{fmt::Display, ops::RangeInclusive, str::FromStr};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
-    sync::Arc,
 };
 
 use grapevine_model::WriteConcern;
 use ipnet::IpNet;
-use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 
-use super::{
-    ConfigError, Origin,
-    error::{is_secret, redact},
-};
+use super::error::is_secret;
 
 /// The most characters of the name of a node or a cluster.
 pub(crate) const MAX_NAME_CHARS: usize = 63;
@@ -31,45 +26,20 @@ const MAX_HOST_CHARS: usize = 253;
 const MAX_ADVERTISED_HOST_CHARS: usize = 250;
 
 /// A parser that returns `None` for what is not allowed, and the description of what is.
-#[derive(Clone)]
 pub(super) struct CheckedParser<T> {
     pub(super) description: String,
     pub(super) parse: Parse<T>,
 }
 
-type Parse<T> = Arc<dyn Fn(&str) -> Option<T> + Send + Sync>;
-
-impl<T> CheckedParser<T> {
-    /// Checks the value, or the list of values, that a program has given to the setting `key`.
-    pub(super) fn check(&self, key: &'static str, value: &Value) -> Result<(), ConfigError> {
-        let text = match value {
-            Value::Null => return Ok(()),
-            Value::Array(values) if values.len() <= MAX_LIST_VALUES => {
-                return values.iter().try_for_each(|value| self.check(key, value));
-            }
-            Value::Array(values) => format!("{} values", values.len()),
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        if !value.is_array() && (self.parse)(&text).is_some() {
-            return Ok(());
-        }
-        Err(ConfigError::NotAllowed {
-            key,
-            value: redact(&text).to_owned(),
-            origin: Origin::Program,
-            allowed: self.description.clone(),
-        })
-    }
-}
+type Parse<T> = Box<dyn Fn(&str) -> Option<T>>;
 
 fn allowed<T>(
     description: impl Into<String>,
-    parse: impl Fn(&str) -> Option<T> + Send + Sync + 'static,
+    parse: impl Fn(&str) -> Option<T> + 'static,
 ) -> CheckedParser<T> {
     CheckedParser {
         description: description.into(),
-        parse: Arc::new(parse),
+        parse: Box::new(parse),
     }
 }
 
@@ -79,10 +49,23 @@ fn text(description: impl Into<String>, is_allowed: fn(&str) -> bool) -> Checked
     })
 }
 
-/// A whole number in `range`. `T` is the type of the field.
+/// One of a few words, each with its value.
+pub(super) fn choice<T: Copy>(words: &'static [(&str, T)]) -> CheckedParser<T> {
+    let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+    allowed(names.join(" or "), move |text| {
+        Some(words.iter().find(|(word, _)| *word == text)?.1)
+    })
+}
+
+/// True or false.
+pub(super) fn switch() -> CheckedParser<bool> {
+    allowed("true or false", |text| text.parse().ok())
+}
+
+/// A whole number in `range`.
 pub(super) fn number<T>(range: RangeInclusive<T>, unit: &str) -> CheckedParser<T>
 where
-    T: Display + FromStr + PartialOrd + Send + Sync + 'static,
+    T: Display + FromStr + PartialOrd + 'static,
 {
     let description = format!("{} to {} {unit}", range.start(), range.end());
     allowed(description, move |text| {
@@ -198,7 +181,6 @@ pub(super) fn locale() -> CheckedParser<String> {
 }
 
 /// A text that passes [`is_log_level`].
-#[cfg(feature = "clap")]
 pub(super) fn log_level() -> CheckedParser<String> {
     text(
         "off, error, warn, info, debug or trace, or levels by module such as info,grapevine=debug",

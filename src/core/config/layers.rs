@@ -1,7 +1,7 @@
 //! Combines the sources of settings: flags, then environment variables, then the settings file,
 //! then defaults.
 //!
-//! A value from any source becomes a flag, and clap parses the flags.
+//! A value from any source becomes text, which the parser of its setting reads.
 
 use std::{
     collections::BTreeMap,
@@ -9,19 +9,17 @@ use std::{
     fs::File,
     io::{self, Read as _},
     path::Path,
+    sync::LazyLock,
 };
 
-use clap::{
-    Parser as _,
-    error::{ContextKind, ContextValue},
-};
 use grapevine_secret::{SecretError, Secrets};
+use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 use super::{
-    ConfigError, LogConfig, MAX_LIST_VALUES, NodeConfig, Origin, SETTINGS, Setting,
+    ConfigError, LogConfig, NodeConfig, Origin, Setting,
     error::{REDACTED, SECRET_VARIABLE, redact},
-    setting::Settings,
+    setting::text_of,
 };
 
 /// The most bytes of a settings file.
@@ -43,6 +41,18 @@ const CLIENT_VARIABLES: [&str; 7] = [
     "GRAPEVINE_FENCING_TOKEN",
     "GRAPEVINE_SESSION",
 ];
+
+/// All settings.
+pub static SETTINGS: LazyLock<Vec<Setting>> =
+    LazyLock::new(|| [NodeConfig::settings(), LogConfig::settings()].concat());
+
+impl Setting {
+    /// Returns the setting with this key, if there is one.
+    #[must_use]
+    pub fn find(key: &str) -> Option<&'static Self> {
+        SETTINGS.iter().find(|setting| setting.key == key)
+    }
+}
 
 /// One value, or several for a list, and their source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,12 +121,12 @@ impl Layers {
 
     /// Returns the checked settings of the node. Reads the file of the cluster secret.
     pub fn node(&self) -> Result<NodeConfig, ConfigError> {
-        let mut config = self.parse()?.node;
+        let (mut config, _) = self.parse()?;
         config.cluster_secrets = match (&config.cluster_secret_file, &self.secrets) {
             (Some(_), Some(_)) => return Err(ConfigError::TwoSecrets),
             (Some(path), None) => {
                 Secrets::read(path).map_err(|source| ConfigError::SecretFile {
-                    origin: self.origin("cluster_secret_file"),
+                    origin: self.given["cluster_secret_file"].origin.clone(),
                     source,
                 })?
             }
@@ -128,50 +138,29 @@ impl Layers {
 
     /// Returns the checked settings of the log.
     pub fn log(&self) -> Result<LogConfig, ConfigError> {
-        Ok(self.parse()?.log)
+        Ok(self.parse()?.1)
     }
 
     /// Checks each value.
-    pub(super) fn parse(&self) -> Result<Settings, ConfigError> {
-        let mut flags = Vec::new();
+    fn parse(&self) -> Result<(NodeConfig, LogConfig), ConfigError> {
+        let (mut node, mut log) = (NodeConfig::default(), LogConfig::default());
         for (key, SourcedValue { values, origin }) in &self.given {
             let setting = Setting::find(key).expect("only settings are given");
-            if values.len() > MAX_LIST_VALUES {
-                let count = format!("{} values", values.len());
-                return Err(not_allowed(setting, &count, origin.clone(), ""));
-            }
-            let flag = setting.flag();
-            flags.extend(values.iter().map(|value| format!("{flag}={value}")));
+            let set = |text: &str| node.set(key, text).or_else(|| log.set(key, text));
+            setting.check(values, origin, set)?;
         }
-        Settings::try_parse_from(flags).map_err(|error| {
-            let (flag, value) = match error.get(ContextKind::InvalidArg) {
-                Some(ContextValue::Strings(missing)) => (missing.first(), None),
-                Some(ContextValue::String(flag)) => {
-                    (Some(flag), error.get(ContextKind::InvalidValue))
-                }
-                _ => (None, None),
-            };
-            // Such as `--cache-mib <MIB>`.
-            let flag = flag.and_then(|flag| flag.split(' ').next());
-            let mut settings = SETTINGS.iter();
-            let setting = settings.find(|setting| flag == Some(&setting.flag()));
-            let setting = setting.expect("all flags are known, so a value is wrong or missing");
-            match value {
-                Some(ContextValue::String(value)) => {
-                    not_allowed(setting, value, self.origin(setting.key()), "")
-                }
-                _ => ConfigError::Missing {
-                    key: setting.key(),
-                    flag: setting.flag(),
-                    variable: setting.variable(),
-                },
-            }
-        })
-    }
-
-    fn origin(&self, key: &str) -> Origin {
-        let given = self.given.get(key);
-        given.map_or(Origin::Program, |given| given.origin.clone())
+        let missing = SETTINGS.iter().find(|setting| {
+            let is_optional = matches!(setting.type_name, "Option" | "Vec");
+            !is_optional && setting.default_value.is_none() && !self.given.contains_key(setting.key)
+        });
+        match missing {
+            Some(setting) => Err(ConfigError::Missing {
+                key: setting.key,
+                flag: setting.flag(),
+                variable: setting.variable(),
+            }),
+            None => Ok((node, log)),
+        }
     }
 
     fn texts(&mut self, setting: &'static Setting, mut values: Vec<String>, origin: Origin) {
@@ -189,7 +178,7 @@ impl Layers {
         let setting = find(&name, &text, &Origin::Environment, Setting::variable)?;
         let origin = Origin::Variable(name);
         if value.to_str().is_none() {
-            return Err(not_allowed(setting, &text, origin, ", in UTF-8"));
+            return Err(setting.not_allowed(&text, &origin, ", in UTF-8"));
         }
         self.texts(setting, vec![text], origin);
         Ok(())
@@ -197,19 +186,31 @@ impl Layers {
 
     fn table(&mut self, table: Map<String, Value>, origin: &Origin) -> Result<(), ConfigError> {
         for (key, value) in table {
-            let text = value.as_str().map(str::to_owned);
-            let text = text.unwrap_or_else(|| value.to_string());
-            let setting = find(&key, &text, origin, |setting| setting.key().to_owned())?;
+            let text = text_of(&value);
+            let setting = find(&key, &text, origin, |setting| setting.key.to_owned())?;
+            let values = file_values(setting, &value);
+            let values = values.map_err(|hint| setting.not_allowed(&text, origin, hint))?;
             let origin = origin.clone();
-            match setting.values(&value) {
-                Ok(values) => self
-                    .given
-                    .insert(setting.key(), SourcedValue { values, origin }),
-                Err(hint) => return Err(not_allowed(setting, &text, origin, hint)),
-            };
+            self.given
+                .insert(setting.key, SourcedValue { values, origin });
         }
         Ok(())
     }
+}
+
+/// Returns the values of a member of the settings file, or a hint which type it must have.
+fn file_values(setting: &Setting, value: &Value) -> Result<Vec<String>, &'static str> {
+    let (has_type, hint) = match setting.type_name {
+        "Vec" => {
+            let texts = Vec::deserialize(value);
+            return texts.map_err(|_| ", given as a list of strings");
+        }
+        "bool" => (value.is_boolean(), ", without quotes"),
+        "u16" | "u64" | "usize" => (value.is_number(), ", given as a whole number"),
+        "WriteConcern" if value.is_number() => (true, ""),
+        _ => (value.is_string(), ", given as a string"),
+    };
+    has_type.then(|| vec![text_of(value)]).ok_or(hint)
 }
 
 /// Returns the setting with this name in its source.
@@ -234,15 +235,6 @@ fn find(
             known: known.join(", "),
         }
     })
-}
-
-fn not_allowed(setting: &'static Setting, value: &str, origin: Origin, hint: &str) -> ConfigError {
-    ConfigError::NotAllowed {
-        key: setting.key(),
-        value: redact(value).to_owned(),
-        origin,
-        allowed: setting.allowed() + hint,
-    }
 }
 
 fn read_table(path: &Path) -> Result<Map<String, Value>, ConfigError> {
@@ -271,4 +263,33 @@ fn read_bounded(path: &Path) -> io::Result<String> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// Returns the table that `docs/operations.md` must contain.
+    fn table() -> String {
+        let rows = SETTINGS.iter().map(|setting| {
+            let (key, about, allowed) = (setting.key(), setting.about(), setting.allowed());
+            let default = setting.default().unwrap_or("none");
+            format!("| `{key}` | {about} | {allowed} | {default} |\n")
+        });
+        let head = "| setting | what | allowed | default |\n|---|---|---|---|\n".to_owned();
+        [head].into_iter().chain(rows).collect()
+    }
+
+    #[test]
+    fn the_documentation_lists_all_settings_correctly() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/operations.md");
+        let documentation = fs::read_to_string(&path).expect("the file can be read");
+        let table = table();
+        assert!(
+            documentation.contains(&table),
+            "docs/operations.md should hold:\n{table}"
+        );
+    }
 }

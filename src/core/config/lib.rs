@@ -2,8 +2,8 @@
 //!
 //! A value comes from the first of these sources that has it: a flag, a variable `GRAPEVINE_*`, the
 //! TOML file named by `--config` or `GRAPEVINE_CONFIG`, the default. A setting is a field of
-//! [`NodeConfig`] or [`LogConfig`]. Its attributes give its flag, default and allowed values. The
-//! variable, the key in the file, the help and the error messages follow from them.
+//! [`NodeConfig`] or [`LogConfig`]. Its one declaration gives its default and allowed values. The
+//! flag, the variable, the key in the file, the help and the error messages follow from it.
 //!
 //! Invariants: an unknown setting is an error in every source, and is never ignored. An error names
 //! the setting, the value, its source and the allowed values. Only the settings file and the file
@@ -12,21 +12,26 @@
 //! This crate must not know what the settings are for: it binds no socket and resolves no name to
 //! check one.
 
+#![cfg_attr(
+    not(feature = "clap"),
+    allow(dead_code, reason = "only flags need the help")
+)]
+
 mod allowed;
 mod error;
+#[cfg(feature = "clap")]
+mod flag;
 #[cfg(feature = "clap")]
 mod layers;
 mod log_config;
 pub mod logging;
 mod node_config;
-#[cfg(feature = "clap")]
 mod setting;
 
 pub use allowed::MAX_LIST_VALUES;
 pub use error::{ConfigError, Origin};
 #[cfg(feature = "clap")]
-pub use layers::Layers;
+pub use layers::{Layers, SETTINGS};
 pub use log_config::{LogConfig, LogFormat};
 pub use node_config::{AuditLog, LinkKind, NodeConfig};
-#[cfg(feature = "clap")]
-pub use setting::{SETTINGS, Setting};
+pub use setting::Setting;

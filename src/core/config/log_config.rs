@@ -1,11 +1,12 @@
 //! The settings of the log of a process.
 
-#[cfg(feature = "clap")]
-use super::allowed::log_level;
+use super::{
+    allowed::{choice, log_level},
+    setting::settings,
+};
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum LogFormat {
     /// One readable line, coloured on a terminal.
     Human,
@@ -13,19 +14,18 @@ pub enum LogFormat {
     Json,
 }
 
-/// The settings of the log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "clap", derive(clap::Args))]
-#[cfg_attr(feature = "clap", command(next_help_heading = "Log"))]
-pub struct LogConfig {
+settings! {
+    /// The settings of the log.
+    pub struct LogConfig;
+
+    ["Log"]
     /// Format of the log lines on standard error
     ///
     /// Default: human on a terminal, else json
-    #[cfg_attr(feature = "clap", arg(long, value_name = "FORMAT"))]
-    pub log_format: Option<LogFormat>,
+    log_format: Option<LogFormat>, "FORMAT",
+        choice(&[("human", LogFormat::Human), ("json", LogFormat::Json)]);
     /// Log level; without it, `RUST_LOG` is used
     ///
     /// Default: info; warn under dev
-    #[cfg_attr(feature = "clap", arg(long, value_name = "LEVEL", value_parser = log_level()))]
-    pub log_level: Option<String>,
+    log_level: Option<String>, "LEVEL", log_level();
 }

@@ -9,18 +9,19 @@ use grapevine_model::{Retention, WriteConcern};
 use grapevine_secret::Secrets;
 use ipnet::IpNet;
 use serde::{Serialize, Serializer};
+use serde_json::Value;
 
 use super::{
-    ConfigError,
+    ConfigError, Origin,
     allowed::{
-        address, locale, name, network, number, origin, path, reachable, reachable_host, region,
-        seed, write_concern,
+        address, choice, locale, name, network, number, origin, path, reachable, reachable_host,
+        region, seed, switch, write_concern,
     },
+    setting::{settings, text_of},
 };
 
 /// The changes that are logged under the target `audit`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum AuditLog {
     /// None.
     Off,
@@ -33,7 +34,6 @@ pub enum AuditLog {
 
 /// The cost of a node's network connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum LinkKind {
     /// The node gossips, and connects to every member.
     #[default]
@@ -42,260 +42,192 @@ pub enum LinkKind {
     Metered,
 }
 
-/// The help headings of the settings that identify a node. `grapevine dev` has no flags for them.
-#[cfg(feature = "clap")]
-pub(super) const IDENTITY_HEADINGS: [&str; 2] = ["Node", "TLS"];
-
-/// Declares [`NodeConfig`]. A setting has a type, and may have a default and a parser of the
-/// allowed values. So the flags, [`Default`] and the validation agree, and only the flags need
-/// clap.
-macro_rules! settings {
-    ($(
-        $(#[doc = $doc:tt])*
-        $(#[arg $arg:tt])*
-        $(#[serde $serde:tt])?
-        $name:ident: $type:ident $(<$item:ident>)? $(= $default:expr)? $(, allow $allowed:expr)?;
-    )*) => {
-        /// The settings of one node.
-        ///
-        /// The documentation of a field is also the help of its flag. Fields that serde skips have
-        /// a type that allows no wrong value, or are checked when they are used.
-        #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-        #[cfg_attr(feature = "clap", derive(clap::Args))]
-        pub struct NodeConfig {$(
-            $(#[doc = $doc])*
-            $(#[cfg_attr(feature = "clap", arg $arg)])*
-            $(#[cfg_attr(feature = "clap", arg(default_value_t = $default))])?
-            $(#[cfg_attr(feature = "clap", arg(value_parser = $allowed))])?
-            $(#[serde $serde])?
-            pub $name: $type $(<$item>)?,
-        )*}
-
-        impl Default for NodeConfig {
-            /// The name and the data directory are empty, and must be set.
-            fn default() -> Self {
-                Self { $($name: settings!(@default $($default)?),)* }
-            }
-        }
-
-        impl NodeConfig {
-            fn check_each(&self) -> Result<(), ConfigError> {
-                let values = serde_json::to_value(self).expect("the fields are plain values");
-                $($($allowed.check(stringify!($name), &values[stringify!($name)])?;)?)*
-                Ok(())
-            }
-        }
-    };
-    (@default) => { Default::default() };
-    (@default $default:expr) => { $default };
-}
-
 settings! {
+    /// The settings of one node.
+    ///
+    /// The documentation of a field is also the help of its flag. Fields that serde skips have a
+    /// type that allows no wrong value, or are checked when they are used. In the default, the name
+    /// and the data directory are empty, and must be set.
+    #[derive(Serialize)]
+    pub struct NodeConfig;
+
+    ["Node"]
     /// Name of the node, unique in its cluster
-    #[arg(long, help_heading = "Node", value_name = "NAME")]
-    name: String, allow name();
+    name: String, "NAME", name();
     /// Data directory; created if it is missing
-    #[arg(long, help_heading = "Node", value_name = "DIR")]
     #[serde(serialize_with = "displayed")]
-    data: PathBuf, allow path("directory");
+    data: PathBuf, "DIR", path("directory");
     /// Address on which the node serves HTTP
-    #[arg(long, help_heading = "Node", value_name = "ADDR")]
-    http: SocketAddr = loopback(7801), allow address();
+    http: SocketAddr = "127.0.0.1:7801", "ADDR", address();
     /// Address on which the node serves Redis clients, with the access tokens and the certificate
     /// of HTTP
     ///
     /// Default: none: no Redis clients
-    #[arg(long, help_heading = "Node", value_name = "ADDR")]
-    redis: Option<SocketAddr>, allow address();
+    redis: Option<SocketAddr>, "ADDR", address();
     /// Address on which the node listens for peers, TCP and UDP on the same port
-    #[arg(long, help_heading = "Node", value_name = "ADDR")]
-    peer: SocketAddr = loopback(7901), allow address();
+    peer: SocketAddr = "127.0.0.1:7901", "ADDR", address();
     /// Address at which others reach the node's HTTP, if it differs from `http`
     ///
     /// Default: the address of `http`; for 0.0.0.0, the address from which the node reaches its
     /// first seed
-    #[arg(long, help_heading = "Node", value_name = "ADDR")]
-    advertise_http: Option<SocketAddr>, allow reachable();
+    advertise_http: Option<SocketAddr>, "ADDR", reachable();
     /// Address at which other nodes reach the node, TCP and UDP on the same port, if it differs
     /// from `peer`
     ///
     /// Default: the address of `peer`; for 0.0.0.0, the address from which the node reaches its
     /// first seed
-    #[arg(long, help_heading = "Node", value_name = "HOST:PORT")]
-    advertise_peer: Option<String>, allow reachable_host();
+    advertise_peer: Option<String>, "HOST:PORT", reachable_host();
     /// Peer addresses of nodes to join through; repeat the flag, or separate them with commas
-    #[arg(long = "seed", help_heading = "Node", value_name = "HOST:PORT")]
-    seeds: Vec<String>, allow seed();
+    seeds as "seed": Vec<String>, "HOST:PORT", seed();
     /// Kind of the node's network connection; a metered node keeps one outgoing connection to one
     /// member, accepts none, and does not gossip
-    #[arg(long, help_heading = "Node", value_name = "KIND", value_enum, default_value_t)]
     #[serde(skip)]
-    link: LinkKind;
+    link: LinkKind = "normal", "KIND",
+        choice(&[("normal", LinkKind::Normal), ("metered", LinkKind::Metered)]);
     /// Name for the nodes that fail or are cut off together; sharding puts the copies of a
     /// partition into different zones
     ///
     /// Default: none: one zone for all
-    #[arg(long, help_heading = "Node", value_name = "NAME")]
-    zone: Option<String>, allow name();
+    zone: Option<String>, "NAME", name();
     /// The node's share of the data in a sharded cluster; with 0, it only coordinates requests
-    #[arg(long, help_heading = "Node", value_name = "SHARES")]
-    weight: u16 = 100, allow number::<u16>(0..=1_000, "shares");
+    weight: u16 = 100, "SHARES", number(0..=1_000, "shares");
     /// Name of the cluster; nodes of other clusters are refused
-    #[arg(long, help_heading = "Node", value_name = "NAME")]
-    cluster: String = "grapevine".to_owned(), allow name();
+    cluster: String = "grapevine", "NAME", name();
+
+    ["TLS"]
     /// Certificate chain for TLS, in PEM; read again when it changes
     ///
     /// Default: none: no TLS
-    #[arg(long, help_heading = "TLS", value_name = "FILE")]
     #[serde(skip)]
-    tls_cert: Option<PathBuf>, allow path("file");
+    tls_cert: Option<PathBuf>, "FILE", path("file");
     /// Private key of the certificate, in PEM; read again when it changes
-    #[arg(long, help_heading = "TLS", value_name = "FILE")]
     #[serde(skip)]
-    tls_key: Option<PathBuf>, allow path("file");
+    tls_key: Option<PathBuf>, "FILE", path("file");
+
+    ["Replication"]
     /// Time between two gossip rounds; joining and the detection of failures do not wait for them
-    #[arg(long, help_heading = "Replication", value_name = "MS")]
-    gossip_interval_ms: u64 = 10_000, allow number::<u64>(50..=60_000, "milliseconds");
+    gossip_interval_ms: u64 = 10_000, "MS", number(50..=60_000, "milliseconds");
     /// Least time between two reports of changed data to the peers
-    #[arg(long, help_heading = "Replication", value_name = "MS")]
-    pull_interval_ms: u64 = 1_000, allow number::<u64>(50..=60_000, "milliseconds");
+    pull_interval_ms: u64 = 1_000, "MS", number(50..=60_000, "milliseconds");
     /// Largest allowed difference between the clocks of two nodes
-    #[arg(long, help_heading = "Replication", value_name = "MS")]
-    max_clock_skew_ms: u64 = 60_000, allow number::<u64>(1_000..=3_600_000, "milliseconds");
+    max_clock_skew_ms: u64 = 60_000, "MS", number(1_000..=3_600_000, "milliseconds");
     /// How long a member may be silent, while this node runs, before it is evicted
-    #[arg(long, help_heading = "Replication", value_name = "S")]
-    max_offline_s: u64 = 2_592_000, allow number::<u64>(10..=315_360_000, "seconds");
+    max_offline_s: u64 = 2_592_000, "S", number(10..=315_360_000, "seconds");
     /// Number of replicas that make a write durable before the response, if the request names none
-    #[arg(long, help_heading = "Replication", value_name = "REPLICAS")]
-    write_concern: WriteConcern = WriteConcern::ONE, allow write_concern();
+    write_concern: WriteConcern = 1, "REPLICAS", write_concern();
     /// The time for which a write waits for the replicas that its write concern needs
-    #[arg(long, help_heading = "Replication", value_name = "MS")]
-    write_concern_timeout_ms: u64 = 5_000, allow number::<u64>(10..=600_000, "milliseconds");
+    write_concern_timeout_ms: u64 = 5_000, "MS", number(10..=600_000, "milliseconds");
     /// Space for hints: writes with the write concern `any` that wait for a replica
-    #[arg(long, help_heading = "Replication", value_name = "MIB")]
-    hints_max_mib: u64 = 256, allow number::<u64>(0..=65_536, "MiB");
+    hints_max_mib: u64 = 256, "MIB", number(0..=65_536, "MiB");
+
+    ["Storage"]
     /// Pause after each partition in the background check of the stored data (scrub); 0 turns the
     /// check off
-    #[arg(long, help_heading = "Storage", value_name = "MS")]
-    scrub_pause_ms: u64 = 60_000, allow number::<u64>(0..=86_400_000, "milliseconds");
+    scrub_pause_ms: u64 = 60_000, "MS", number(0..=86_400_000, "milliseconds");
     /// Memory for the storage cache
-    #[arg(long, help_heading = "Storage", value_name = "MIB")]
-    cache_mib: usize = 64, allow number::<usize>(8..=65_536, "MiB");
+    cache_mib: usize = 64, "MIB", number(8..=65_536, "MiB");
+
+    ["Clients"]
     /// Largest HTTP request body, and largest argument of a Redis command
-    #[arg(long, help_heading = "Clients", value_name = "BYTES")]
-    max_body_bytes: usize = 8_388_608, allow number::<usize>(1_024..=67_108_864, "bytes");
+    max_body_bytes: usize = 8_388_608, "BYTES", number(1_024..=67_108_864, "bytes");
     /// Time limit for the answer to an HTTP request, and for a pause while a request or a Redis
     /// command arrives
-    #[arg(long, help_heading = "Clients", value_name = "MS")]
-    request_timeout_ms: u64 = 30_000, allow number::<u64>(100..=600_000, "milliseconds");
+    request_timeout_ms: u64 = 30_000, "MS", number(100..=600_000, "milliseconds");
     /// How long a request waits for the writes that its session token names
-    #[arg(long, help_heading = "Clients", value_name = "MS")]
-    token_wait_ms: u64 = 2_000, allow number::<u64>(0..=60_000, "milliseconds");
+    token_wait_ms: u64 = 2_000, "MS", number(0..=60_000, "milliseconds");
     /// Accept FLUSHDB and FLUSHALL from Redis clients; they also delete the key-values, maps and
     /// sets of HTTP clients
-    #[arg(long, help_heading = "Clients", value_name = "BOOL")]
-    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
-    redis_allow_flush: bool = false;
+    redis_allow_flush: bool = false, "BOOL", switch();
     /// Accept SET with NX and a TTL from Redis clients; it is no lock, because clients on two nodes
     /// can both succeed
-    #[arg(long, help_heading = "Clients", value_name = "BOOL")]
-    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
-    redis_allow_set_nx_ttl: bool = false;
+    redis_allow_set_nx_ttl: bool = false, "BOOL", switch();
+
+    ["Topics"]
     /// Maximum number of messages that a topic keeps; a topic's own setting may be lower
-    #[arg(long, help_heading = "Topics", value_name = "COUNT")]
-    topic_max_messages: u64 = 100_000, allow number::<u64>(1..=10_000_000, "messages");
+    topic_max_messages: u64 = 100_000, "COUNT", number(1..=10_000_000, "messages");
     /// How long a message is kept; a topic's own setting may be lower
-    #[arg(long, help_heading = "Topics", value_name = "S")]
-    topic_max_age_s: u64 = 31_536_000, allow number::<u64>(1..=3_153_600_000, "seconds");
+    topic_max_age_s: u64 = 31_536_000, "S", number(1..=3_153_600_000_u64, "seconds");
+
+    ["Contacts"]
     /// How many changes of a contact are kept in its history, to view and undo them
-    #[arg(long, help_heading = "Contacts", value_name = "COUNT")]
-    contact_history_versions: usize = 20, allow number::<usize>(0..=1_000, "changes");
+    contact_history_versions: usize = 20, "COUNT", number(0..=1_000, "changes");
     /// How long a change of a contact is kept in its history
-    #[arg(long, help_heading = "Contacts", value_name = "S")]
-    contact_history_age_s: u64 = 2_592_000, allow number::<u64>(1..=3_153_600_000, "seconds");
+    contact_history_age_s: u64 = 2_592_000, "S", number(1..=3_153_600_000_u64, "seconds");
+
+    ["Storage"]
     /// How long deletions are remembered, positions of clients are valid, and offline edits are
     /// accepted
-    #[arg(long, help_heading = "Storage", value_name = "S")]
-    remember_deletions_s: u64 = 2_592_000, allow number::<u64>(1..=31_536_000, "seconds");
+    remember_deletions_s: u64 = 2_592_000, "S", number(1..=31_536_000, "seconds");
     /// Space for remembered deletions; above this limit, the oldest are forgotten sooner
-    #[arg(long, help_heading = "Storage", value_name = "MIB")]
-    remember_deletions_mib: u64 = 1_024, allow number::<u64>(1..=1_048_576, "MiB");
+    remember_deletions_mib: u64 = 1_024, "MIB", number(1..=1_048_576, "MiB");
     /// Space for expired values that an absent member may have renewed; above this limit, the
     /// oldest are removed
-    #[arg(long, help_heading = "Storage", value_name = "MIB")]
-    retain_expired_mib: u64 = 256, allow number::<u64>(0..=1_048_576, "MiB");
+    retain_expired_mib: u64 = 256, "MIB", number(0..=1_048_576, "MiB");
+
+    ["Clients"]
     /// Maximum number of clients that are subscribed at the same time, to topics or to all changes
-    #[arg(long, help_heading = "Clients", value_name = "COUNT")]
-    max_listeners: usize = 10_000, allow number::<usize>(0..=15_000, "clients");
+    max_listeners: usize = 10_000, "COUNT", number(0..=15_000, "clients");
     /// Time between two heartbeats to subscribed clients
-    #[arg(long, help_heading = "Clients", value_name = "MS")]
-    heartbeat_ms: u64 = 15_000, allow number::<u64>(100..=600_000, "milliseconds");
+    heartbeat_ms: u64 = 15_000, "MS", number(100..=600_000, "milliseconds");
+
+    ["Shutdown"]
     /// How long a node that shuts down still accepts requests, while /readyz already reports the
     /// shutdown; use at least the time that your load balancer needs to notice
-    #[arg(long, help_heading = "Shutdown", value_name = "MS")]
-    drain_notice_ms: u64 = 0, allow number::<u64>(0..=600_000, "milliseconds");
+    drain_notice_ms: u64 = 0, "MS", number(0..=600_000, "milliseconds");
     /// How long the node waits, after the drain notice, for HTTP requests in progress before it
     /// closes their connections
-    #[arg(long, help_heading = "Shutdown", value_name = "MS")]
-    drain_timeout_ms: u64 = 10_000, allow number::<u64>(0..=600_000, "milliseconds");
+    drain_timeout_ms: u64 = 10_000, "MS", number(0..=600_000, "milliseconds");
+
+    ["Storage"]
     /// Give free space back to the file system at the start, if more than half of data.redb is free
-    #[arg(long, help_heading = "Storage", value_name = "BOOL")]
-    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
-    compact_at_start: bool = false;
+    compact_at_start: bool = false, "BOOL", switch();
+
+    ["Security"]
     /// File with the cluster secret from `grapevine secret new`, or with two secrets while you
     /// replace one; read again when the file changes
     ///
     /// Default: none: `GRAPEVINE_CLUSTER_SECRET` is used, or no secret, which is allowed only on
     /// loopback addresses
-    #[arg(long, help_heading = "Security", value_name = "FILE")]
     #[serde(skip)]
-    cluster_secret_file: Option<PathBuf>, allow path("file");
-    /// The secrets that the node shares with its cluster. It sends with the first one. They are no
-    /// setting, because a flag or a settings file must not contain them.
-    #[arg(skip)]
-    #[serde(skip)]
-    cluster_secrets: Secrets;
+    cluster_secret_file: Option<PathBuf>, "FILE", path("file");
     /// File with the first admin token, from `grapevine token generate`; it is added if the cluster
     /// never had a token
-    #[arg(long, help_heading = "Security", value_name = "FILE")]
     #[serde(skip)]
-    first_token_file: Option<PathBuf>, allow path("file");
+    first_token_file: Option<PathBuf>, "FILE", path("file");
     /// Allow addresses other than loopback without any protection
-    #[arg(long, help_heading = "Security", value_name = "BOOL")]
-    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
-    insecure: bool = false;
+    insecure: bool = false, "BOOL", switch();
     /// What is logged under the target `audit`: nothing (off), changes that need an admin token and
     /// refused attempts (admin), or also every write (writes)
-    #[arg(long, help_heading = "Security", value_name = "WHAT", value_enum, default_value_t)]
     #[serde(skip)]
-    audit_log: AuditLog;
+    audit_log: AuditLog = "admin", "WHAT",
+        choice(&[("off", AuditLog::Off), ("admin", AuditLog::Admin), ("writes", AuditLog::Writes)]);
+
+    ["Contacts"]
     /// Region of phone numbers that are written without a country code
     ///
     /// Default: none: only numbers that begin with a plus sign are interpreted
-    #[arg(long, help_heading = "Contacts", value_name = "CODE")]
-    default_region: Option<String>, allow region();
+    default_region: Option<String>, "CODE", region();
     /// Merge edits that an address book program made to an earlier version of a card; if false,
     /// they are refused with 412
-    #[arg(long, help_heading = "Contacts", value_name = "BOOL")]
-    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
-    merge_cards: bool = true;
+    merge_cards: bool = true, "BOOL", switch();
     /// Language for sorting names, if a request gives none
     ///
     /// Default: none: the order that fits most languages
-    #[arg(long, help_heading = "Contacts", value_name = "LANGUAGE")]
-    locale: Option<String>, allow locale();
+    locale: Option<String>, "LANGUAGE", locale();
+
+    ["Security"]
     /// Origins of web pages that may use this node from a browser; repeat the flag, or separate
     /// them with commas
-    #[arg(long = "cors-origin", help_heading = "Security", value_name = "ORIGIN")]
-    cors_origins: Vec<String>, allow origin();
+    cors_origins as "cors-origin": Vec<String>, "ORIGIN", origin();
     /// Proxies whose `X-Forwarded-For` is trusted, for the audit log and the limit on failed
     /// attempts; repeat the flag, or separate them with commas
-    #[arg(long = "trusted-proxy", help_heading = "Security", value_name = "NETWORK")]
-    trusted_proxies: Vec<IpNet>, allow network();
-}
+    trusted_proxies as "trusted-proxy": Vec<IpNet>, "NETWORK", network();
 
-fn loopback(port: u16) -> SocketAddr {
-    ([127, 0, 0, 1], port).into()
+    [no settings]
+    /// The secrets that the node shares with its cluster. It sends with the first one. They are no
+    /// setting, because a flag or a settings file must not contain them.
+    #[serde(skip)]
+    cluster_secrets: Secrets;
 }
 
 impl NodeConfig {
@@ -330,7 +262,18 @@ impl NodeConfig {
     /// Checks every setting, for a program that wrote the fields itself. Opens no file and resolves
     /// no name.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        self.check_each()?;
+        let values = serde_json::to_value(self).expect("the fields are plain values");
+        let mut parsed = Self::default();
+        for setting in Self::settings() {
+            let texts = match &values[setting.key()] {
+                Value::Null => continue,
+                Value::Array(values) => values.iter().map(text_of).collect(),
+                value => vec![text_of(value)],
+            };
+            setting.check(&texts, &Origin::Program, |text| {
+                parsed.set(setting.key(), text)
+            })?;
+        }
         self.check_together()
     }
 

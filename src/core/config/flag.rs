@@ -1,0 +1,46 @@
+//! The flag of a setting, with its help.
+
+use clap::{Arg, ArgAction};
+
+use super::Setting;
+
+/// The settings that `-h` shows, each with a short line. `--help` shows all settings.
+const SHORT_HELP: [(&str, &str); 9] = [
+    ("name", "Name of the node, unique in its cluster"),
+    ("data", "Data directory"),
+    ("http", "Address for HTTP clients"),
+    ("redis", "Address for Redis clients"),
+    ("peer", "Address for other nodes"),
+    ("seeds", "Peer address of a node to join"),
+    ("tls_cert", "Certificate chain, in PEM"),
+    ("tls_key", "Private key, in PEM"),
+    ("cluster_secret_file", "Secret from `grapevine secret new`"),
+];
+
+impl Setting {
+    /// Returns the flag for a command line. Its value is any text, because a value is checked in
+    /// one place, whether it comes from a flag, a variable or the file.
+    #[must_use]
+    pub fn to_arg(&self) -> Arg {
+        let (about, allowed, variable) = (self.about(), self.allowed(), self.variable());
+        let default = self.default().map(|default| format!("; default {default}"));
+        let default = default.unwrap_or_default();
+        let short = SHORT_HELP.iter().find(|(key, _)| *key == self.key);
+        let short = short.map(|(_, help)| match self.default_value {
+            Some(value) => format!("{help} [default: {value}]"),
+            None => (*help).to_owned(),
+        });
+        let arg = Arg::new(self.key)
+            .long(self.flag().split_off(2))
+            .value_name(self.value_name)
+            .help_heading(self.heading)
+            .long_help(format!("{about}: {allowed}{default} [env: {variable}]"))
+            .hide_short_help(short.is_none())
+            .help(short.unwrap_or_else(|| about.to_owned()));
+        match self.type_name {
+            "Vec" => arg.action(ArgAction::Append),
+            "bool" => arg.num_args(0..=1).default_missing_value("true"),
+            _ => arg,
+        }
+    }
+}
